@@ -46,6 +46,7 @@ pub(crate) fn watch(context: &Context, source: Arc<Source>) {
             let cooldown = last_run.1.saturating_mul(COOLDOWN_FACTOR).min(MAX_INTERVAL * 10);
             let due_at = last_run.0 + evaluation_interval(rules, source_rules).max(cooldown);
             tokio::select! {
+                biased;
                 Ok(()) = rules_changed.changed() => {
                     known_rules = None;
                     continue;

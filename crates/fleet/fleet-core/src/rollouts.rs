@@ -136,6 +136,7 @@ impl Rollouts {
             let interval = if placements.is_empty() { interval } else { TRANSIENT_WRITE_DELAY / 2 };
             let has_peers = !self.configs.peers.cluster.peers().is_empty();
             tokio::select! {
+                biased;
                 () = self.configs.wake.notified() => tokio::time::sleep(DEBOUNCE_INTERVAL).await,
                 () = server_base::tasks::tick(if has_peers { SYNC_INTERVAL } else { interval }) => {}
             }

@@ -104,6 +104,7 @@ impl Ingress {
                 }
             }
             tokio::select! {
+                biased;
                 () = self.wake.notified() => tokio::time::sleep(DEBOUNCE_INTERVAL).await,
                 () = server_base::tasks::tick(TICK_INTERVAL) => {}
             }

@@ -52,7 +52,8 @@ impl Calendar {
         let is_step = wall.since(expected).max(expected.since(wall)) > TOLERANCE;
         if is_step {
             let kept = self.changes.iter().copied().skip(usize::from(self.changes.len() >= MAX_CHANGES));
-            self.changes = kept.filter(|it| it.0 < now).chain([(now, wall.0.saturating_sub(now.0))]).collect();
+            self.changes =
+                kept.filter(|it| it.0 < now).chain([(now, wall.0.saturating_sub(now.0))]).collect();
         }
         is_step
     }
@@ -82,7 +83,8 @@ impl Calendar {
     }
 
     fn period(&self, index: usize) -> Period {
-        let (start, offset_ms) = index.checked_sub(1).map_or((UnixMillis(i64::MIN), 0), |it| self.changes[it]);
+        let (start, offset_ms) =
+            index.checked_sub(1).map_or((UnixMillis(i64::MIN), 0), |it| self.changes[it]);
         Period { start, end: self.changes.get(index).map_or(UnixMillis(i64::MAX), |it| it.0), offset_ms }
     }
 }
@@ -95,7 +97,9 @@ mod tests {
     fn converts_both_ways_across_downtime_and_a_corrected_clock() {
         let mut calendar = Calendar::default();
         // Down for 50 s, then far ahead for 10 s.
-        for (now, wall, is_step) in [(5, 5, false), (10, 60, true), (20, 900, true), (30, 80, true), (35, 85, false)] {
+        for (now, wall, is_step) in
+            [(5, 5, false), (10, 60, true), (20, 900, true), (30, 80, true), (35, 85, false)]
+        {
             assert_eq!(calendar.observe(UnixMillis(now * 1000), WallTime(wall * 1000)), is_step);
         }
         let running = |wall: i64| calendar.to_running(WallTime(wall * 1000), UnixMillis(40_000)).0 / 1000;

@@ -14,6 +14,9 @@ use crate::tasks::{Writes, tick};
 use crate::{clock, error_chain, random};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Lets the other tasks of a tick queue their messages first. In a simulation, it also keeps real sockets from
+/// reordering those tasks.
+const TICK_OFFSET: Duration = Duration::from_millis(117);
 
 pub(super) async fn run(context: Context) {
     let (mut passes, mut busy, mut writes) = (JoinSet::new(), HashMap::new(), Writes::of(&context.store));
@@ -22,6 +25,7 @@ pub(super) async fn run(context: Context) {
             writes.next().await;
         }
         tick(POLL_INTERVAL).await;
+        tokio::time::sleep(TICK_OFFSET).await;
         while let Some(ended) = passes.try_join_next_with_id() {
             busy.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
         }

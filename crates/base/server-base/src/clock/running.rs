@@ -124,6 +124,7 @@ pub(crate) async fn run(store: Store) {
         }
     };
     tokio::select! {
+        biased;
         () = ticks => {}
         () = save(&store) => {}
     }
@@ -144,6 +145,7 @@ async fn save(store: &Store) {
             }
         };
         tokio::select! {
+            biased;
             () = tick(wait) => {}
             _ = steps.changed() => {}
         }

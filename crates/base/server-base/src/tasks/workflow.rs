@@ -53,6 +53,7 @@ pub async fn run<W: Workflow>(mut workflow: W, store: &Store, mut changed: watch
             }
         };
         tokio::select! {
+            biased;
             Ok(()) = changed.changed() => {}
             () = due => {}
         }
