@@ -113,6 +113,8 @@ bench: ## Run the benchmarks against opamp-go, nginx, docker run and other basel
 	  echo && $(TARGET)/release/muster bench list $(filter --quick,$(ARGS)); \
 	  echo && interop/build go && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_supervisor.py $(filter --quick,$(ARGS)); \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_preview.py $(filter --quick,$(ARGS)); \
+	  echo && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_comparison.py; \
+	  echo && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_idle_server.py $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts --mesh --hosts 300 --projects 20 $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench growth $(filter --quick,$(ARGS)); \

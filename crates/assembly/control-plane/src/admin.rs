@@ -4,7 +4,6 @@ pub(crate) mod migrate;
 
 use std::path::Path;
 
-use server_base::clock;
 use server_base::secrets::{KeyError, MasterKey};
 use store::{AuditEntry, Expected, StoreError, UserChange};
 
@@ -53,14 +52,16 @@ pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -
     if !user.is_local() {
         return Err(ResetError::NotLocal(name.to_owned()));
     }
+    let store::clock::Reading { now, calendar } = store.opened_at().clone();
+    store.save_clock(now, Some(calendar)).await?;
     if !store.password_login().await? {
-        let entry = AuditEntry::system(clock::now(), "password-login.set", "password-login");
+        let entry = AuditEntry::system(now, "password-login.set", "password-login");
         store.set_password_login(true, entry).await?;
     }
     let (password, hash) = new_password().await?;
     // The store ends the user's sessions in the same transaction. A reset also re-enables the user.
     let change = UserChange { password_hash: Some(hash), disabled: Some(false), ..UserChange::default() };
-    let entry = AuditEntry::system(clock::now(), "user.reset-login", format!("user/{name}"));
+    let entry = AuditEntry::system(now, "user.reset-login", format!("user/{name}"));
     store.change_user(name, change, Expected::Any, entry.clone()).await?;
     store.remove_totp(user.id, AuditEntry { action: "user.disable-totp", ..entry }).await?;
     tokio::task::spawn_blocking(move || store.close()).await.ok();

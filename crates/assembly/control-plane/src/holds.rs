@@ -18,6 +18,7 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
 use server_base::lock;
+use server_base::tasks::Writes;
 use store::history::HistoryState;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -67,12 +68,15 @@ pub(crate) fn start(context: &Context) {
 }
 
 async fn poll(context: Context) {
-    let mut ticks = server_base::tasks::every(POLL_INTERVAL);
+    let mut writes = Writes::of(&context.base.store);
     loop {
-        ticks.tick().await;
-        if let Err(error) = refresh(&context).await {
-            tracing::warn!("cannot list the holds: {}", error.detail());
+        match refresh(&context).await {
+            Ok(holds) if holds.is_empty() => writes.next().await,
+            Ok(_) => {}
+            Err(error) => tracing::warn!("cannot list the holds: {}", error.detail()),
         }
+        // A hold can begin shortly after the write that causes it.
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -197,22 +201,13 @@ async fn decide(
 }
 
 fn history_hold(state: &HistoryState) -> Option<Hold> {
-    let mut effects = vec![
+    let effects = [
         "Retention periods and expiries delete old backups, files, images, history and agents",
         "Git sources and image updates deploy again, and rollouts continue",
+        "Cron jobs also run for hosts that are held or have not reconnected, as the database defines them",
+        "Replicas of offline hosts start on other hosts",
     ];
-    let summary = if let Some(loss) = state.held_loss() {
-        effects.push("Cron jobs run again, as the database defines them");
-        effects.push("Replicas of offline hosts start on other hosts");
-        format!("Unattended changes are on hold, because {}.", loss.evidence)
-    } else {
-        let jump = state.held_jump()?;
-        let direction = if jump.offset_ms < 0 { "back" } else { "forward" };
-        let days = (jump.offset_ms.unsigned_abs() + 43_200_000) / 86_400_000;
-        format!(
-            "Unattended changes are on hold for a day, because the server's clock jumped {direction} by {days} days."
-        )
-    };
+    let summary = format!("Unattended changes are on hold, because {}.", state.held_loss()?.evidence);
     Some(Hold {
         kind: HoldKind::History,
         subject: "server".to_owned(),

@@ -81,7 +81,7 @@ impl Storage {
                 _ => {}
             }
         }
-        Ok(Store::open(self.options(OpenOptions::administer(self.database(), version)), clock::now())?)
+        Ok(Store::open(self.options(OpenOptions::administer(self.database(), version)), clock::wall())?)
     }
 
     /// Adds the database URL to `options`.

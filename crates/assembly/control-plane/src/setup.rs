@@ -9,7 +9,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use fleet_store::{NewCredential, Store};
-use model::{EnrolmentToken, Role, UnixMillis};
+use model::{EnrolmentToken, Role, WallTime};
 use server_base::auth::{HashError, hash_password};
 use server_base::blobs::backend::Backend;
 use server_base::blobs::claim::{self, ClaimError};
@@ -161,6 +161,7 @@ async fn initialize(
     key: Option<MasterKey>,
     backend: Backend,
 ) -> Result<Prepared, SetupError> {
+    clock::start(&store).await?;
     server_base::retention::initialize(&store).await?;
     let sealer = match key {
         Some(key) => Sealer::new(&key),
@@ -239,7 +240,7 @@ async fn open(config: &Config) -> Result<Store, SetupError> {
         blocks_caller: Simulation::current().is_some(),
         ..config.storage().options(OpenOptions::serve(config.database(), config.version.clone()))
     };
-    match blocking(move || Store::open(options, clock::now())).await? {
+    match blocking(move || Store::open(options, clock::wall())).await? {
         Err(StoreError::InUse { .. }) => Err(SetupError::InUse(config.data_dir.clone())),
         other => Ok(other?),
     }
@@ -316,7 +317,7 @@ async fn create_admin(store: &Store) -> Result<Option<String>, SetupError> {
 /// Returns when the data was restored from a backup, if ever. Agents may then have newer state than the server.
 async fn restore_time(store: &Store) -> Result<Option<String>, SetupError> {
     let read =
-        |text: Option<String>| text.and_then(|text| text.parse().ok()).map(UnixMillis).map(clock::rfc3339);
+        |text: Option<String>| text.and_then(|text| text.parse().ok()).map(WallTime).map(clock::rfc3339);
     let at = read(store.setting(RESTORED_AT).await?);
     let from = read(store.setting(RESTORED_FROM).await?);
     if let (Some(at), Some(from)) = (&at, &from) {

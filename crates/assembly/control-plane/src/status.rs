@@ -36,7 +36,7 @@ async fn evaluate(context: Context) -> Result<Vec<Subject>, StoreError> {
         None => None,
     };
     let certificate = match &context.acme {
-        Some(_) => Stored::load(&context.base.store).await?.record.health(server_base::clock::now()),
+        Some(_) => Stored::load(&context.base.store).await?.record.health(server_base::clock::wall()),
         None => None,
     };
     let facts = Facts {

@@ -357,7 +357,9 @@ impl SimHost {
             match replicas.contains_key(id) {
                 true => {}
                 // A state in adoption mode removes nothing.
-                false if state.adopt => drop(replicas.insert(id.clone(), existing.clone())),
+                false if state.adopt && !state.retired_replica_ids.contains(&existing.replica_id) => {
+                    drop(replicas.insert(id.clone(), existing.clone()))
+                }
                 false => removed.push(existing.replica_id.clone()),
             }
         }

@@ -9,7 +9,7 @@ use hosting_core::domains::Ingress;
 use hosting_core::domains::certificates::{new_id, seal};
 use hosting_model::hosting::ingress::{Certificate, Order};
 use ingress::acme::renewal;
-use model::UnixMillis;
+use model::WallTime;
 use scheduler::certificates::{failed, renew_at, unobtainable};
 use server_base::{Context, clock};
 use sha2::{Digest, Sha256};
@@ -23,8 +23,6 @@ use crate::config::AcmeConfig;
 
 /// The wait after an attempt whose result could not be stored.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_mins(10);
-/// No backoff is longer, unless the clock was ahead.
-const MAX_BACKOFF: Duration = Duration::from_hours(8 * 24);
 /// How often the CA is asked when to renew.
 const RENEWAL_INFO_INTERVAL: Duration = Duration::from_hours(6);
 
@@ -69,8 +67,9 @@ impl Orders {
         let record = &mut stored.record;
         self.refresh(record, config, &acme).await;
         let now = clock::now();
-        let is_due = record.certificate.as_ref().is_none_or(|it| renew_at(it, &acme.directory_url) <= now);
-        if !is_due || !record.order.due_at.is_due(now, MAX_BACKOFF) {
+        let is_due =
+            record.certificate.as_ref().is_none_or(|it| renew_at(it, &acme.directory_url) <= clock::wall());
+        if !is_due || now < record.order.due_at {
             return Ok(stored.save(&context.store, None).await.map(drop)?);
         }
         record.thumbprint = Some(thumbprint.clone());
@@ -125,7 +124,7 @@ impl Orders {
             self.renewal_info_at = Some(Instant::now() + RENEWAL_INFO_INTERVAL);
             let identifier = renewal::identifier(&certificate.chain_pem).unwrap_or_default();
             if let Ok(Some(window)) = renewal::window(&acme.directory_url, &acme.ca_pem, &identifier).await {
-                certificate.suggested_renewal = Some(UnixMillis(window.start.midpoint(window.end) * 1000));
+                certificate.suggested_renewal = Some(WallTime(window.start.midpoint(window.end) * 1000));
             }
         }
     }

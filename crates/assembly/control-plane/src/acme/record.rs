@@ -1,7 +1,7 @@
 //! The stored state of the public certificate, which the leader writes, and other servers and `doctor` read.
 
 use hosting_model::hosting::ingress::{Certificate, Order};
-use model::UnixMillis;
+use model::WallTime;
 use serde::{Deserialize, Serialize};
 use server_base::clock::{self, rfc3339};
 use store::{SealedSecret, Store, StoreError};
@@ -44,7 +44,7 @@ impl Record {
     }
 
     /// `None` while `--acme` is off.
-    pub(crate) fn health(&self, now: UnixMillis) -> Option<Health> {
+    pub(crate) fn health(&self, now: WallTime) -> Option<Health> {
         let url = self.url.as_ref()?;
         let expiry = self.certificate.as_ref().map(|it| it.not_after);
         let retry = match self.thumbprint {
@@ -107,6 +107,7 @@ pub(crate) async fn disable(store: &Store) -> Result<(), StoreError> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]
@@ -117,14 +118,14 @@ mod tests {
             chain_pem: String::new(),
             issuer: String::new(),
             acme_directory: None,
-            not_before: UnixMillis(0),
-            not_after: UnixMillis(10),
-            created_at: UnixMillis(0),
+            not_before: WallTime(0),
+            not_after: WallTime(10),
+            created_at: WallTime(0),
             suggested_renewal: None,
         };
         let mut record = Record::parse(Some("damaged"));
         let health = |record: &Record, now| {
-            Record::parse(Some(&serde_json::to_string(record).unwrap())).health(UnixMillis(now))
+            Record::parse(Some(&serde_json::to_string(record).unwrap())).health(WallTime(now))
         };
         assert_eq!(health(&record, 5), None);
         record.url = Some("https://a.test".to_owned());

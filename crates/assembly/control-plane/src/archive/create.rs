@@ -92,7 +92,7 @@ fn write_archive(
     }
     let manifest = Manifest {
         format: FORMAT,
-        made_at: clock::now().0,
+        made_at: clock::wall().0,
         build: build.to_owned(),
         schema: copy.schema(),
         key_id: copy.setting(KEY_ID)?,

@@ -25,7 +25,7 @@ pub fn go_back(copy: &Path, data_dir: &Path) -> Result<PathBuf, ArchiveError> {
     let database = data_dir.join(DATABASE);
     let owner = fs::metadata(&database).map_err(|_| ArchiveError::OnlyDatabase(copy.to_owned()))?;
     let made_at = fs::metadata(copy).and_then(|it| it.modified()).map_err(file_error("read", copy))?;
-    let now = clock::now();
+    let now = clock::wall();
     let staged = data_dir.join(format!("{DATABASE}.restoring-{}", now.0));
     let kept = data_dir.join(format!("{DATABASE}.replaced-{}", now.0));
     let replace = || -> Result<(), ArchiveError> {

@@ -47,7 +47,7 @@ pub(super) fn run(options: &DoctorOptions) -> Vec<Finding> {
 pub(super) fn check_public(record: Option<&str>) -> Option<Finding> {
     let check = "public certificate";
     let advice = "the server retries by itself, and sooner after a restart; its other ports are not affected";
-    Some(match Record::parse(record).health(server_base::clock::now())? {
+    Some(match Record::parse(record).health(server_base::clock::wall())? {
         Health::Valid(text) => Finding::ok(check, text),
         Health::Pending(text) => Finding::warning(check, text, "run this again in a minute"),
         Health::Expiring(text) => Finding::warning(check, text, advice),

@@ -27,7 +27,7 @@ pub(super) async fn check(config: &Config, url: &DatabaseUrl) -> Result<MasterKe
         .into());
     }
     let options = storage.options(OpenOptions::administer(storage.database(), config.version.clone()));
-    let store = blocking(move || Store::open(options, server_base::clock::now())).await??;
+    let store = blocking(move || Store::open(options, server_base::clock::wall())).await??;
     let expected = async {
         store.swap_setting(KEY_ID, None, key.id().to_owned(), None).await?;
         store.setting(KEY_ID).await

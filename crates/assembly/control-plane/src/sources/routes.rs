@@ -104,7 +104,7 @@ async fn set(
         credentials.hook_secret = hex::encode(random::bytes::<32>().map_err(|it| ApiError::internal(&it))?);
         saved.secret = Some(credentials.hook_secret.clone());
     }
-    let version = old.as_ref().map_or(0, |it| it.row.version + 1).max(clock::now().0);
+    let version = old.as_ref().map_or(0, |it| it.row.version + 1).max(clock::wall().0);
     let old = old.filter(|it| it.settings.project == *project);
     let scope = scope::choose(&sources, &new, old.as_ref()).await?;
     let app = new.app.take().or_else(|| Some(old.as_ref()?.app.clone())).filter(|it| *it != App::default());

@@ -107,7 +107,7 @@ pub(super) async fn write_store(dir: &Path, sql: &str) {
     // A simulated clock would run on while the write is awaited.
     let options =
         OpenOptions { blocks_caller: true, ..OpenOptions::administer(dir.join("muster.db"), "test") };
-    let (store, sql) = (Store::open(options, clock::now()).unwrap(), sql.to_owned());
+    let (store, sql) = (Store::open(options, clock::wall()).unwrap(), sql.to_owned());
     store.write(Durability::Durable, 1, move |db| Ok(db.conn.execute_batch(&sql)?)).await.unwrap();
     store.close();
 }

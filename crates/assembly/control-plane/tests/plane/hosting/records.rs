@@ -8,6 +8,7 @@ use control_plane::config::Storage;
 use host_proto::join::JoinResponse;
 use host_proto::message::Facts;
 use serde_json::{Value, json};
+use server_base::clock;
 use tempfile::TempDir;
 use testkit::sim_host::SimHostState;
 use testkit::{HelloOptions, Machine, Operator, SimHost, until, until_async};
@@ -211,6 +212,58 @@ async fn a_project_that_was_changed_in_both_histories_stays_held_and_teams_see_n
     assert!(
         !json!(seen).to_string().contains("shop") && site.get("/holds").await.to_string().contains("shop/db")
     );
+}
+
+#[tokio::test]
+async fn a_conflict_in_one_project_does_not_keep_another_on_its_host_from_updating() {
+    let site = Site::start().await;
+    site.deploy("blog", files(&app(1, "h1"))).await;
+    site.deploy("shop", files(&app(2, "h1"))).await;
+    let mut site = site.restore().await;
+    site.admin.call_ok("PATCH", "/projects/shop/variables", json!({ "variables": { "V": "1" } })).await;
+    site.assert_stays_held().await;
+    let before = site.containers();
+    site.deploy("blog", files(&app(2, "h1"))).await;
+    let after = site.containers();
+    assert_eq!((after.len(), after.iter().filter(|it| before.contains(it)).count()), (4, 3));
+    assert_eq!(site.get("/services/blog/db").await["state"], "running");
+    let plan = site.admin.call_ok("POST", "/projects/shop/plan", files(&app(3, "h1"))).await;
+    assert!(plan["refusals"].to_string().contains("after a server restore"), "{plan}");
+    let conflicting = site.get("/services/shop/db").await;
+    assert!(!conflicting["conditions"].to_string().contains("critical"), "{conflicting}");
+}
+
+#[tokio::test]
+async fn cron_jobs_and_failover_resume_once_the_hosts_match() {
+    let site = Site::start().await;
+    let job = "services: {web: {image: web, x-muster: {jobs: {report: {command: [a], schedule: '*/10 * * * * *'}}}}}";
+    site.deploy("blog", files(job)).await;
+    let mut site = site.restore().await;
+    site.reconnect([0, 1]).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let run = site.get("/jobs").await["items"][0]["last_run"].take();
+    assert!(run.is_object() && !run.to_string().contains("muster holds"), "{run}");
+    site.hosts[1].2.task.abort();
+    tokio::time::sleep(Duration::from_mins(10)).await;
+    assert_eq!(site.get("/audit?action=host.failover").await["items"][0]["object"], "host/h2");
+    assert_eq!(site.holds().await, ["history:server"]);
+}
+
+#[tokio::test]
+async fn imported_projects_keep_their_dates_and_later_ones_get_the_present() {
+    let site = Site::start().await;
+    tokio::time::sleep(Duration::from_mins(5)).await;
+    site.deploy("blog", files(&app(1, "h1"))).await;
+    let date = async |site: &Site, name: &str| {
+        clock::parse(site.get(&format!("/projects/{name}")).await["created_at"].as_str().unwrap()).unwrap()
+    };
+    let before = [date(&site, "shop").await, date(&site, "blog").await];
+    let mut site = site.restore().await;
+    site.reconnect([0, 1]).await;
+    assert_eq!([date(&site, "shop").await, date(&site, "blog").await], before);
+    let now = clock::wall();
+    site.deploy("wiki", files(&app(1, "h1"))).await;
+    assert!(date(&site, "wiki").await.0.abs_diff(now.0) < 1000);
 }
 
 #[tokio::test]

@@ -92,9 +92,10 @@ impl Shop {
         ToServer::JobResult(TaskResult { id, log_size: 0, outcome: Outcome::default() })
     }
 
-    /// Moves the wall clock past a limit. The timers of replicas and watches move along, so they need a `sleep`.
+    /// Moves both clocks past a limit.
     async fn skip(&mut self, minutes: i64) {
         Simulation::install(clock::now_utc() + time::Duration::minutes(minutes), 2);
+        clock::catch_up(model::UnixMillis(clock::now().0 + minutes * 60_000));
         self.operator = first_admin(&self.server).await;
     }
 }

@@ -243,7 +243,7 @@ async fn an_entry_expires_by_running_time_once_its_host_is_online() {
     let deleted_at = tokio::time::Instant::now();
     delete_unused(&api).await;
     if Simulation::current().is_some() {
-        // Too small a step for the history hold, and longer than the retention.
+        // Longer than the retention.
         Simulation::install(clock::now_utc() + Duration::from_hours(6), 2);
     }
     until_trash(&api, "the expiry", <[Value]>::is_empty).await;
@@ -253,7 +253,7 @@ async fn an_entry_expires_by_running_time_once_its_host_is_online() {
     let id = delete_unused(&api).await;
     api.disconnect("h1", host).await;
     let is_due =
-        |it: &Value| it["expires_at"].as_str().and_then(clock::parse).is_none_or(|at| at <= clock::now());
+        |it: &Value| it["expires_at"].as_str().and_then(clock::parse).is_none_or(|at| at <= clock::wall());
     until_trash(&api, "the end of its time", |all| is_due(&all[0])).await;
     ok(&api, "POST", &format!("/trash/{id}/restore"), Value::Null).await;
     ok(&api, "DELETE", &format!("/volumes/{id}"), Value::Null).await;
