@@ -45,14 +45,14 @@ mod tests {
     #[test]
     fn mutations_are_repeatable_and_mix_only_related_scripts() {
         let corpus =
-            ["back-up-server\nwait 1s", "back-up-server\ncrash-server 1s", "accept-clock\nwait 1s", ""]
+            ["back-up-server\nwait 1s", "back-up-server\ncrash-server 1s", "release-history\nwait 1s", ""]
                 .map(|steps| format!("seed 1\n{steps}").parse::<Script>().unwrap());
         let steps = |seed| Script { seed: 0, ..Script::mutate(&corpus, seed).unwrap() }.to_string();
         let all: BTreeSet<_> = (0..100).map(steps).collect();
         assert_eq!(all, (0..100).map(steps).collect());
         assert!(all.len() > 50 && all.iter().all(|it| it.parse::<Script>().is_ok()));
         assert!(all.iter().any(|it| it.contains("crash-server") && it.contains("wait")));
-        assert!(!all.iter().any(|it| it.contains("accept-clock") && it.contains("server")));
+        assert!(!all.iter().any(|it| it.contains("release-history") && it.contains("server")));
         assert!(Script::mutate(&corpus[3..], 1).is_none());
     }
 }
