@@ -324,6 +324,10 @@ impl<H: Handler> Shared<H> {
         self.sockets().remove(&(Arc::as_ptr(outbox) as usize));
     }
 
+    pub(crate) fn socket_count(&self) -> usize {
+        self.sockets().len()
+    }
+
     fn open_sockets(&self) -> Vec<Arc<Outbox>> {
         self.sockets().values().filter_map(Weak::upgrade).collect()
     }

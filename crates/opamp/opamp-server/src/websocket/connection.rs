@@ -123,7 +123,7 @@ impl<H: Handler> Connection<H> {
         let shared = &channel.shared;
         let now = shared.clock.now();
         // 10% jitter, so that agents that connected together are not pinged together.
-        let jitter = 900 + (Arc::as_ptr(&outbox) as usize / 64 % 201) as u32;
+        let jitter = 900 + (shared.socket_count() * 73 % 201) as u32;
         let interval = shared.settings.ping_after.saturating_mul(jitter) / 1000;
         let liveness = Liveness::new(now, interval, shared.settings.missed_pings);
         let first = coalesce(now + interval, shared.settings.ping_after);
