@@ -52,6 +52,8 @@ pub(super) async fn start(
 ) -> Result<(StatusCode, Json<Backup>), ApiError> {
     caller.require(Role::Operator)?;
     require_no_host_access(&context.store, &caller, &request.project).await?;
+    // A schedule that was just deployed then counts this backup as its first.
+    declared::mirror(&context, &request.project).await?;
     let backup = backup::start(&context, request, caller.entry("backup.start", "volume"), false).await?;
     Ok((StatusCode::CREATED, Json(backup.view())))
 }
