@@ -198,8 +198,9 @@ const connecting = [
     await page.getByRole('button', { name: 'Create token' }).click();
     const line = page.getByText(/^export OPAMP_TOKEN=mst_/);
     await line.waitFor();
+    const [key] = (await line.filter({ hasText: '--package-key' }).textContent()).match(/RW\S{54}$/);
     const [text, ...install] = (await line.textContent()).split(' && ');
-    assert.equal(install.join(' && '), `${(await server.api('GET', '/supervisor/install')).command} --allow-samples`);
+    assert.equal(install.join(' && '), `${(await server.api('GET', '/supervisor/install')).command} --allow-samples --package-key ${key}`);
     await page.getByRole('tab', { name: 'Demo' }).click();
     await page.getByText('muster dev', { exact: true }).waitFor();
     await page.getByRole('tab', { name: 'Collector with extension' }).click();
@@ -223,7 +224,8 @@ const agentPage = [
     await page.getByText('CLI and API').click();
     await page.getByText(`muster agents show ${uidOf(3)}`).last().waitFor();
     server.agent(3).update({ healthy: true });
-    await page.getByText(/it is healthy/).waitFor();
+    await page.getByText(/; it needs attention/).waitFor();
+    await page.getByText(/its own metrics are not collected/).first().waitFor();
     await server.disconnectAgent(3);
     await page.getByText(/^Disconnected; it was last healthy/).waitFor();
   }],
