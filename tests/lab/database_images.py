@@ -22,7 +22,7 @@ from machines import Host
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = HERE.parents[1] / "interop" / ".cache" / "databases"
-POSTGRES_TOOLS = "initdb pg_ctl psql pg_dump pg_dumpall pg_restore pg_isready"
+POSTGRES_TOOLS = "initdb pg_ctl psql pg_dump pg_dumpall pg_restore pg_isready pg_basebackup pg_receivewal pgbench"
 MYSQL_CONFIG = """[client]
 socket = /run/mysqld/mysqld.sock
 [mysqld]
@@ -32,8 +32,8 @@ skip-name-resolve
 innodb-log-file-size = 16M
 """
 # By entry point.
-PORTS = {"postgres": 5432, "mysql": 3306, "mongo": 27017, "redis": 6379}
-HOMES = {"postgres": "/var/lib/postgresql", "mysql": "/var/lib/mysql", "mongo": "/data/db", "redis": "/data"}
+PORTS = {"postgres": 5432, "mysql": 3306, "mongo": 27017, "redis": 6379, "clickhouse": 9000}
+HOMES = {"postgres": "/var/lib/postgresql", "mysql": "/var/lib/mysql", "mongo": "/data/db", "redis": "/data", "clickhouse": "/var/lib/clickhouse"}
 LOCALE = "/usr/lib/locale/C.utf8"
 # A few zones are enough for MySQL's time zone tables.
 ZONES = "share/zoneinfo/Etc"
@@ -86,6 +86,15 @@ IMAGES = {
     "redis:7": Image("redis-server redis-tools libjemalloc2 liblzf1 libatomic1", "redis", "redis", "redis-server redis-cli", ("/data",)),
     "valkey:9": Image("valkey-server=9", "redis", "valkey", "valkey-server valkey-cli", ("/data",)),
     "mongo:8": Image("mongodb=8 mongo-tools", "mongo", "mongodb", "mongod mongodump mongorestore mongoimport mongoexport", ("/data/db", "/data/configdb")),
+    # A version whose package has a shell, which replica sets need.
+    "mongo:5": Image("mongodb=5.3 mongo-tools", "mongo", "mongodb", "mongod mongo mongodump mongorestore mongoimport mongoexport", ("/data/db", "/data/configdb")),
+    "clickhouse-server:18": Image(
+        "clickhouse-server clickhouse-client clickhouse-common libboost-filesystem1.74.0 libboost-program-options1.74.0 libcapnp-0.9.2 libcctz2 "
+        "libcpuinfo0 libdouble-conversion3 libfarmhash0 libicu72 libjemalloc2 libltdl7 libmariadb3 libmetrohash1 libodbc2 libpcre3 librdkafka1 "
+        "libre2-9 libreadline8 libsasl2-2 libexpat1 tzdata "
+        + " ".join(f"libpoco{it}80" for it in ("crypto", "data", "dataodbc", "foundation", "json", "mongodb", "net", "netssl", "util", "xml")),
+        "clickhouse", "clickhouse", "clickhouse-server clickhouse-client", ("/var/lib/clickhouse",), f"usr/{ZONES}", ("TZ=Etc/UTC",),
+    ),
 }
 
 
@@ -97,7 +106,7 @@ def unready() -> str | None:
 def load(lab: Lab, *names: str, hosts: Sequence[Host] | None = None) -> None:
     """Puts `lab/NAME` into the engines, for names such as `postgres:17`."""
     # Each MongoDB volume starts with a large journal, and the server builds no index with less than 500 MB free.
-    if "mongo:8" in names:
+    if any(it.startswith("mongo") for it in names):
         for host in hosts or lab.hosts():
             wire.run("mount", "-o", "remount,size=5g", str(host.folder / "disk"))
     for name in names:

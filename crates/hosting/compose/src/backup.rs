@@ -2,15 +2,19 @@
 
 use hosting_model::schedule::{InvalidSchedule, Schedule};
 use hosting_model::service::backup::{
-    BACKUP_HOUR, BackupPolicy, BackupSpec, MAX_COMMAND_BYTES, MAX_KEPT, Mode, RestoreTestSpec, Retention,
-    TEST_HOUR, expand_schedule,
+    BACKUP_HOUR, BackupPolicy, BackupSpec, CONTINUOUS, DEFAULT_MAX_LOG_MIB, MAX_COMMAND_BYTES, MAX_KEPT,
+    Mode, RestoreTestSpec, Retention, TEST_HOUR, expand_schedule,
 };
 
 use super::jobs::parse_choice;
 use super::problem::Problems;
 use super::walk::{Cursor, quoted};
 
-const KEYS: [&str; 9] = [
+/// The values of `max_log`.
+const MAX_LOG_MIB: std::ops::RangeInclusive<u32> = 32..=1 << 20;
+const KEYS: [&str; 11] = [
+    "base_schedule",
+    "max_log",
     "exclude",
     "schedule",
     "timezone",
@@ -36,6 +40,8 @@ pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<Back
         options(&cursor, &mut spec, problems);
     } else if cursor.is_off() {
         return Some(BackupPolicy::Off);
+    } else if is_continuous(&cursor) {
+        spec.max_log_mib = Some(DEFAULT_MAX_LOG_MIB);
     } else {
         spec.cron = schedule(&cursor, "daily", BACKUP_HOUR, problems)?;
     }
@@ -50,7 +56,9 @@ fn option(cursor: &Cursor, key: &str) -> Option<Cursor> {
 fn options(cursor: &Cursor, spec: &mut BackupSpec, problems: &mut Problems<'_>) {
     cursor.check_keys(&KEYS, problems);
     let get = |key| option(cursor, key);
-    if let Some(cron) = get("schedule").and_then(|it| schedule(&it, "daily", BACKUP_HOUR, problems)) {
+    spec.max_log_mib = max_log_mib(cursor, problems);
+    let cron = get(if spec.max_log_mib.is_some() { "base_schedule" } else { "schedule" });
+    if let Some(cron) = cron.and_then(|it| schedule(&it, "daily", BACKUP_HOUR, problems)) {
         spec.cron = cron;
     }
     if let Some(value) = get("timezone") {
@@ -76,6 +84,32 @@ fn options(cursor: &Cursor, spec: &mut BackupSpec, problems: &mut Problems<'_>) 
         spec.exclude.extend(item.text(problems).map(|it| it.trim_end_matches('/').to_owned()));
     }
     spec.restore_test = get("restore_test").map(|it| restore_test(&it, problems)).unwrap_or_default();
+}
+
+fn is_continuous(cursor: &Cursor) -> bool {
+    cursor.node.text() == Some(CONTINUOUS)
+}
+
+/// `None` unless the schedule is `continuous`.
+fn max_log_mib(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<u32> {
+    let get = |key| option(cursor, key);
+    if !get("schedule").is_some_and(|it| is_continuous(&it)) {
+        for value in ["base_schedule", "max_log"].into_iter().filter_map(get) {
+            problems.error(&value, "applies only to schedule: continuous");
+        }
+        return None;
+    }
+    for value in ["mode", "dump_command"].into_iter().filter_map(get) {
+        problems.error(&value, "does not apply to schedule: continuous");
+    }
+    let chosen = get("max_log").and_then(|value| {
+        let mib = u32::try_from(value.bytes(problems)? >> 20).ok().filter(|it| MAX_LOG_MIB.contains(it));
+        if mib.is_none() {
+            problems.error(&value, "must be from 32mb to 1024gb");
+        }
+        mib
+    });
+    Some(chosen.unwrap_or(DEFAULT_MAX_LOG_MIB))
 }
 
 /// A cron expression from one, from a word such as `daily`, or from `true`, which stands for `default`.

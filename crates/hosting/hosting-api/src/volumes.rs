@@ -47,7 +47,7 @@ pub struct HostVolume {
     /// Its most recent backup, in any state.
     #[schema(required)]
     pub last_backup: Option<Backup>,
-    /// When its most recent successful backup started, RFC 3339.
+    /// When its most recent successful backup started, or the end of its log, RFC 3339.
     #[schema(required)]
     pub last_success_at: Option<String>,
     /// The database that Muster can dump from it, such as `PostgreSQL`.
@@ -62,6 +62,34 @@ pub struct HostVolume {
     /// Whether it exists, has one writer and is backed up, the worst first.
     #[serde(default)]
     pub conditions: Vec<Condition>,
+    /// The periods in which continuous backups can restore any time, the oldest first.
+    #[serde(default)]
+    pub restorable_periods: Vec<RestorablePeriod>,
+}
+
+/// The times from one to another, RFC 3339, by the database's clock.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestorablePeriod {
+    /// The first time.
+    pub from: String,
+    /// The last time.
+    pub until: String,
+}
+
+/// What a continuous backup has at its target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub enum ContinuousPart {
+    /// A base backup, and the log that follows it.
+    Base {
+        /// The size of the log before compression.
+        log_bytes: u64,
+    },
+    /// A place in the log of a base. It has no file.
+    RestorePoint {
+        /// The base's ID.
+        base: String,
+    },
 }
 
 /// How a backup gets consistent data.
@@ -165,6 +193,12 @@ pub struct Backup {
     /// The deployment that it was taken before.
     #[serde(default)]
     pub deployment: Option<String>,
+    /// Set if it belongs to a continuous backup.
+    #[serde(default)]
+    pub continuous: Option<ContinuousPart>,
+    /// The time that restoring it returns to, RFC 3339: when it started, or the end of its log.
+    #[serde(default)]
+    pub restores_to: Option<String>,
     /// Whether a schedule started it. Retention applies only to those.
     pub scheduled: bool,
     /// Who started it.
@@ -292,6 +326,9 @@ pub struct BackupSchedule {
     /// When the latest backup is tested.
     #[serde(default)]
     pub restore_test: Option<RestoreTestSchedule>,
+    /// Whether the log is streamed, and `cron` schedules the bases.
+    #[serde(default)]
+    pub continuous: bool,
     /// When the next backup starts, RFC 3339.
     #[schema(required)]
     pub next_at: Option<String>,
@@ -314,6 +351,9 @@ pub struct NewRestore {
     pub empty_volumes: bool,
     /// Overrides the command that loads a dump.
     pub restore_command: Option<String>,
+    /// Restore the volumes of `backups` to this time, RFC 3339, from whichever of their continuous backups covers it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
     /// Check the request and return the plan, and change nothing.
     pub dry_run: bool,
 }

@@ -4,6 +4,7 @@
 mod busy;
 mod context;
 mod copies;
+mod lost_hosts;
 mod moves;
 pub mod recovery;
 mod restore_tests;
@@ -84,6 +85,7 @@ impl Runtime {
         base.supervise("recovery", &context, recovery::run);
         base.supervise("trash", &context, trash::run);
         base.supervise("volume backups", &context, volumes::run);
+        base.supervise("continuous backups", &context, volumes::continuous::run);
         base.supervise("restore tests", &context, restore_tests::run);
         base.supervise("data steps", &context, undo::run);
         base.supervise("isolated copies", &context, copies::run);

@@ -2,12 +2,13 @@
 //! that to the target and reads it back. A restore fills new volumes and then switches services to them.
 //!
 //! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`restore`], [`schedule`], [`retention`],
-//! [`declared`], [`method`], [`manifest`], [`scan`], [`tested`], [`conditions`].
+//! [`declared`], [`method`], [`manifest`], [`scan`], [`tested`], [`conditions`], [`continuous`].
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
 
 pub(crate) mod backup;
 mod conditions;
+pub(crate) mod continuous;
 pub(crate) mod declared;
 mod manifest;
 mod method;
@@ -31,6 +32,7 @@ use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
 pub(crate) use conditions::{Protection, watch};
 use host_proto::id::{HostId, TaskId};
+use host_proto::limits::MAX_TEXT_CHARS;
 use host_proto::task::{JOBS, Job, JobKind, Outcome};
 use hosting_model::hosting::{ProjectSnapshot, Task};
 use hosting_store::backups::Filter;
@@ -74,6 +76,7 @@ pub(crate) struct Backups {
     creating_key: Mutex<()>,
 
     uploads: parts::Uploads,
+    log_locks: continuous::Locks,
 }
 
 impl Backups {
@@ -82,7 +85,14 @@ impl Backups {
         let directory = blobs.backend().path(DIRECTORY);
         let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
         let (changes, creating_key, uploads) = Default::default();
-        Self { directory, offsite_changed: tokio::sync::Notify::new(), changes, creating_key, uploads }
+        Self {
+            directory,
+            offsite_changed: tokio::sync::Notify::new(),
+            changes,
+            creating_key,
+            uploads,
+            log_locks: continuous::Locks::default(),
+        }
     }
 }
 
@@ -235,6 +245,15 @@ pub(crate) async fn outcome(context: &Context, id: &TaskId) -> Result<Option<Out
         .task(id.clone())
         .await?
         .map_or_else(|| Some(Outcome::failed("its task has expired")), |it| it.outcome))
+}
+
+/// The last line of a task's log.
+pub(crate) async fn last_line(context: &Context, task: TaskId) -> Result<Option<String>, StoreError> {
+    let size = context.store.task(task.clone()).await?.map_or(0, |it| it.log_size);
+    let bytes = context.store.task_log(task, size.saturating_sub(4096)).await?;
+    let mut line = String::from_utf8_lossy(&bytes).trim_end().lines().next_back().map(str::to_owned);
+    line.iter_mut().for_each(|it| host_proto::trim::sanitize_line(it, MAX_TEXT_CHARS));
+    Ok(line)
 }
 
 /// Returns the error message of a task that did not succeed.

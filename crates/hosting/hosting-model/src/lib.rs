@@ -9,6 +9,7 @@ pub mod lineage;
 pub mod schedule;
 pub mod service;
 pub mod states;
+pub mod wal;
 
 pub use service::image::ImageRef;
 pub use service::{ContainerSpec, ServiceSpec};

@@ -44,12 +44,14 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
         (before.rehearse != after.rehearse).then(|| format!("rehearse: {}", after.rehearse.as_str())),
     );
     lines.extend((before.backup != after.backup).then(|| {
-        match (before.backup_schedule(), after.backup_schedule()) {
-            (None, Some(new)) => format!("backup schedule {} added", new.cron),
-            (Some(old), None) => format!("backup schedule {} removed", old.cron),
-            (Some(old), Some(new)) if old.cron != new.cron => {
-                format!("backup schedule {} → {}", old.cron, new.cron)
-            }
+        let name = |it: &hosting_model::service::backup::BackupSpec| match it.max_log_mib {
+            Some(_) => format!("continuous (bases {})", it.cron),
+            None => it.cron.clone(),
+        };
+        match (before.backup_schedule().map(name), after.backup_schedule().map(name)) {
+            (None, Some(new)) => format!("backup schedule {new} added"),
+            (Some(old), None) => format!("backup schedule {old} removed"),
+            (Some(old), Some(new)) if old != new => format!("backup schedule {old} → {new}"),
             _ => "backup options".to_owned(),
         }
     }));

@@ -2,6 +2,7 @@
 //! is placed on the host that already has its volume. Hosts enforce the first rule using `sole_writer`.
 
 mod conditions;
+pub mod continuous;
 mod database;
 mod declared;
 pub mod directories;
@@ -16,7 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use conditions::{BackupRun, ScheduledBackups, VolumeHost, conditions};
 pub use database::{Database, is_database};
-pub use declared::{Declared, data_volumes, database_in, database_volume, declared, review_declarations};
+pub use declared::{
+    Declared, data_volumes, database_in, database_volume, declared, describe_backup, review_declarations,
+    review_stops,
+};
 pub use effects::{Effects, effects};
 use host_proto::desired::{VolumeKind, VolumeOrigin};
 use host_proto::id::{HostId, ServiceId};

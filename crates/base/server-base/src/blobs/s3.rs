@@ -204,6 +204,26 @@ impl Object {
         Ok(Self { client: Client::new(builder)?, path: key.into() })
     }
 
+    /// The object with a key below this one. It shares the connections.
+    #[must_use]
+    pub fn child(&self, key: &str) -> Self {
+        Self { client: self.client.clone(), path: format!("{}/{key}", self.path).into() }
+    }
+
+    /// Like [`Self::list`], without the requests for one directory directly under this key.
+    pub async fn list_except(&self, skipped: &str) -> io::Result<Vec<(String, u64)>> {
+        let top = self.client.s3.list_with_delimiter(Some(&self.path)).await.map_err(io_error)?;
+        let mut all: Vec<_> = top.objects.iter().filter_map(|it| self.relative(it)).collect();
+        let names = top.common_prefixes.iter().filter_map(|it| it.filename().map(str::to_owned));
+        let names: Vec<_> = names.filter(|it| it != skipped).collect();
+        let list = |name: String| async move { self.child(&name).list().await.map(|found| (name, found)) };
+        let mut lists = stream::iter(names).map(list).buffered(8);
+        while let Some((name, found)) = lists.try_next().await? {
+            all.extend(found.into_iter().map(|(key, size)| (format!("{name}/{key}"), size)));
+        }
+        Ok(all)
+    }
+
     /// Uploads bytes in one request.
     pub async fn put(&self, content: Vec<u8>) -> io::Result<()> {
         let content = &PutPayload::from(content);
@@ -261,12 +281,12 @@ impl Object {
 
     /// Lists the objects under this key, each as its relative key and size.
     pub async fn list(&self) -> io::Result<Vec<(String, u64)>> {
-        let relative = |it: object_store::ObjectMeta| {
-            let key = ObjectPath::from_iter(it.location.prefix_match(&self.path)?);
-            Some((key.to_string(), it.size))
-        };
         let listed = self.client.s3.list(Some(&self.path)).map_err(io_error);
-        listed.try_filter_map(|it| std::future::ready(Ok(relative(it)))).try_collect().await
+        listed.try_filter_map(|it| std::future::ready(Ok(self.relative(&it)))).try_collect().await
+    }
+
+    fn relative(&self, found: &object_store::ObjectMeta) -> Option<(String, u64)> {
+        Some((ObjectPath::from_iter(found.location.prefix_match(&self.path)?).to_string(), found.size))
     }
 
     /// Downloads the object or a non-empty range of it. An interrupted download resumes at its offset.

@@ -5,6 +5,7 @@ mod command;
 mod databases;
 pub(super) mod exchange;
 mod loader;
+mod replay;
 pub(super) mod sync;
 mod transfer;
 mod xattrs;
@@ -134,6 +135,11 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
             }
             Some(BackupLocation::Command { replica_id, command }) => {
                 load(task, item, replica_id, command).await?
+            }
+            Some(BackupLocation::Loader { replica_id, command }) if let Some(replay) = &item.replay => {
+                replay::prepare(task, replica_id, item, replay).await?;
+                let check = command::run(task, replica_id, command, tokio::io::empty(), tokio::io::sink());
+                loader::run(task, replica_id, check).await?;
             }
             Some(BackupLocation::Loader { replica_id, command }) => {
                 loader::run(task, replica_id, load(task, item, replica_id, command)).await?;

@@ -6,7 +6,9 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bollard::models::ContainerSummary;
-use bollard::query_parameters::{ListContainersOptions, StartContainerOptions, StopContainerOptions};
+use bollard::query_parameters::{
+    InspectContainerOptions, ListContainersOptions, StartContainerOptions, StopContainerOptions,
+};
 use host_proto::desired::{DesiredState, VolumeState};
 use host_proto::id::VolumeId;
 use host_proto::task::backup::{BackupLocation, Directory};
@@ -86,6 +88,21 @@ impl Engine {
             )));
         }
         Ok((volume.mountpoint.into(), self.owns(&volume.labels)))
+    }
+
+    /// The path in a container's variable, relative to where it mounts a volume. `None` if it is not in that volume.
+    pub async fn path_in_volume(
+        &self,
+        container: &str,
+        variable: &str,
+        volume: &str,
+    ) -> Result<Option<PathBuf>, StepError> {
+        let call = self.docker.inspect_container(container, None::<InspectContainerOptions>);
+        let found = with_timeout(TIMEOUT, "inspect", call).await?;
+        let env = found.config.and_then(|it| it.env).unwrap_or_default();
+        let path = env.iter().find_map(|it| it.strip_prefix(variable)?.strip_prefix('=')).map(Path::new);
+        let mut mounts = found.mounts.iter().flatten().filter(|it| it.name.as_deref() == Some(volume));
+        Ok(mounts.find_map(|it| Some(path?.strip_prefix(it.destination.as_ref()?).ok()?.to_owned())))
     }
 
     fn owns(&self, labels: &HashMap<String, String>) -> bool {

@@ -21,6 +21,8 @@ pub const XATTRS: &str = "xattrs";
 pub const DIRECTORIES: &str = "backup_directories";
 /// The feature of an agent that restores into a [`BackupLocation::Loader`].
 pub const LOADERS: &str = "restore_loaders";
+/// The feature of an agent that restores an item with a [`Replay`].
+pub const REPLAY: &str = "log_replay";
 /// Ends the error of a backup whose volume has no files. It is part of the protocol.
 pub const EMPTY_VOLUME: &str = "it is empty";
 
@@ -48,6 +50,23 @@ pub struct RestoreItem {
     pub digest: String,
     /// Where to write. Without it, the backup is only verified.
     pub into: Option<BackupLocation>,
+    /// Set for a base backup of PostgreSQL. `into` is then a loader, whose command gets no input.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replay>,
+}
+
+/// Unpack a base backup into the loader's `PGDATA` before it starts, with the write-ahead log that follows the base.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct Replay {
+    /// The engine's name for the new volume.
+    pub volume: String,
+    /// The log is fetched like a backup with this ID.
+    pub log_id: String,
+    /// Its size after decompression.
+    pub log_bytes: u64,
+    /// Lines to append to `postgresql.auto.conf`.
+    pub settings: String,
 }
 
 /// Where the data of a backup is on a host.

@@ -13,7 +13,8 @@ use hosting_api::Client;
 use hosting_api::client::plans::Change;
 use hosting_api::services::Plan;
 use hosting_api::volumes::{
-    Backup, BackupMode, BackupOptions, BackupRetention, HostVolume, RestoreTestSchedule, SetBackupSchedule,
+    Backup, BackupMode, BackupOptions, BackupRetention, ContinuousPart, HostVolume, RestoreTestSchedule,
+    SetBackupSchedule,
 };
 
 use super::{or_dash, plans, trash};
@@ -117,7 +118,9 @@ async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<
             format!("{}{}", sanitize(&it.host), if it.host_online { "" } else { " (offline)" }),
             sanitize(&it.state).replace('_', " "),
             sanitize(&conditions::cell(&it.conditions)),
-            or_dash(it.schedule.as_ref().map(|it| it.cron.as_str())),
+            or_dash(
+                it.schedule.as_ref().map(|it| if it.continuous { "continuous" } else { it.cron.as_str() }),
+            ),
             format!(
                 "{}{}",
                 it.last_success_at.as_deref().map_or_else(|| "never".to_owned(), format_time),
@@ -143,12 +146,28 @@ async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<
 async fn backups(client: &Client, filter: Option<&str>, format: Format) -> Result<(), Failure> {
     let (project, volume) = split_filter(filter);
     let list = client.backups(project, volume).await?;
+    let mut periods = String::new();
+    if list.items.iter().any(|it| it.continuous.is_some()) {
+        // The project may be gone.
+        let volumes = client.volumes(project).await.unwrap_or_default().items;
+        periods.extend(
+            volumes
+                .iter()
+                .filter(|it| volume.is_none_or(|name| it.name == name))
+                .filter_map(restorable_periods),
+        );
+    }
     let row = |it: &Backup| {
         vec![
             sanitize(&it.id),
             sanitize(&format!("{}/{}", it.project, it.volume)),
             format_time(&it.created_at),
-            it.mode.as_str().to_owned(),
+            match it.continuous {
+                Some(ContinuousPart::Base { .. }) => "base and log",
+                Some(ContinuousPart::RestorePoint { .. }) => "restore point",
+                None => it.mode.as_str(),
+            }
+            .to_owned(),
             sanitize(&it.target),
             it.size_bytes.map_or_else(|| "-".to_owned(), bytes),
             sanitize(
@@ -163,12 +182,22 @@ async fn backups(client: &Client, filter: Option<&str>, format: Format) -> Resul
     };
     let table = || match list.items.is_empty() {
         true => "No backups. Take one: muster volumes backup PROJECT/VOLUME".to_owned(),
-        false => output::table(
-            &["id", "volume", "started", "mode", "target", "size", "state"],
-            list.items.iter().map(row),
-        ),
+        false => {
+            output::table(
+                &["id", "volume", "started", "mode", "target", "size", "state"],
+                list.items.iter().map(row),
+            ) + &periods
+        }
     };
     output::value(format, &list, table, || list.items.iter().map(|it| it.id.clone()).collect())
+}
+
+fn restorable_periods(volume: &HostVolume) -> Option<String> {
+    let lines =
+        volume.restorable_periods.iter().map(|it| sanitize(&format!("from {} to {}", it.from, it.until)));
+    let lines = lines.collect::<Vec<_>>().join(", and after a gap\n  ");
+    let name = sanitize(&format!("{}/{}", volume.project, volume.name));
+    (!lines.is_empty()).then(|| format!("\n\nmuster volumes restore {name} --at takes any time\n  {lines}"))
 }
 
 async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure> {

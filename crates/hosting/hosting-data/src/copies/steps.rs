@@ -6,7 +6,6 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use host_proto::Secret;
 use host_proto::id::TaskId;
-use host_proto::limits::MAX_TEXT_CHARS;
 use host_proto::task::{EXEC_JOBS, Job, JobKind};
 use hosting_model::hosting::copy::{CopyLayout, CopyRecord, CopyState, CopyStep, Purpose};
 use hosting_model::hosting::{Deployment, DeploymentState, ItemOutcome, ProjectSnapshot, Task, TaskKind};
@@ -246,7 +245,7 @@ impl Run<'_> {
             None => Next::Wait,
             Some(Some(reason)) => Next::Fail(format!("the check failed: {reason}")),
             Some(None) => {
-                self.record.output = last_line(self.context, task).await?;
+                self.record.output = volumes::last_line(self.context, task).await?;
                 Next::Pass
             }
         })
@@ -275,12 +274,4 @@ impl Run<'_> {
             .await?;
         Ok(id)
     }
-}
-
-async fn last_line(context: &Context, task: TaskId) -> Result<Option<String>, StoreError> {
-    let size = context.store.task(task.clone()).await?.map_or(0, |it| it.log_size);
-    let bytes = context.store.task_log(task, size.saturating_sub(4096)).await?;
-    let mut line = String::from_utf8_lossy(&bytes).trim_end().lines().next_back().map(str::to_owned);
-    line.iter_mut().for_each(|it| host_proto::trim::sanitize_line(it, MAX_TEXT_CHARS));
-    Ok(line)
 }

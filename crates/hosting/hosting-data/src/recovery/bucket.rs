@@ -96,7 +96,7 @@ impl Bucket {
 
     /// Sizes by key, relative to `directory`.
     pub(super) async fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, String> {
-        let listed = self.object(directory)?.list().await;
+        let listed = self.object(directory)?.list_except(crate::volumes::continuous::folder::ROOT).await;
         Ok(listed
             .map_err(|error| format!("cannot list {}: {error}", self.target.location))?
             .into_iter()

@@ -1,7 +1,6 @@
 //! Brings data back after `muster recover`. A host that reconnects keeps what it has. When a new machine takes a host's
 //! place, the volumes with a backup are marked as lost, which keeps their services from starting empty, and are restored.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host_proto::desired::{VolumeKind, VolumeOrigin};
@@ -20,7 +19,6 @@ use scheduler::Presence;
 use scheduler::desired::engine_volume_name;
 use scheduler::restore::{REPLACED, base_name, users};
 use scheduler::storage::directories::{is_for_directory, with_directories};
-use serde::{Deserialize, Serialize};
 use server_base::http::problem::ApiError;
 use server_base::{clock, lock};
 use store::{AuditEntry, Expected};
@@ -28,26 +26,16 @@ use store::{AuditEntry, Expected};
 use super::rebuild::Handover;
 use super::{load, save};
 use crate::Context;
+use crate::lost_hosts::{PROGRESS, Progress};
 use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord, RestoreState};
 use crate::volumes::target::{TargetRecord, offsite_name};
-use crate::volumes::{backup, restore, scan};
+use crate::volumes::{backup, continuous, restore, scan};
 
-/// The setting that holds the [`Progress`].
-const PROGRESS: &str = "recovery";
 const AUTHOR: &str = "recovery";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TOKEN_LIFETIME: Duration = Duration::from_hours(24);
 /// A restart of the server or the host fails a restore, so it is tried again.
 const MAX_ATTEMPTS: usize = 3;
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Progress {
-    /// The hosts that have not been seen yet, each with the instance ID of its machine.
-    awaited: BTreeMap<HostId, String>,
-    /// The hosts whose new machine lacks data.
-    restoring: BTreeSet<HostId>,
-}
 
 fn audit_entry(action: &'static str, object: String) -> AuditEntry {
     let mut entry = AuditEntry::system(clock::now(), action, object);
@@ -200,6 +188,7 @@ async fn has_caught_up(context: &Context, is_scanned: &mut bool) -> Result<bool,
     if let Some(unverified) = backups.iter().find(|it| it.state == BackupState::Verifying) {
         return unverified.error.clone().map_or(Ok(false), |it| Err(ApiError::conflict(it)));
     }
+    continuous::measure_inherited(context).await?;
     let live = &context.services.live;
     let may_know_more = |host: &Host| {
         let has_records = host.adopting && live.supports(&host.id, host_proto::records::FEATURE);
@@ -257,11 +246,12 @@ async fn backups_of(context: &Context, snapshot: &ProjectSnapshot) -> Result<Vec
     let mut all: Vec<BackupRecord> =
         context.store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
     all.retain(|it| {
-        !it.temporary
+        it.point.is_none()
+            && !it.temporary
             && (it.is_restorable()
                 || (it.target != SERVER_TARGET && (it.file.is_some() || it.scanned_size.is_some())))
     });
-    all.sort_by_key(|it| std::cmp::Reverse(it.created_at));
+    all.sort_by_key(|it| std::cmp::Reverse(it.restores_to()));
     let placed = with_directories(snapshot);
     all.iter_mut().for_each(|it| it.volume = restore::destination(&placed, it));
     Ok(all)

@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use host_proto::id::HostId;
 use hosting_api::volumes::SetBackupTarget;
 use hosting_model::service::bind;
@@ -22,6 +23,7 @@ use super::RecoveryFile;
 use super::bucket::{Bucket, Index, IndexedVolume, ROOT, SUFFIX, blob_name, installation};
 use crate::space::format_bytes;
 use crate::volumes::backup::key_segment;
+use crate::volumes::continuous::folder::{self, Folder};
 use crate::volumes::{scan, target};
 
 const HANDOVER: &str = "recovery.json";
@@ -88,22 +90,39 @@ pub struct FoundVolume {
     pub backup: Option<(String, Duration, u64)>,
     /// Where the server had its latest backup.
     pub recorded: Option<String>,
+    /// The backup's ID if it is a base, with the end of its log.
+    log: Option<(String, WallTime)>,
 }
 
-fn find_volume(volume: &IndexedVolume, objects: &BTreeMap<String, u64>) -> FoundVolume {
+async fn find_volume(
+    bucket: &Bucket,
+    volume: &IndexedVolume,
+    objects: &BTreeMap<String, u64>,
+) -> Result<FoundVolume, String> {
     let is_relative = bind::is_directory(&volume.name) && !volume.name.starts_with('/');
     let names = [volume.name.as_str()].into_iter().chain(is_relative.then_some(bind::DATA_VOLUME));
     let backups = names.flat_map(|name| {
         let prefix = format!("{}/{}/", key_segment(&volume.project), key_segment(name));
         objects.range(prefix.clone()..).take_while(move |it| it.0.starts_with(&prefix))
     });
-    let latest = backups.filter_map(|(key, size)| Some((scan::from_key(key)?.created_at, key, *size))).max();
-    FoundVolume {
+    let backups: Vec<_> = backups.filter_map(|(key, size)| Some((scan::from_key(key)?, *size))).collect();
+    let mut latest =
+        backups.iter().max_by_key(|it| it.0.created_at).map(|it| (it, WallTime(it.0.created_at)));
+    let mut log = None;
+    if let Some(base) = backups.iter().filter(|it| it.0.log.is_some()).max_by_key(|it| it.0.created_at) {
+        let pieces = Folder::Bucket(bucket.object(&folder::key(&base.0.id))?).pieces().await?;
+        let until = pieces.iter().rev().find_map(|it| it.at);
+        if let Some(until) = until.filter(|it| Some(*it) > latest.map(|it| it.1)) {
+            (latest, log) = (Some((base, until)), Some((base.0.id.clone(), until)));
+        }
+    }
+    Ok(FoundVolume {
+        log,
         name: format!("{}/{}", volume.project, volume.name),
         host: volume.host.clone(),
-        backup: latest.map(|(at, key, size)| (key.clone(), clock::wall().since(WallTime(at)), size)),
+        backup: latest.map(|((backup, size), at)| (backup.key.clone(), clock::wall().since(at), *size)),
         recorded: volume.latest.clone(),
-    }
+    })
 }
 
 impl Found {
@@ -150,7 +169,10 @@ impl Found {
         if numbers(&index.version) > numbers(env!("CARGO_PKG_VERSION")) {
             return Err(format!("the backup needs muster {} or newer", index.version));
         }
-        let volumes = index.volumes.iter().map(|it| find_volume(it, &objects)).collect();
+        let mut volumes = Vec::new();
+        for volume in &index.volumes {
+            volumes.push(find_volume(&bucket, volume, &objects).await?);
+        }
         Ok(Self { bucket, index, installation, series: series.to_owned(), name: name.to_owned(), volumes })
     }
 
@@ -199,7 +221,18 @@ impl Found {
         for key in keys {
             problems.extend(self.bucket.get(&key, |it| io::copy(it, &mut io::sink())).await.err());
         }
+        for (base, until) in self.volumes.iter().filter_map(|it| it.log.as_ref()) {
+            problems
+                .extend(self.verify_log(base, *until).await.err().map(|it| format!("backup {base}: {it}")));
+        }
         problems
+    }
+
+    async fn verify_log(&self, base: &str, until: WallTime) -> Result<(), String> {
+        let folder = Folder::Bucket(self.bucket.object(&folder::key(base))?);
+        let (pieces, _) = folder.needed(until).await?;
+        let content = folder.read(pieces, self.bucket.identities.clone());
+        content.try_for_each(|_| async { Ok(()) }).await.map_err(describe)
     }
 
     /// Refuses a disk that lacks room for what is still to be fetched, and for the copy that the next backup makes.

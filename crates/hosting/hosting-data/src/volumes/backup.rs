@@ -1,40 +1,36 @@
-//! Backup lifecycle: running on a host, uploading until verified at the target (H56, H57), and deletion.
+//! Starts backups. [`progress`] follows them to their target, and [`deletion`] removes them.
 
+mod deletion;
+mod progress;
+
+pub(crate) use deletion::{delete, keep, mark_for_purge, purge};
 use host_proto::Secret;
 use host_proto::desired::VolumeKind;
 use host_proto::id::TaskId;
 use host_proto::report::ReplicaState;
+use host_proto::task::JobKind;
 use host_proto::task::backup::{Backup, BackupLocation, DIRECTORIES, XATTRS};
-use host_proto::task::{JobKind, Outcome};
 use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
-use hosting_model::dump;
 use hosting_model::hosting::{ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement};
 use hosting_model::service::backup::MAX_COMMAND_BYTES;
 use hosting_model::service::bind;
+use hosting_model::{dump, wal};
 use hosting_store::backups::Filter;
-use hosting_store::tasks::TaskWrite;
-use hosting_store::trash::{Deletion, Entry, Item, TrashedBackup};
 use model::WallTime;
-use model::alert::event::Event;
-use scheduler::Presence;
+pub(crate) use progress::{await_host, report_failure, transfer};
 use scheduler::restore::{RESTORING, base_name, users};
 use scheduler::storage::directories::{locate, with_directories};
 use scheduler::storage::{database_in, primary_copy};
 use serde_json::json;
 use server_base::blobs::location::BlobLocation;
-use server_base::blobs::s3::describe;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, StoreError};
 
 use super::records::{BackupRecord, BackupState, RestoreRecord, warnings};
-use super::target::{TargetRecord, remote};
-use super::{declared, invalid, method, notify_changed, scan, schedule, transfer};
+use super::target::TargetRecord;
+use super::{continuous, declared, invalid, method, notify_changed};
 use crate::Context;
-
-/// A dump of this size has content. An empty tar archive has 10 KiB.
-const MAX_EMPTY_DUMP_BYTES: u64 = 16 << 10;
-const RETRY: backoff::Exponential = backoff::Exponential::seconds(5, 15 * 60);
 
 /// Validates options and fills in their defaults, from the volume's schedule if it has one.
 pub(crate) fn resolve(options: BackupOptions, defaults: BackupOptions) -> Result<BackupOptions, ApiError> {
@@ -173,6 +169,9 @@ pub(crate) async fn start(
         request.options.mode = Some(BackupMode::Stop);
     }
     let mut backup = record(context, &request, &entry, scheduled)?;
+    if scheduled && backup.mode == BackupMode::Dump {
+        backup.log = continuous::new_log(context, &snapshot, volume).await?;
+    }
     backup.may_stop = !is_chosen && stops_if_needed(context, &snapshot, volume).await?;
     dispatch(context, &snapshot, &request, backup, entry).await
 }
@@ -184,6 +183,9 @@ pub(crate) async fn start_best(
     volume: &str,
     entry: AuditEntry,
 ) -> Result<String, ApiError> {
+    if let Some(point) = continuous::restore_point(context, (project, volume), &entry, false).await? {
+        return Ok(point.id);
+    }
     let _changes = context.backups.changes.lock().await;
     let snapshot = with_directories(&super::project(context, project).await?);
     let volume = find_volume(&snapshot, volume, Some(BackupMode::Dump))?;
@@ -217,6 +219,10 @@ pub(crate) async fn start_online(
     volume: &VolumePlacement,
     entry: AuditEntry,
 ) -> Result<Option<BackupRecord>, ApiError> {
+    let name = (snapshot.project.name.as_str(), volume.spec.name.as_str());
+    if let Some(point) = continuous::restore_point(context, name, &entry, true).await? {
+        return Ok(Some(point));
+    }
     let _changes = context.backups.changes.lock().await;
     let scheduled = scheduled_options(context, snapshot, volume).await?;
     let Some(options) = method::online(snapshot, volume, scheduled) else { return Ok(None) };
@@ -289,7 +295,8 @@ async fn dispatch(
         database_in(snapshot, &volume.spec.name).filter(|_| backup.mode == BackupMode::Dump && dump.is_none())
     {
         backup.engine = Some(database.engine);
-        dump = Some((database.dump_command(mount_point), Some(&service.name)));
+        let base = backup.log.as_ref().map(|it| wal::base_command(it.max_mib));
+        dump = Some((base.unwrap_or_else(|| database.dump_command(mount_point)), Some(&service.name)));
     }
     let source = match dump {
         None => files_of(context, snapshot, volume)?,
@@ -404,256 +411,15 @@ pub(crate) fn key_segment(text: &str) -> String {
 /// `PROJECT/VOLUME/TIME-ID.tar.zst.age`, which is enough to find a backup without the database.
 fn key(backup: &BackupRecord) -> String {
     let time = clock::rfc3339(WallTime(backup.created_at)).replace(['-', ':'], "");
-    let format = if backup.is_archive() { "tar" } else { "dump" };
+    let format = match backup.log {
+        Some(_) => "base",
+        None if backup.is_archive() => "tar",
+        None => "dump",
+    };
     format!(
         "{}/{}/{time:.15}Z-{}.{format}.zst.age",
         key_segment(&backup.project),
         key_segment(&backup.volume),
         backup.id
     )
-}
-
-/// Advances a running backup once its host has reported.
-pub(crate) async fn await_host(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
-    let Some((task, host)) = &backup.task else { return Ok(()) };
-    let outcome = match super::outcome(context, task).await? {
-        Some(outcome) => outcome,
-        None if backup.file.is_none() && context.services.live.presence(host) == Presence::Offline => {
-            context
-                .store
-                .write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now())
-                .await?;
-            Outcome::failed(format!("host {} went offline", backup.host))
-        }
-        None => return Ok(()),
-    };
-    let (digest, xattrs, failure) = (outcome.digest.clone(), outcome.xattrs, super::failure(outcome));
-    let failure = match failure {
-        None if backup.mode == BackupMode::Dump => reject_empty_dump(context, backup).await?,
-        failure => failure,
-    };
-    let finish = move |it: &mut BackupRecord| {
-        let was_running = it.state == BackupState::Running;
-        let received = it.file.as_ref().is_some_and(|it| Some(&it.content_digest) == digest.as_ref());
-        it.error = failure
-            .clone()
-            .or_else(|| (!received).then(|| "the server did not receive what the host sent".into()));
-        it.state = BackupState::Uploading;
-        it.xattrs = xattrs;
-        if it.error.is_some() {
-            it.state = BackupState::Failed;
-            it.file = None;
-            it.finished_at = Some(clock::now().0);
-        }
-        was_running
-    };
-    let changes = context.backups.changes.lock().await;
-    let Some(backup) = context.store.change_record(&backup.id, None, finish).await? else { return Ok(()) };
-    drop(changes);
-    if backup.state == BackupState::Failed {
-        let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
-        report_failure(context, &backup).await?;
-    }
-    notify_changed(context, &backup.project);
-    Ok(())
-}
-
-/// Returns why a dump whose command succeeded is no backup. A compressor writes a header even without input.
-async fn reject_empty_dump(context: &Context, backup: &BackupRecord) -> Result<Option<String>, ApiError> {
-    let (path, identity) = (context.backups.directory.join(&backup.key), super::identity(context).await?);
-    let start =
-        server_base::tasks::blocking(move || transfer::read_start(&path, &[identity], MAX_EMPTY_DUMP_BYTES));
-    Ok(match start.await.map_err(|error| ApiError::internal(&error))? {
-        Ok(start) if start.len() as u64 == MAX_EMPTY_DUMP_BYTES || !dump::is_empty(&start) => None,
-        Ok(_) => Some("the dump is empty; check the dump command with muster exec".to_owned()),
-        Err(error) => Some(format!("cannot read the dump that the host sent: {error}")),
-    })
-}
-
-pub(crate) async fn report_failure(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
-    if backup.temporary {
-        return Ok(());
-    }
-    let BackupRecord { project, volume, id, error, .. } = backup;
-    let others: Vec<BackupRecord> = context.store.records(Filter::Project(Some(project.clone()))).await?;
-    if backup.is_still_empty(&others) {
-        return schedule::apply_retention(context, backup).await;
-    }
-    let reason = error.as_deref().unwrap_or_default();
-    let event = Event::backup_failed(id, project, volume, reason);
-    tracing::warn!(backup = id, "{}", event.text);
-    context.store.raise_event(event, clock::now()).await?;
-    schedule::apply_retention(context, backup).await
-}
-
-/// Uploads, verifies or deletes a backup's file. After a failure it is tried again, with backoff.
-pub(crate) async fn transfer(context: Context, backup: BackupRecord) {
-    let attempt = async {
-        let target = context.store.record::<TargetRecord>(&backup.target).await?;
-        let result = match backup.state {
-            BackupState::Deleting => delete_files(&context, &backup, target).await,
-            BackupState::Verifying => scan::verify(&context, &backup, target).await,
-            _ => upload(&context, &backup, target).await,
-        };
-        match result {
-            Ok(()) if backup.state == BackupState::Deleting => {
-                Ok(context.store.delete_record::<BackupRecord>(&backup.id, None).await.map(drop)?)
-            }
-            Ok(()) if backup.state == BackupState::Verifying => Ok(()),
-            Ok(()) => succeed(&context, &backup).await,
-            Err(error) => schedule_retry(&context, &backup, error).await,
-        }
-    };
-    if let Err(error) = attempt.await {
-        tracing::warn!(backup = backup.id, "cannot update a backup: {}", error.detail());
-        tokio::time::sleep(RETRY.delay(0)).await;
-    }
-    notify_changed(&context, &backup.project);
-}
-
-async fn upload(
-    context: &Context,
-    backup: &BackupRecord,
-    target: Option<TargetRecord>,
-) -> Result<(), String> {
-    let file = backup.file.as_ref().ok_or("it has no file")?;
-    let stored = match remote(context, target, &backup.key)? {
-        None => transfer::read_local(context, backup).await.map_err(describe),
-        Some(object) => {
-            let written = object.write(&context.backups.directory.join(&backup.key)).await;
-            written.map_err(|error| format!("cannot upload to {}: {error}", backup.target))?;
-            object.read(None).await.map_err(describe)
-        }
-    };
-    let verified = async { transfer::verify(stored?, file).await }.await;
-    verified.map_err(|error| format!("cannot verify the copy at {}: {error}", backup.target))
-}
-
-async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
-    let finish = |it: &mut BackupRecord| {
-        let was_uploading = it.state == BackupState::Uploading;
-        it.state = BackupState::Succeeded;
-        it.error = None;
-        it.finished_at = Some(clock::now().0);
-        was_uploading
-    };
-    let is_uploaded = backup.target != SERVER_TARGET
-        || matches!(context.blobs.backend().location(), BlobLocation::S3 { .. });
-    if context.store.change_record(&backup.id, None, finish).await?.is_some() && is_uploaded {
-        let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
-    }
-    schedule::apply_retention(context, backup).await
-}
-
-async fn schedule_retry(context: &Context, backup: &BackupRecord, error: String) -> Result<(), ApiError> {
-    let state = backup.state;
-    let record_failure = move |it: &mut BackupRecord| {
-        it.retry_at = clock::now().after(RETRY.delay(it.failures)).0;
-        it.error = Some(error.clone());
-        it.failures = it.failures.saturating_add(1);
-        it.state == state
-    };
-    match context.store.change_record(&backup.id, None, record_failure).await? {
-        Some(backup) if backup.failures == 1 && state == BackupState::Uploading => {
-            report_failure(context, &backup).await
-        }
-        _ => Ok(()),
-    }
-}
-
-async fn delete_files(
-    context: &Context,
-    backup: &BackupRecord,
-    target: Option<TargetRecord>,
-) -> Result<(), String> {
-    if backup.key.is_empty() {
-        return Ok(());
-    }
-    match tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.to_string()),
-        _ => {}
-    }
-    if backup.file.is_none() && backup.scanned_size.is_none() {
-        return Ok(());
-    }
-    match remote(context, target, &backup.key)? {
-        Some(object) => object.delete().await.map_err(describe),
-        None => Ok(()),
-    }
-}
-
-/// Moves a backup to the trash. One that has no file, or was taken only for a rehearsal, is purged.
-pub(crate) async fn delete(
-    context: &Context,
-    backup: &BackupRecord,
-    entry: AuditEntry,
-) -> Result<(), ApiError> {
-    let has_file = backup.file.is_some() || backup.scanned_size.is_some();
-    if !has_file || backup.temporary || matches!(backup.state, BackupState::Running | BackupState::Deleting) {
-        return purge(context, backup, entry).await;
-    }
-    let _changes = context.backups.changes.lock().await;
-    require_unused(context, backup).await?;
-    let is_in_bucket = backup.target != SERVER_TARGET
-        || matches!(context.blobs.backend().location(), BlobLocation::S3 { .. });
-    let trashed = TrashedBackup {
-        volume: backup.volume.clone(),
-        target: backup.target.clone(),
-        size: backup.file.as_ref().map(|it| it.size).or(backup.scanned_size),
-        is_local: !is_in_bucket || backup.state == BackupState::Uploading,
-        created_at: backup.started_at(),
-    };
-    let reason = if entry.action == "backup.delete" { "deleted" } else { "expired" };
-    let deletion = Deletion::new(
-        &entry.actor.name,
-        format!("{reason}; taken at {:.19}Z", clock::rfc3339(trashed.created_at)),
-    );
-    let trashed = Entry::new(&backup.id, &backup.project, Item::Backup(trashed), deletion, entry.at);
-    context
-        .store
-        .put_in_trash(trashed, entry.with(Some(json!({ "location": backup.location })), None))
-        .await?;
-    notify_changed(context, &backup.project);
-    Ok(())
-}
-
-/// Cancels a backup if it is running, and schedules its files for deletion, without the trash.
-pub(crate) async fn purge(
-    context: &Context,
-    backup: &BackupRecord,
-    entry: AuditEntry,
-) -> Result<(), ApiError> {
-    let _changes = context.backups.changes.lock().await;
-    require_unused(context, backup).await?;
-    if let Some((task, _)) = backup.task.as_ref().filter(|_| backup.state == BackupState::Running) {
-        context.store.write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now()).await?;
-    }
-    let mark = |it: &mut BackupRecord| {
-        mark_for_purge(it);
-        true
-    };
-    let entry = entry.with(Some(json!({ "location": backup.location })), None);
-    context.store.change_record(&backup.id, Some(entry), mark).await?;
-    notify_changed(context, &backup.project);
-    Ok(())
-}
-
-async fn require_unused(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
-    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    match restores.iter().find(|it| it.reads(&backup.id)) {
-        Some(restore) => Err(ApiError::conflict(format!("restore {} is using this backup", restore.id))),
-        None => Ok(()),
-    }
-}
-
-pub(crate) fn mark_for_purge(backup: &mut BackupRecord) {
-    backup.state = BackupState::Deleting;
-    backup.error = None;
-    backup.failures = 0;
-    backup.retry_at = 0;
-}
-
-/// Exempts a backup from retention, which would otherwise expire one from the trash again.
-pub(crate) const fn keep(backup: &mut BackupRecord) {
-    backup.scheduled = false;
 }

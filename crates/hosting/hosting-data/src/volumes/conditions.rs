@@ -50,7 +50,7 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
                 schedules.get(name).map_or(&[], Vec::as_slice),
                 offsite.as_deref(),
             ),
-            backups: backups.remove(name).into_iter().flatten().filter(|it| !it.temporary).collect(),
+            backups: backups.remove(name).into_iter().flatten().filter(is_lasting).collect(),
             tests: tests.remove(name).unwrap_or_default(),
         };
         let is_on_server = |volume: &&String| {
@@ -78,6 +78,10 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
         subjects.push(Subject::new("backup key", Owner::Server, "/volumes", vec![condition]));
     }
     Ok(subjects)
+}
+
+fn is_lasting(backup: &BackupRecord) -> bool {
+    !backup.temporary && backup.point.is_none()
 }
 
 fn only_on_server(volumes: &[String], offsite: Option<&str>) -> Option<Subject> {
@@ -114,7 +118,7 @@ impl Protection {
     pub(crate) async fn load(context: &Context, snapshot: &ProjectSnapshot) -> Result<Self, StoreError> {
         let filter = Filter::Project(Some(snapshot.project.name.clone()));
         let mut backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
-        backups.retain(|it| !it.temporary);
+        backups.retain(is_lasting);
         let tests = context.store.records(filter).await?;
         Ok(Self { schedules: declared::schedules(context, snapshot).await?, backups, tests })
     }
@@ -163,6 +167,9 @@ impl Protection {
                 set_at: UnixMillis(record.set_at),
                 is_live: record.options.mode == Some(BackupMode::Live),
                 covered: record.covered.clone(),
+                log: record
+                    .max_log_mib
+                    .and_then(|_| super::continuous::log::status(self.verified(&record.volume))),
                 runs: self.backups.iter().filter(|it| it.volume == record.volume).map(run).collect(),
             })
         };

@@ -54,7 +54,8 @@ fn record(
         covered: MountPoints::new(),
         declared_by: Some(declaration.service.to_owned()),
         // Adding the line must not stop a service.
-        starts_early: mode != BackupMode::Stop,
+        starts_early: mode != BackupMode::Stop && declaration.max_log_mib().is_none(),
+        max_log_mib: declaration.max_log_mib(),
         restore_test: test_cron.map(|cron| RestoreTestSchedule { cron, check: test.check.clone() }),
     }
 }
@@ -72,8 +73,9 @@ pub(super) fn effective(
             None => all.push(new),
             Some(old) if old.declared_by.is_none() => {}
             Some(old) => {
-                let is_same =
-                    (&old.cron, &old.time_zone, old.retention) == (&new.cron, &new.time_zone, new.retention);
+                let is_same = (&old.cron, &old.time_zone, old.retention)
+                    == (&new.cron, &new.time_zone, new.retention)
+                    && old.max_log_mib.is_some() == new.max_log_mib.is_some();
                 let (checked_at, set_at) =
                     if is_same { (old.checked_at, old.set_at) } else { (new.checked_at, new.set_at) };
                 let starts_early =

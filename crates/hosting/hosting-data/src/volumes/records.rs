@@ -3,7 +3,8 @@
 use host_proto::id::{HostId, TaskId, VolumeId};
 use host_proto::task::backup::EMPTY_VOLUME;
 use hosting_api::volumes::{
-    Backup, BackupMode, BackupOptions, BackupRetention, BackupSchedule, Restore, RestoreTestSchedule,
+    Backup, BackupMode, BackupOptions, BackupRetention, BackupSchedule, ContinuousPart, Restore,
+    RestoreTestSchedule,
 };
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::schedule::Schedule;
@@ -13,6 +14,8 @@ use model::{UnixMillis, WallTime};
 use scheduler::storage::{Engine, MountPoints, database_service};
 use serde::{Deserialize, Serialize};
 use server_base::clock;
+
+use super::continuous::log::{Log, Replay};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -57,6 +60,12 @@ pub(crate) struct BackupRecord {
     pub(crate) created_at: i64,
     pub(crate) finished_at: Option<i64>,
     pub(crate) warnings: Vec<String>,
+    /// Set for the base of a continuous backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) log: Option<Log>,
+    /// Set for a restore point, which has no file: its base, and its time in that log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) point: Option<(String, WallTime)>,
 }
 
 /// Checksums and size of a stored backup.
@@ -116,6 +125,8 @@ pub(crate) struct RestoreVolume {
     #[serde(default)]
     pub(crate) is_beside: bool,
     #[serde(default)]
+    pub(crate) replay: Option<Replay>,
+    #[serde(default)]
     pub(crate) xattrs: bool,
 }
 
@@ -144,6 +155,9 @@ pub(crate) struct ScheduleRecord {
     /// Whether its first backup is due without waiting for an occurrence.
     #[serde(default)]
     pub(crate) starts_early: bool,
+    /// Set if it is continuous.
+    #[serde(default)]
+    pub(crate) max_log_mib: Option<u32>,
     #[serde(default)]
     pub(crate) restore_test: Option<RestoreTestSchedule>,
 }
@@ -212,6 +226,12 @@ impl BackupRecord {
         clock::from_wall(WallTime(self.created_at))
     }
 
+    /// The time that restoring it returns to.
+    pub(crate) fn restores_to(&self) -> WallTime {
+        let until = self.log.as_ref().and_then(|it| it.period).map(|it| it.until);
+        until.or(self.point.as_ref().map(|it| it.1)).unwrap_or(WallTime(self.created_at))
+    }
+
     /// Whether it failed because the volume has no files, so that nothing can be lost.
     pub(crate) fn found_nothing(&self) -> bool {
         self.mode != BackupMode::Dump && self.error.as_ref().is_some_and(|it| it.ends_with(EMPTY_VOLUME))
@@ -239,13 +259,17 @@ impl BackupRecord {
     }
 
     pub(crate) fn view(&self) -> Backup {
+        let base = self.log.as_ref().map(|it| ContinuousPart::Base { log_bytes: it.bytes });
+        let point = self.point.clone().map(|(base, _)| ContinuousPart::RestorePoint { base });
         Backup {
+            continuous: base.or(point),
+            restores_to: Some(clock::rfc3339(self.restores_to())),
             id: self.id.clone(),
             project: self.project.clone(),
             volume: self.volume.clone(),
             host: self.host.clone(),
             state: self.state.into(),
-            error: self.error.clone(),
+            error: self.error.clone().or_else(|| self.log.as_ref()?.error.clone()),
             mode: self.mode,
             target: self.target.clone(),
             location: self.location.clone(),
@@ -265,6 +289,11 @@ impl BackupRecord {
 }
 
 impl RestoreVolume {
+    /// The backup whose file is restored.
+    pub(crate) fn source(&self) -> &str {
+        self.replay.as_ref().map_or(&self.backup, |it| &it.base)
+    }
+
     /// Whether the service itself loads the dump, after the switch.
     pub(crate) const fn loads_in_service(&self) -> bool {
         self.load.is_some() && !self.is_beside
@@ -273,7 +302,7 @@ impl RestoreVolume {
 
 impl RestoreRecord {
     pub(crate) fn reads(&self, backup: &str) -> bool {
-        self.items.iter().any(|it| it.backup == backup)
+        self.items.iter().any(|it| it.backup == backup || it.source() == backup)
     }
 
     pub(crate) fn view(&self) -> Restore {
@@ -305,6 +334,7 @@ impl ScheduleRecord {
             retention: self.retention,
             options: self.options.clone(),
             declared_by: self.declared_by.clone(),
+            continuous: self.max_log_mib.is_some(),
             restore_test: self.restore_test.clone(),
             next_at: self.schedule().and_then(|it| it.next(clock::now())).map(clock::rfc3339),
             warnings: warnings(snapshot, &self.volume, self.options.mode.unwrap_or_default()),

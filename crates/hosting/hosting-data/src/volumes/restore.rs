@@ -6,7 +6,7 @@ mod steps;
 mod switch;
 
 use host_proto::id::{HostId, VolumeId};
-use host_proto::task::backup::{DIRECTORIES, XATTRS};
+use host_proto::task::backup::{DIRECTORIES, REPLAY, XATTRS};
 use hosting_api::services::Plan;
 use hosting_api::volumes::NewRestore;
 use hosting_core::services::allocate::{random, unsigned_millis};
@@ -27,6 +27,7 @@ pub(crate) use steps::advance;
 use store::{AuditEntry, Expected, StoreError};
 pub(crate) use switch::{abandon, replace};
 
+use super::continuous::replay;
 use super::records::{BackupRecord, RestoreRecord, RestoreState, RestoreVolume};
 use super::{invalid, notify_changed};
 use crate::Context;
@@ -39,6 +40,10 @@ pub(crate) async fn start(
     request: NewRestore,
     entry: AuditEntry,
 ) -> Result<(RestoreRecord, Plan), ApiError> {
+    if !(1..=MAX_BACKUPS).contains(&request.backups.len()) {
+        return Err(invalid("backups", format!("name 1 to {MAX_BACKUPS} backups")));
+    }
+    replay::store_latest(context, &request).await?;
     let _changes = context.backups.changes.lock().await;
     let (snapshot, items) = items(context, &request).await?;
     let project = &snapshot.project.name;
@@ -76,7 +81,7 @@ pub(crate) async fn start_reloads(
         let linked = || data.backups.iter().find(|it| it.volume == reload.from)?.id.as_ref();
         let id = reload.backup.as_ref().or_else(linked).ok_or(StoreError::Missing("backup"))?;
         let backup = super::routes::find(context, "backup", id).await?;
-        let mut item = item(snapshot, backup, reload.into.clone(), &NewRestore::default())?;
+        let mut item = item(context, snapshot, backup, reload.into.clone(), &NewRestore::default()).await?;
         match &mut item.load {
             Some((service, _)) => service.clone_from(&reload.service),
             None if data.undoes.is_none() => {
@@ -128,11 +133,17 @@ async fn check_host(context: &Context, id: &HostId, items: &[RestoreVolume]) -> 
             format!("the agent on {host} is too old to restore {}; see muster hosts upgrade", item.volume);
         return Err(ApiError::conflict(text));
     }
-    let mut bytes = 0;
+    if items.iter().any(|it| it.replay.is_some()) && !context.services.live.supports(id, REPLAY) {
+        let text = format!(
+            "the agent on {host} is too old to restore a continuous backup; see muster hosts upgrade"
+        );
+        return Err(ApiError::conflict(text));
+    }
+    let mut bytes: u64 = items.iter().filter_map(|it| Some(it.replay.as_ref()?.log_bytes)).sum();
     for item in items {
         bytes += context
             .store
-            .record::<BackupRecord>(&item.backup)
+            .record::<BackupRecord>(item.source())
             .await?
             .and_then(|it| it.file)
             .map_or(0, |it| it.size);
@@ -188,7 +199,10 @@ async fn describe(
     let mut destructive = Vec::new();
     for item in items {
         let backup: BackupRecord = super::routes::find(context, "backup", &item.backup).await?;
-        let (volume, time) = (&item.volume, clock::rfc3339(WallTime(backup.created_at)));
+        let (volume, time) = (
+            &item.volume,
+            clock::rfc3339(item.replay.as_ref().map_or(WallTime(backup.created_at), |it| it.at)),
+        );
         destructive.push(RiskKind::EarlierData.to(
             &[volume, &backup.id],
             format!("volume {volume} returns to {time:.19}Z ({}), without later writes", backup.id),
@@ -222,7 +236,8 @@ async fn describe(
         }
     }
     let project = snapshot.project.name.clone();
-    let summary = format!("Restore into new volumes of {project} on {host}. The old volumes are kept.");
+    let kept = if items.iter().all(|it| it.replay.is_some()) { "go to the trash" } else { "are kept" };
+    let summary = format!("Restore into new volumes of {project} on {host}. The old volumes {kept}.");
     let lines = switch.services.iter().map(|it| format!("~ {it} restarts on them"));
     Ok(Plan { project, ..Plan::new(summary, destructive, lines) })
 }
@@ -232,10 +247,6 @@ async fn items(
     context: &Context,
     request: &NewRestore,
 ) -> Result<(ProjectSnapshot, Vec<RestoreVolume>), ApiError> {
-    if !(1..=MAX_BACKUPS).contains(&request.backups.len()) {
-        return Err(invalid("backups", format!("name 1 to {MAX_BACKUPS} backups")));
-    }
-
     let project = super::routes::find::<BackupRecord>(context, "backup", &request.backups[0]).await?.project;
     let snapshot = super::project(context, request.project.as_ref().unwrap_or(&project)).await?;
     let mut items = Vec::<RestoreVolume>::new();
@@ -245,7 +256,7 @@ async fn items(
         if project != backup.project || items.iter().any(|it| it.volume == volume) {
             return Err(invalid("backups", "the backups must be of different volumes of one project"));
         }
-        items.push(item(&snapshot, backup, volume, request)?);
+        items.push(item(context, &snapshot, backup, volume, request).await?);
     }
     Ok((snapshot, items))
 }
@@ -261,25 +272,34 @@ pub(crate) fn destination(snapshot: &ProjectSnapshot, backup: &BackupRecord) -> 
     service.and_then(|it| scheduler::storage::database_volume(snapshot, it)).unwrap_or(volume)
 }
 
-fn item(
+async fn item(
+    context: &Context,
     snapshot: &ProjectSnapshot,
     backup: BackupRecord,
     volume: String,
     request: &NewRestore,
 ) -> Result<RestoreVolume, ApiError> {
+    let point = backup.point.as_ref().filter(|_| request.at.is_none()).map(|_| backup.id.clone());
+    let (backup, replay) = replay::resolve(context, backup, request.at.as_deref()).await?;
     let Some(file) = backup.file.clone().filter(|_| backup.is_restorable()) else {
         let (id, state) = (&backup.id, backup.view().state);
         return Err(ApiError::conflict(format!("backup {id} cannot be restored: its state is {state}")));
     };
-    Ok(RestoreVolume {
+    let mut item = RestoreVolume {
+        replay,
         load: load_command(snapshot, &backup, &volume, request)?,
         is_beside: false,
-        backup: backup.id,
+        backup: point.unwrap_or_else(|| backup.id.clone()),
         digest: file.content_digest,
         volume,
         volume_id: VolumeId::generate(unsigned_millis(clock::now()), random()?),
         xattrs: backup.xattrs,
-    })
+    };
+    if let Some((service, command)) = item.load.as_mut().filter(|_| backup.log.is_some()) {
+        replay::require_match(snapshot, service, &backup)?;
+        *command = hosting_model::wal::replay_command(snapshot.project.name != backup.project);
+    }
+    Ok(item)
 }
 
 /// Returns the service and command that load a dump. A file that was found without a manifest specifies neither.

@@ -28,7 +28,10 @@ pub(super) fn expired<'a>(backups: &[&'a BackupRecord], keep: BackupRetention) -
         let mut rules =
             [keep.last, keep.daily, keep.weekly, keep.monthly].map(|remaining| (remaining, String::new()));
         for backup in backups.iter().filter(|it| it.scheduled && it.state == state) {
-            let mut kept = false;
+            // The logs of the latest and the daily bases must leave no gap between them.
+            let is_recent = rules[..2].iter().any(|it| it.0 > 0);
+            let mut kept = state == BackupState::Succeeded
+                && backup.log.as_ref().is_some_and(|it| is_recent || it.end.is_none());
             for ((remaining, last), period) in rules.iter_mut().zip(periods.map(|period| period(backup))) {
                 if *remaining > 0 && *last != period {
                     *remaining -= 1;
@@ -73,6 +76,22 @@ mod tests {
         );
         let both = BackupRetention { last: 2, monthly: 3, ..none };
         assert_eq!(kept(&backups, both), ["03-03T12", "03-03T06", "02-28T12", "01-05T12"]);
+    }
+
+    #[test]
+    fn bases_leave_no_gap_within_the_daily_rule_and_an_open_log_stays() {
+        use crate::volumes::continuous::log::{End, Log};
+
+        let base = |hour: i64| BackupRecord {
+            created_at: hour * DAY_MS / 24,
+            state: BackupState::Succeeded,
+            scheduled: true,
+            log: Some(Log { end: Some(End::Superseded).filter(|_| hour != 1), ..Log::default() }),
+            ..BackupRecord::default()
+        };
+        let bases = [60, 55, 50, 30, 25, 3, 1].map(base);
+        let expired = expired(&bases.each_ref(), BackupRetention { daily: 2, ..BackupRetention::default() });
+        assert_eq!(Vec::from_iter(expired.iter().map(|it| it.created_at * 24 / DAY_MS)), [25, 3]);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use hosting_api::services::Plan;
-use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, Restore, VolumeList};
+use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, RestorablePeriod, Restore, VolumeList};
 use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::copy::CopyState;
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
@@ -18,7 +18,7 @@ use hosting_model::states::VolumeState;
 use hosting_store::ProjectWrite;
 use hosting_store::backups::{Filter, Record};
 use hosting_store::trash::Deletion;
-use model::{Role, UnixMillis, WallTime};
+use model::{Role, UnixMillis};
 use scheduler::Presence;
 use scheduler::restore::{REPLACED, RESTORING, base_name, services_of, users};
 use scheduler::storage::database_in;
@@ -165,8 +165,11 @@ async fn list(
                     .map(|it| schedule_view(&caller, snapshot, it)),
                 last_backup: volume_backups.peek().map(|it| backup_view(&caller, it)),
                 last_success_at: volume_backups
-                    .find(|it| it.state == BackupState::Succeeded)
-                    .map(|it| clock::rfc3339(WallTime(it.created_at))),
+                    .filter(|it| it.state == BackupState::Succeeded)
+                    .map(BackupRecord::restores_to)
+                    .max()
+                    .map(clock::rfc3339),
+                restorable_periods: restorable_periods(backups, name),
                 database: database_in(snapshot, name).map(|it| it.1.engine.title().to_owned()),
                 last_restore_test: tests.iter().find(|it| it.volume == *name).map(|it| it.view(&caller)),
                 last_restored_at: last_restored(name, tests, &restores).map(clock::rfc3339),
@@ -177,6 +180,14 @@ async fn list(
     items.sort_by(|a, b| (&a.project, &a.name, &b.id).cmp(&(&b.project, &b.name, &a.id)));
     let key_needs_export = has_backups && context.store.setting(super::KEY_EXPORTED).await?.is_none();
     Ok(Json(VolumeList { items, key_needs_export }))
+}
+
+fn restorable_periods(backups: &[BackupRecord], volume: &str) -> Vec<RestorablePeriod> {
+    let periods = super::continuous::log::periods(backups.iter().filter(|it| it.volume == volume));
+    periods
+        .iter()
+        .map(|it| RestorablePeriod { from: clock::rfc3339(it.from), until: clock::rfc3339(it.until) })
+        .collect()
 }
 
 /// When a restore of a volume last worked, in a test or for real.

@@ -14,6 +14,7 @@ use server_base::clock;
 use server_base::http::problem::ApiError;
 
 use super::backup::target_location;
+use super::continuous::folder;
 use super::records::{BackupRecord, BackupState};
 use super::target::{TargetRecord, is_safe_name, remote};
 use super::{notify_changed, transfer};
@@ -72,7 +73,15 @@ pub(crate) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRe
         if context.store.record::<BackupRecord>(&backup.id).await?.map(|it| it.state) == before
             && context.store.trash_entry(&backup.id).await?.is_none()
         {
-            context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
+            // Its log may have grown meanwhile.
+            let new = backup.clone();
+            let replace = move |it: &mut BackupRecord| {
+                *it = BackupRecord { log: it.log.take(), ..new.clone() };
+                true
+            };
+            if context.store.change_record(&backup.id, None, replace).await?.is_none() {
+                context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
+            }
             notify_changed(context, &backup.project);
             started.push(backup);
         }
@@ -85,7 +94,9 @@ async fn list(context: &Context, target: Option<TargetRecord>) -> Result<Listing
     let local = server_base::tasks::blocking(move || list_directory(&directory, "")).await;
     let local = local.map_err(describe)?.map_err(describe)?;
     let (is_bucket, files) = match remote(context, target, "")? {
-        Some(prefix) => (true, prefix.list().await.map_err(describe)?.into_iter().collect()),
+        Some(prefix) => {
+            (true, prefix.list_except(folder::ROOT).await.map_err(describe)?.into_iter().collect())
+        }
         None => (false, local.clone()),
     };
     Ok(Listing { is_bucket, files, local, ..Listing::default() })
@@ -101,6 +112,7 @@ fn list_directory(root: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>
         let name = entry?.file_name().to_string_lossy().into_owned();
         let key = format!("{prefix}{name}");
         match root.join(&key).metadata() {
+            _ if key == folder::ROOT => {}
             Ok(found) if found.is_file() => files.extend([(key, found.len())]),
             Ok(found) if found.is_dir() && is_safe_name(&name) && prefix.matches('/').count() < 2 => {
                 files.extend(list_directory(root, &format!("{key}/"))?);
@@ -151,7 +163,7 @@ pub(crate) fn from_key(key: &str) -> Option<BackupRecord> {
     let (id, mode) = match rest.split_once('.')? {
         // The key does not show whether the containers were stopped.
         (id, "tar.zst.age") => (id, BackupMode::Live),
-        (id, "dump.zst.age") => (id, BackupMode::Dump),
+        (id, "dump.zst.age" | "base.zst.age") => (id, BackupMode::Dump),
         _ => return None,
     };
     if !(id.starts_with("bak_")
@@ -168,6 +180,7 @@ pub(crate) fn from_key(key: &str) -> Option<BackupRecord> {
         mode,
         key: key.to_owned(),
         created_by: "scan".to_owned(),
+        log: key.ends_with(".base.zst.age").then(Default::default),
         created_at: clock::parse(&time)?.0,
         ..BackupRecord::default()
     })

@@ -7,7 +7,7 @@ use hosting_api::volumes::{
 };
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::{InvalidSchedule, Schedule};
-use hosting_model::service::backup::{BACKUP_HOUR, TEST_HOUR, expand_schedule};
+use hosting_model::service::backup::{BACKUP_HOUR, CONTINUOUS, TEST_HOUR, expand_schedule};
 use hosting_store::backups::{Filter, Record};
 use model::UnixMillis;
 use scheduler::Presence;
@@ -21,7 +21,7 @@ use store::{AuditEntry, RESTORED_AT};
 
 use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use super::tested::TestRecord;
-use super::{backup, invalid, notify_changed, retention};
+use super::{backup, continuous, invalid, notify_changed, retention};
 use crate::Context;
 use hosting::context::scope::require_no_host_access;
 
@@ -37,6 +37,12 @@ pub(super) async fn set(
     mut request: SetBackupSchedule,
     entry: AuditEntry,
 ) -> Result<BackupSchedule, ApiError> {
+    if request.cron == CONTINUOUS {
+        return Err(invalid(
+            "cron",
+            "for a continuous backup, add `x-muster: {backup: continuous}` to the service, and deploy",
+        ));
+    }
     request.cron = expand_schedule(&request.cron, BACKUP_HOUR);
     let restore_test = request.restore_test.map(checked_test).transpose()?;
     let schedule = Schedule::parse(&request.cron, request.time_zone.as_deref()).map_err(|error| {
@@ -78,6 +84,7 @@ pub(super) async fn set(
         lost_at: context.history.lost_at(),
         declared_by: None,
         starts_early: false,
+        max_log_mib: None,
         restore_test,
     };
     let mut view = record.view(&snapshot);
@@ -109,6 +116,11 @@ async fn must_wait(
 ) -> Result<bool, ApiError> {
     if backup::is_lost(snapshot, &record.volume)
         || context.store.active_move(&record.project).await?.is_some()
+    {
+        return Ok(true);
+    }
+    if let Some(volume) = scheduler::storage::primary_copy(snapshot, &record.volume)
+        && crate::lost_hosts::may_be_empty(context, &volume.host_id).await?
     {
         return Ok(true);
     }
@@ -152,7 +164,8 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
         let occurrence = schedule.next(UnixMillis(record.checked_at)).filter(|at| *at <= now);
         let first =
             Some(UnixMillis(record.set_at).after(FIRST_DELAY)).filter(|at| record.starts_early && *at <= now);
-        let Some(due_at) = occurrence.or(first) else { continue };
+        let base = continuous::needs_base(context, &record).await?.then_some(now);
+        let Some(due_at) = occurrence.or(first).or(base) else { continue };
         let object = format!("volume/{}", record.id());
         let Some(snapshot) = context.store.project(&record.project).await? else {
             let entry = AuditEntry::system(now, "backup-schedule.delete", object);
@@ -167,7 +180,7 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
         if now.since(due_at) < MAX_WAIT && must_wait(context, &snapshot, &record).await? {
             continue;
         }
-        if occurrence.is_none() && has_backup(context, &record).await? {
+        if occurrence.or(base).is_none() && has_backup(context, &record).await? {
             context.store.change_record(&record.id(), None, check).await?;
             continue;
         }

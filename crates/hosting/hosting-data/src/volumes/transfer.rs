@@ -236,6 +236,12 @@ async fn send(
 ) -> Result<Response, ApiError> {
     let (host, offset) = (authenticate_host(&context, &headers).await?, offset(&headers)?);
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let mut items = restores.iter().filter(|it| it.host_id == host).flat_map(|it| &it.items);
+    let replay = items.find(|it| it.volume_id.as_str() == id).and_then(|it| it.replay.clone());
+    if let Some(replay) = replay {
+        let log = super::continuous::replay::read_log(&context, &replay, offset).await?;
+        return respond(log, offset).await.map_err(|error| ApiError::conflict(error.to_string()));
+    }
     let backup = context.store.record::<BackupRecord>(&id).await?;
     let backup = backup.filter(|_| restores.iter().any(|it| it.host_id == host && it.reads(&id)));
     let backup = backup.ok_or_else(|| ApiError::not_found("no restore on this host needs that backup"))?;
@@ -271,13 +277,14 @@ async fn send(
             let _ = sender.blocking_send(Err(error));
         }
     });
-    // An error in the first chunk, which is all of a small backup, can still be reported in the response status.
-    let first = plaintext
-        .recv()
-        .await
-        .transpose()
-        .map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))?;
-    let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |cx| plaintext.poll_recv(cx)));
+    let response = respond(stream::poll_fn(move |cx| plaintext.poll_recv(cx)).boxed(), offset).await;
+    response.map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))
+}
+
+/// An error in the first chunk, which is all of a small backup, can still be reported in the response status.
+async fn respond(chunks: Chunks, offset: u64) -> io::Result<Response> {
+    let mut chunks = chunks.fuse();
+    let body = stream::iter(chunks.try_next().await?.map(Ok)).chain(chunks);
     let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((content_type, [(OFFSET_HEADER, offset.to_string())], Body::from_stream(body)).into_response())
 }

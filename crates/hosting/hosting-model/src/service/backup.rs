@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum length of a dump, restore or check command, in bytes.
 pub const MAX_COMMAND_BYTES: usize = 8192;
+/// The schedule that also streams PostgreSQL's log, and the default of its `max_log`.
+pub const CONTINUOUS: &str = "continuous";
+pub const DEFAULT_MAX_LOG_MIB: u32 = 1024;
 /// The most that one retention rule can keep.
 pub const MAX_KEPT: u32 = 10_000;
 
@@ -34,6 +37,9 @@ pub struct BackupSpec {
     /// The mounts that need no backup, by mount point or source.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exclude: Vec<String>,
+    /// Set for `continuous`, where `cron` schedules the bases: the most log that PostgreSQL keeps for Muster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_log_mib: Option<u32>,
 }
 
 /// How many of the latest, daily, weekly and monthly backups are kept.
@@ -87,6 +93,7 @@ stored_states! {
         MongoDb = "mongodb",
         Redis = "redis",
         Valkey = "valkey",
+        ClickHouse = "clickhouse",
     }
 }
 
@@ -100,17 +107,18 @@ impl Engine {
             Self::MongoDb => "MongoDB",
             Self::Redis => "Redis",
             Self::Valkey => "Valkey",
+            Self::ClickHouse => "ClickHouse",
         }
     }
 
     /// Whether its dump is an archive of a volume, which is unpacked and not loaded.
     pub const fn dumps_archive(self) -> bool {
-        matches!(self, Self::Redis | Self::Valkey)
+        matches!(self, Self::Redis | Self::Valkey | Self::ClickHouse)
     }
 
     /// A command that loads a dump from standard input.
     pub fn load_command(self) -> Option<String> {
-        (!self.dumps_archive()).then(|| crate::dump::script(self, "", "await 300; load"))
+        (!self.dumps_archive()).then(|| crate::dump::script(self, "", crate::dump::LOAD))
     }
 }
 

@@ -50,6 +50,8 @@ pub struct ScheduledBackups {
     /// Where services have written to the volume since the schedule was set.
     pub covered: MountPoints,
     pub runs: Vec<BackupRun>,
+    /// Set once a continuous schedule has a base.
+    pub log: Option<super::continuous::LogStatus>,
 }
 
 /// One backup.
@@ -271,7 +273,11 @@ fn backed_up(
     };
     uncovered(snapshot, backups, scheduled).unwrap_or_else(|| {
         let recent = recent_backup(&name, backups, now);
-        live_database().filter(|it| it.health() > recent.health()).unwrap_or(recent)
+        let should_run =
+            services_of(snapshot, &backups.volume).iter().any(|it| snapshot.desired(it.0).count > 0);
+        let log = backups.log.as_ref().filter(|_| should_run).map(|it| it.condition(&name, now));
+        let live = live_database().filter(|it| it.health() > recent.health());
+        live.or(log.filter(|it| it.health() >= recent.health())).unwrap_or(recent)
     })
 }
 
@@ -383,6 +389,7 @@ mod tests {
         for (second, late, set_at, health, reason) in cases {
             let run = |at, (state, has_error)| BackupRun { state, has_error, created_at: minute(at) };
             let backups = ScheduledBackups {
+                log: None,
                 volume: "data".to_owned(),
                 cron: String::new(),
                 schedule: Schedule::parse("0 3 * * *", None).unwrap(),

@@ -3,11 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use host_proto::id::HostId;
 use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{ProjectSnapshot, Service};
+use hosting_model::service::ServiceSpec;
 use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
 
-use super::database::{Database, holds_database, is_other};
+use super::database::{Database, embeds_database, holds_database, is_other};
+use super::directories::with_directories;
 use super::major_version::is_client;
 use super::review::{Findings, Proposed, deployed};
 use super::schedules::{DataMount, all_mounts, current_releases, data_mounts, database_service};
@@ -51,6 +54,10 @@ pub fn database_in<'a>(
     mounts.retain(|it| it.is_in(volume));
     mounts.iter().find_map(|mount| {
         let mut database = Database::of(&mount.release.spec.container).filter(|it| it.can_reload)?;
+        let mut others = current_releases(snapshot).filter(|it| it.0.name != mount.service);
+        if others.any(|(_, it)| database.shares_state_with(&it.spec.container)) {
+            return None;
+        }
         if mount.volume != Some(volume) {
             database.subpaths.clear();
         }
@@ -81,6 +88,11 @@ impl Declared<'_> {
     /// Whether its host decides on a stop, because nobody has said that the files can be copied while they change.
     pub fn stops_if_needed(&self) -> bool {
         self.mode() == Mode::Live && self.spec.mode.is_none() && !self.is_beside_database
+    }
+
+    /// Set if the volume's log is streamed.
+    pub fn max_log_mib(&self) -> Option<u32> {
+        self.spec.max_log_mib.filter(|_| self.is_database)
     }
 
     pub fn mode(&self) -> Mode {
@@ -130,14 +142,18 @@ pub(super) fn databases(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
 }
 
 /// The mounts of services with `x-muster.backup` that it neither covers nor excludes. A database's configuration, logs
-/// and unused image volumes do not count.
+/// and unused image volumes do not count, nor does a mount around that of its data.
 pub(super) fn left_out(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     let (mut mounts, declared) = (data_mounts(snapshot), declared(snapshot));
     mounts.retain(|it| {
         let spec = &it.release.spec;
         let is_auxiliary = || {
-            Database::of(&spec.container).is_some_and(|it| it.is_stock_image)
-                && (is_other(it.target) || crate::restore::is_anonymous(it.name()))
+            Database::of(&spec.container).is_some_and(|database| {
+                database.is_stock_image
+                    && (is_other(it.target)
+                        || crate::restore::is_anonymous(it.name())
+                        || database.is_below(it.target))
+            })
         };
         spec.backup_schedule().is_some()
             && !declared.contains_key(it.name())
@@ -172,6 +188,11 @@ pub fn review_declarations(
                     "the backup schedule of `{volume}` ends with its x-muster.backup; its backups are kept"
                 ),
             )),
+            Some(now) if before.max_log_mib().is_some() && now.max_log_mib().is_none() => {
+                let text =
+                    format!("the continuous backup of `{volume}` ends; the times until now stay restorable");
+                findings.destructive.push(RiskKind::FewerBackups.to(&[volume], text));
+            }
             Some(now) if now.spec.retention.keeps_less_than(before.spec.retention) => {
                 findings.destructive.push(RiskKind::FewerBackups.to(
                     &[volume],
@@ -208,10 +229,53 @@ pub fn review_declarations(
     for proposal in proposed {
         let (service, spec) =
             (&proposal.service.name, proposal.release.and_then(|it| it.spec.backup_schedule()));
+        let refusal =
+            spec.and_then(|it| it.max_log_mib).and_then(|_| super::continuous::refusal(&after, service));
+        findings.refusals.extend(refusal.map(|it| format!("{service}: {it}")));
         findings
             .warnings
             .extend(spec.into_iter().flat_map(|it| coverage_warnings(&after, service, it, scheduled)));
     }
+}
+
+/// The plan's warnings for file backups that are known to stop their service. `is_outdated` tells whether a host's agent
+/// cannot copy files while they change.
+pub fn review_stops(
+    snapshot: &ProjectSnapshot,
+    proposed: &[Proposed<'_>],
+    scheduled: &BTreeSet<String>,
+    is_outdated: impl Fn(&HostId) -> bool,
+) -> Vec<String> {
+    if proposed.iter().flat_map(|it| it.release).all(|it| it.spec.backup_schedule().is_none()) {
+        return Vec::new();
+    }
+    let after = with_directories(&deployed(snapshot, proposed));
+    let line = |(volume, now): (&String, &Declared<'_>)| {
+        let proposal = proposed.iter().find(|it| it.service.name == now.service)?;
+        let placed = after.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
+        let mut hosts = placed.map(|it| &it.host_id).chain(proposal.hosts.iter().map(|it| &it.host.id));
+        // An older agent copies relative bind mounts only with a stop, whatever the mode.
+        let is_relative = volume.starts_with('.') && now.mode() == Mode::Live;
+        let cause = if now.stops_if_needed() && embeds_database(&proposal.release?.spec.container) {
+            "this image keeps a database among its files; set x-muster.backup.mode"
+        } else if (now.stops_if_needed() || is_relative) && hosts.any(&is_outdated) {
+            "its host's agent is too old to copy it safely while they run; see muster hosts upgrade"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "{}: each backup of `{volume}` stops the services that mount it, because {cause}",
+            now.service
+        ))
+    };
+    declared(&after).iter().filter(|it| !scheduled.contains(it.0)).filter_map(line).collect()
+}
+
+/// A service's line in a plan, if only its files can tell whether a backup stops it.
+pub fn describe_backup(spec: &ServiceSpec) -> Option<String> {
+    let backup = spec.backup_schedule()?;
+    (backup.mode.is_none() && backup.dump_command.is_none() && !super::database::is_database(&spec.container))
+        .then(|| "backup: stops the service if its files include a database other than SQLite".to_owned())
 }
 
 fn coverage_warnings(

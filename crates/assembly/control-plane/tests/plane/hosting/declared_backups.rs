@@ -208,6 +208,34 @@ async fn one_line_dumps_a_database_and_tests_the_dump_and_a_failed_test_alerts()
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_continuous_backup_is_refused_or_fails_loudly_where_it_cannot_work() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+    host(&server, &api).await;
+    let continuous = stack("db", "data", "continuous");
+    for (file, expected) in [
+        (continuous.replace("postgres:17", "mariadb:11"), "supports hourly, daily"),
+        (continuous.replace("postgres:17", "postgres:12"), "13 or newer"),
+        (stack("db", "data", "{max_log: 1gb}"), "only to schedule: continuous"),
+        (stack("db", "data", "{schedule: continuous, mode: live}"), "does not apply"),
+        (stack("db", "data", "{schedule: continuous, max_log: 100}"), "from 32mb"),
+    ] {
+        let (status, answer) = operator.call("POST", "/projects/shop/deployments", request(&file)).await;
+        assert!(status >= 400 && answer.to_string().contains(expected), "{file}: {answer}");
+    }
+    deploy_ok(&api, &continuous).await;
+    let failed = until_volume(&operator, "the first base", |it| it["last_backup"]["state"] == "failed").await;
+    assert!(failed["last_backup"]["error"].to_string().contains("too old"), "{failed}");
+    let restore = json!({ "backups": [failed["last_backup"]["id"]], "at": "2027-01-01T00:00:00Z" });
+    assert!(operator.call("POST", "/restores", restore).await.1.to_string().contains("no continuous backup"));
+    let ended = plan(&api, request(&stack("db", "data", "daily"))).await;
+    assert!(ended["destructive"].to_string().contains("continuous backup of `data` ends"), "{ended}");
+    server.stop().await;
+}
+
 /// Lets four more backups be due, and returns the IDs of those that remain, newest first.
 async fn rotate(api: &Api<'_>) -> Vec<Value> {
     let next_minute = 60 - server_base::clock::now().0.unsigned_abs() / 1_000 % 60;
@@ -252,4 +280,36 @@ async fn a_restored_schedule_spares_earlier_backups_until_it_changes_whatever_th
         assert_eq!(rotate(&api).await.len(), 3, "{clock_error_hours}");
         server.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_plan_warns_of_exactly_the_backups_that_stop_a_service() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    // Its agent cannot copy files while they change.
+    host(&server, &api).await;
+    let clickhouse = "image: clickhouse/clickhouse-server, volumes: ['a:/var/lib/clickhouse']";
+    let member = "image: mongo, command: --replSet rs0, volumes: ['a:/data/db']";
+    let nested = "image: 'postgres:17', volumes: ['a:/var/lib/postgresql', 'b:/var/lib/postgresql/data']";
+    for (service, other, expected) in [
+        (clickhouse, "image: app", None),
+        (clickhouse, "image: zookeeper", Some("cannot dump")),
+        (member, "image: mongo", None),
+        (member, "image: mongo, command: --replSet rs0", Some("cannot dump")),
+        (nested, "image: app", None),
+        ("image: prom/prometheus, volumes: ['a:/prometheus']", "image: app", Some("keeps a database")),
+        ("image: app, volumes: ['a:/uploads']", "image: app", Some("too old")),
+    ] {
+        let file = format!(
+            "{{services: {{db: {{{service}, x-muster: {{backup: daily}}}}, other: {{{other}}}}}, volumes: {{a: {{}}, b: {{}}}}}}"
+        );
+        let planned = plan(&api, request(&file)).await;
+        let mut warnings = planned["warnings"].as_array().unwrap().iter().filter_map(Value::as_str);
+        let warning = warnings.find(|it| it.starts_with("db:") && it.contains("backup"));
+        assert_eq!(warning.is_some(), expected.is_some(), "{file}: {planned}");
+        assert!(warning.zip(expected).is_none_or(|(found, part)| found.contains(part)), "{file}: {planned}");
+    }
+    server.stop().await;
 }

@@ -46,7 +46,7 @@ pub(super) async fn run(
     loaded.map_err(|it| format!("the dump did not load: {it}")).and(stopped.map_err(|it| it.text))
 }
 
-async fn created(task: &Task, replica: &ReplicaId) -> Result<String, String> {
+pub(super) async fn created(task: &Task, replica: &ReplicaId) -> Result<String, String> {
     let (started, mut failing_since) = (Instant::now(), None);
     loop {
         let reports = task.context.snapshot.borrow().replicas.clone().unwrap_or_default();

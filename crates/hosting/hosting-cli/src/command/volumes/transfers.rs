@@ -13,6 +13,7 @@ use cli_base::progress::ProgressDisplay;
 use hosting_api::Client;
 use hosting_api::client::plans::Change;
 use hosting_api::volumes::{Backup, BackupMode, BackupOptions, NewBackup, NewRestore, Restore};
+use hosting_model::wal;
 
 use super::{EXPORT_KEY, split};
 use crate::args::volumes::{VolumesRestore, Wait};
@@ -126,15 +127,26 @@ async fn find(client: &Client, name: &str) -> Result<Backup, Failure> {
     let backups = client.backups(Some(project), Some(volume)).await?.items;
     // Include a backup that is still being verified: the server refuses it, which is better than silently restoring
     // older data.
-    let latest = backups.into_iter().find(|it| it.restorable || it.state == "verifying");
+    let usable = backups.into_iter().rev().filter(|it| it.restorable || it.state == "verifying");
+    let latest = usable.max_by(|a, b| a.restores_to.cmp(&b.restores_to));
     latest.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("{name:?} has no backup to restore; see muster volumes backups"))
     })
 }
 
+/// Resolves `--at` once, so that the restore goes to the time that its plan showed.
+fn absolute_time(text: &str) -> Result<String, Failure> {
+    let now = model::WallTime(0).after(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
+    wal::parse_time(text, now).map(wal::format_time).ok_or_else(|| {
+Failure::usage(format!("--at: invalid or ambiguous time {text:?}")).hint(
+"Write '10 minutes ago', or a time with its zone: '2027-01-31 14:05:00+01', '2027-01-31 14:05 Europe/Berlin'.")
+})
+}
+
 pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(), Failure> {
     let VolumesRestore {
         backups,
+        at,
         host,
         project,
         empty_volumes,
@@ -144,8 +156,9 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
         output,
         ..
     } = args;
+    let at = at.as_deref().map(absolute_time).transpose()?;
     let mut request =
-        NewRestore { backups: Vec::new(), host, project, empty_volumes, restore_command, dry_run: true };
+        NewRestore { backups: Vec::new(), at, host, project, empty_volumes, restore_command, dry_run: true };
     let limit = limit(&wait)?;
     for name in &backups {
         request.backups.push(find(client, name).await?.id);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use host_proto::Secret;
 use host_proto::id::{HostId, VolumeId};
 use host_proto::task::JobKind;
-use host_proto::task::backup::{BackupLocation, Exchange, LOADERS, RestoreItem};
+use host_proto::task::backup::{BackupLocation, Exchange, LOADERS, Replay, RestoreItem};
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::tasks::new_id;
 use hosting_model::hosting::{DeploymentState, ProjectSnapshot, Task, TaskKind, VolumePlacement};
@@ -125,7 +125,7 @@ fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
 }
 
 fn job_item(item: &RestoreVolume, into: Option<BackupLocation>) -> RestoreItem {
-    RestoreItem { backup_id: item.backup.clone(), digest: item.digest.clone(), into }
+    RestoreItem { backup_id: item.source().to_owned(), digest: item.digest.clone(), into, replay: None }
 }
 
 impl Transition<'_> {
@@ -246,8 +246,8 @@ impl Transition<'_> {
             }
             let mut into =
                 item.load.is_none().then(|| BackupLocation::Volume(engine_volume_name(snapshot, &volume)));
-            item.is_beside =
-                (has_loaders || is_for_directory(&volume)) && loader::is_possible(snapshot, item);
+            item.is_beside = item.replay.is_some()
+                || ((has_loaders || is_for_directory(&volume)) && loader::is_possible(snapshot, item));
             if item.is_beside {
                 let Some((job, location)) = loader::create(snapshot, item, &volume)? else {
                     return Ok(Next::Fail(format!(
@@ -258,8 +258,14 @@ impl Transition<'_> {
                 (volume.spec.loader, into) = (Some(job.replica.id.clone()), Some(location));
                 writes.push(ProjectWrite::AddJob(Box::new(job)));
             }
+            let replay = item.replay.as_ref().map(|it| Replay {
+                volume: engine_volume_name(snapshot, &volume),
+                log_id: item.volume_id.to_string(),
+                log_bytes: it.log_bytes,
+                settings: it.stop.settings(),
+            });
             writes.push(ProjectWrite::PutVolume(volume));
-            items.push(job_item(item, into));
+            items.push(RestoreItem { replay, ..job_item(item, into) });
         }
         self.writes.extend(writes);
         self.restore.items = all;
@@ -346,7 +352,7 @@ impl Transition<'_> {
             && services_of(self.snapshot, volume).iter().all(|(it, _)| it.name != service)
     }
 
-    fn await_services(&self) -> Next {
+    fn await_services(&mut self) -> Next {
         let snapshot = self.snapshot;
         let is_awaited = |name: &&String| {
             let runs_anywhere = self.restore.items.iter().all(|it| self.has_left(name, &it.volume));
@@ -356,8 +362,11 @@ impl Transition<'_> {
                 })
             })
         };
-        let awaited = self.restore.services.iter().find(is_awaited);
-        awaited.map_or(Next::Enter(RestoreState::Succeeded), |name| self.wait_for(name))
+        if let Some(name) = self.restore.services.iter().find(is_awaited) {
+            return self.wait_for(name);
+        }
+        self.trash_replayed();
+        Next::Enter(RestoreState::Succeeded)
     }
 
     fn wait_for(&self, service: &str) -> Next {

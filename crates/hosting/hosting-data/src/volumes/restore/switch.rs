@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use host_proto::id::VolumeId;
 use hosting_model::hosting::{
     DataStage, Deployment, DeploymentState, Phase, ProjectSnapshot, Replica, VolumePlacement,
 };
@@ -142,6 +143,29 @@ impl<'a> Transition<'a> {
         let previous = snapshot.volumes.iter().filter(is_set_aside);
         self.writes.extend(previous.map(|it| ProjectWrite::TrashVolume(it.id.clone(), deletion.clone())));
         Ok(Next::Enter(RestoreState::Succeeded))
+    }
+
+    /// Moves the data that a restore to a time has replaced to the trash.
+    pub(super) fn trash_replayed(&mut self) {
+        let RestoreRecord { id, items, previous, created_by, .. } = &self.restore;
+        if items.iter().any(|it| it.replay.is_none()) {
+            return;
+        }
+        let deletion = Deletion::new(created_by, format!("replaced by restore {id}"));
+        for item in items {
+            // A directory's previous files are in the volume that it was swapped with.
+            let swapped = bind::is_directory(&item.volume).then_some(&item.volume_id);
+            let replaced =
+                previous.iter().filter(|it| it.spec.name == item.volume && !it.spec.lost).map(|it| &it.id);
+            let exists =
+                |id: &&VolumeId| self.snapshot.volumes.iter().any(|it| it.id == **id && !it.pending_deletion);
+            self.writes.extend(
+                replaced
+                    .chain(swapped)
+                    .filter(exists)
+                    .map(|it| ProjectWrite::TrashVolume(it.clone(), deletion.clone())),
+            );
+        }
     }
 
     async fn reason_to_set_aside(&self, deployment: &Deployment) -> Result<String, StoreError> {

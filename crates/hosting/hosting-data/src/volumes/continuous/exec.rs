@@ -1,0 +1,87 @@
+//! Runs a short command in a database's container, over its host's connection. A job would leave a record each time.
+
+use host_proto::ToAgent;
+use host_proto::report::ReplicaState;
+use host_proto::stream::{Channel, ExecOpen, FEATURE, Payload};
+use hosting_core::live::LinkCommand;
+use hosting_model::dump::with_pipefail;
+use hosting_model::hosting::{ProjectSnapshot, Replica};
+use scheduler::restore::users;
+use scheduler::storage::directories::with_directories;
+use scheduler::storage::{database_in, primary_copy};
+
+use crate::Context;
+
+const STDERR_TAIL: usize = 400;
+
+/// The running replica of the database in a volume. One that fails its health check may still take writes.
+pub(super) fn database_replica(snapshot: &ProjectSnapshot, volume: &str) -> Option<Replica> {
+    let snapshot = with_directories(snapshot);
+    let (service, ..) = database_in(&snapshot, volume)?;
+    let runs = |it: &&Replica| {
+        it.service_id == service.id
+            && it.is_active()
+            && matches!(it.state(), ReplicaState::Running | ReplicaState::Unhealthy)
+    };
+    users(&snapshot, primary_copy(&snapshot, volume)?).find(runs).cloned()
+}
+
+pub(super) struct Failure {
+    /// `None` if the command did not exit.
+    pub(super) code: Option<i32>,
+    pub(super) text: String,
+}
+
+/// Returns the command's output, which may have at most `limit` bytes.
+pub(super) async fn run(
+    context: &Context,
+    replica: &Replica,
+    command: &str,
+    limit: usize,
+) -> Result<Vec<u8>, Failure> {
+    let failure = |text: &str| Failure { code: None, text: text.to_owned() };
+    let open = ExecOpen {
+        stream_id: 0,
+        replica_id: replica.id.clone(),
+        command: vec!["/bin/sh".to_owned(), "-c".to_owned(), with_pipefail(command)],
+        tty: None,
+        env: Default::default(),
+        user: None,
+        workdir: None,
+    };
+    let live = &context.services.live;
+    if !live.supports(&replica.host_id, FEATURE) {
+        return Err(failure("its host is not connected"));
+    }
+    let (reply, opened) = tokio::sync::oneshot::channel();
+    live.send_command(
+        &replica.host_id,
+        LinkCommand::OpenStream(Box::new(ToAgent::ExecOpen(Box::new(open))), reply),
+    );
+    let stream = opened
+        .await
+        .map_err(|_| failure("its host is busy or disconnected"))?
+        .map_err(|it| failure(&it.reason))?;
+    let (mut stdout, mut stderr) = (Vec::with_capacity(limit), Vec::new());
+    loop {
+        match stream.recv().await.map_err(|it| failure(&it.reason))? {
+            Payload::Data(Channel::Err, bytes) => {
+                stderr.extend(bytes);
+                stderr.drain(..stderr.len().saturating_sub(STDERR_TAIL));
+            }
+            Payload::Data(_, bytes) if stdout.len() + bytes.len() > limit => {
+                return Err(failure("the command wrote too much"));
+            }
+            Payload::Data(_, bytes) => stdout.extend(bytes),
+            Payload::Exit(0) => return Ok(stdout),
+            Payload::Exit(code) => {
+                let stderr = String::from_utf8_lossy(&stderr).trim().replace(char::is_control, " ");
+                return Err(Failure {
+                    code: Some(code),
+                    text: format!("the command exited with {code}: {stderr}"),
+                });
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! The stored state of a base's log, and the decisions about it. Pure.
+
+use std::time::Duration;
+
+use hosting_model::hosting::Task;
+use hosting_model::wal::{Mark, Period, Piece, Stop};
+use model::{UnixMillis, WallTime};
+use scheduler::storage::continuous::{Flow, LogStatus};
+use serde::{Deserialize, Serialize};
+
+use crate::volumes::records::{BackupRecord, BackupState};
+
+/// The server holds a piece in memory.
+pub(super) const MAX_PIECE: u64 = 32 << 20;
+/// The time between bases that were not scheduled, by the number of recent setbacks.
+const BASE_DELAY: backoff::Exponential = backoff::Exponential::seconds(10, 3600);
+const RECENT: Duration = Duration::from_hours(24);
+
+/// The write-ahead log that follows a base.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Log {
+    /// `max_log` when the base began.
+    pub(crate) max_mib: u32,
+    /// Where the base ends. A base that a scan has found has none.
+    pub(crate) origin: Option<Mark>,
+    /// How much of it is verified at the target, and the times that this restores.
+    pub(crate) bytes: u64,
+    pub(crate) period: Option<Period>,
+    /// When the server asked for the restore point that ends the period.
+    pub(crate) saved_at: UnixMillis,
+    /// The SHA-256 of its last bytes. A copy of the database that went another way has other bytes there.
+    pub(crate) tail: Option<String>,
+    /// The next restore point, and when it was asked for. It is stored before its pieces, so a retry writes the same ones.
+    pub(crate) pending: Option<(Mark, UnixMillis)>,
+    /// Why the last round failed.
+    pub(crate) error: Option<String>,
+    pub(crate) end: Option<End>,
+}
+
+/// Why a log no longer grows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum End {
+    /// It has reached the next base.
+    Superseded,
+    /// The database runs on other data, as after a restore or a major upgrade.
+    Replaced,
+    /// PostgreSQL has deleted a part that was not stored yet.
+    Overrun,
+    TurnedOff,
+    /// It is from another history of the server. That server may still write to it.
+    Inherited,
+}
+
+/// What a restore replays.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Replay {
+    pub(crate) base: String,
+    pub(crate) at: WallTime,
+    pub(crate) stop: Stop,
+    pub(crate) log_bytes: u64,
+}
+
+impl Log {
+    /// Takes over the last line of the command that wrote the base.
+    pub(crate) fn begin(&mut self, line: Option<String>, now: UnixMillis) -> Result<(), String> {
+        let mark: Mark = line
+            .and_then(|it| serde_json::from_str(&it).ok())
+            .ok_or("the base does not say where it ends")?;
+        self.period = Some(Period { from: mark.at, until: mark.at });
+        self.saved_at = now;
+        self.origin = Some(mark);
+        Ok(())
+    }
+
+    /// Whether a mark can belong to this log.
+    pub(super) fn leads_to(&self, mark: &Mark) -> bool {
+        self.origin.as_ref().is_some_and(|it| {
+            it.system == mark.system && mark.position.saturating_sub(it.position) > self.bytes
+        })
+    }
+
+    /// The next piece on the way to the pending restore point.
+    pub(super) fn next_piece(&self) -> Option<Piece> {
+        let (mark, _) = self.pending.as_ref()?;
+        let goal = mark.position.checked_sub(self.origin.as_ref()?.position)?;
+        let end = goal.min(self.bytes + MAX_PIECE);
+        Some(Piece { start: self.bytes, end, at: (end == goal).then_some(mark.at) })
+    }
+
+    /// Counts a piece that is at the target.
+    pub(super) fn add(&mut self, piece: Piece) {
+        self.bytes = piece.end;
+        self.error = None;
+        if let Some(until) = piece.at {
+            self.period = Some(Period { from: self.period.map_or(until, |it| it.from), until });
+            self.saved_at = self.pending.take().map_or(self.saved_at, |it| it.1);
+        }
+    }
+}
+
+/// Whether a backup is a base whose log should grow.
+pub(super) fn is_open(backup: &BackupRecord) -> bool {
+    backup.is_restorable() && backup.log.as_ref().is_some_and(|it| it.end.is_none())
+}
+
+/// Whether the target may have more of a base's log than its record says.
+pub(super) fn is_inherited(base: &BackupRecord, lost_at: Option<UnixMillis>) -> bool {
+    base.lost_at != lost_at || base.log.as_ref().is_none_or(|it| it.origin.is_none())
+}
+
+pub(super) fn period(backup: &BackupRecord) -> Option<Period> {
+    backup.log.as_ref()?.period.filter(|_| backup.is_restorable())
+}
+
+/// The periods that a volume's backups cover.
+pub(crate) fn periods<'a>(backups: impl Iterator<Item = &'a BackupRecord>) -> Vec<Period> {
+    Period::merge(backups.filter_map(period).collect())
+}
+
+/// Whether a log has passed the end of a later base, which is at its target and has an open log.
+pub(super) fn is_superseded(log: &Log, backups: &[BackupRecord]) -> bool {
+    let Some(own) = &log.origin else { return false };
+    let others = backups.iter().filter(|it| it.state == BackupState::Succeeded && is_open(it));
+    others.filter_map(|it| it.log.as_ref()?.origin.as_ref()).any(|it| {
+        it.system == own.system
+            && it.position > own.position
+            && log.period.is_some_and(|period| period.until >= it.at)
+    })
+}
+
+/// Whether a volume has an open log at `target`, or a base on its way. While a target is away, further bases would only
+/// fill the server's disk.
+pub(super) fn has_base(backups: &[BackupRecord], target: Option<&str>) -> bool {
+    let mut bases = backups.iter().filter(|it| it.log.is_some() && Some(it.target.as_str()) == target);
+    bases.any(|it| {
+        is_open(it)
+            || matches!(it.state, BackupState::Running | BackupState::Uploading | BackupState::Verifying)
+    })
+}
+
+/// When a volume without an open log may take its next base. A new container, created at `since`, may have the fix.
+pub(super) fn next_attempt(backups: &[BackupRecord], since: UnixMillis) -> UnixMillis {
+    let attempts = || backups.iter().filter(|it| it.scheduled && it.started_at() >= since);
+    let Some(last) = attempts().map(BackupRecord::started_at).max() else { return since };
+    let is_setback = |it: &&BackupRecord| {
+        let has_broken =
+            it.log.as_ref().is_some_and(|it| matches!(it.end, Some(End::Overrun | End::Replaced)));
+        last.since(it.started_at()) < RECENT && (has_broken || !it.is_restorable())
+    };
+    last.after(BASE_DELAY.delay(attempts().filter(is_setback).count().try_into().unwrap_or(u32::MAX)))
+}
+
+/// The state of the log that reaches furthest, among a volume's verified backups.
+pub(crate) fn status<'a>(verified: impl Iterator<Item = &'a BackupRecord>) -> Option<LogStatus> {
+    let logs = verified.filter_map(|it| it.log.as_ref());
+    let log = logs.max_by_key(|it| (it.end.is_none(), it.period.map(|it| it.until)))?;
+    let flow = match log.end {
+        None => Flow::Open,
+        Some(End::Overrun) => Flow::Overrun,
+        Some(End::TurnedOff) => return None,
+        Some(_) => Flow::Ended,
+    };
+    let error = log.error.as_deref().map(|it| Task::without_output(it).to_owned());
+    Some(LogStatus { flow, until: log.period?.until, saved_at: log.saved_at, error })
+}
+
+#[cfg(test)]
+mod tests {
+    use model::condition::Health;
+
+    use super::*;
+
+    fn mark(at: i64, position: u64) -> Mark {
+        Mark { system: "1/1".to_owned(), major: 18, at: WallTime(at), position }
+    }
+
+    fn log(origin: &Mark) -> Log {
+        let mut log = Log::default();
+        log.begin(serde_json::to_string(origin).ok(), UnixMillis(origin.at.0)).unwrap();
+        log
+    }
+
+    fn base(state: BackupState, log: &Log) -> BackupRecord {
+        BackupRecord { state, log: Some(log.clone()), scheduled: true, ..BackupRecord::default() }
+    }
+
+    #[test]
+    fn a_time_is_covered_only_once_its_last_piece_is_stored() {
+        let mut log =
+            Log { pending: Some((mark(90, MAX_PIECE + 105), UnixMillis(89))), ..log(&mark(10, 100)) };
+        let mut steps = Vec::new();
+        while let Some(piece) = log.next_piece() {
+            log.add(piece);
+            steps.push((piece.start..piece.end, log.period.unwrap().until.0, log.saved_at.0));
+        }
+        assert_eq!(steps, [(0..MAX_PIECE, 10, 10), (MAX_PIECE..MAX_PIECE + 5, 90, 89)]);
+        assert!(log.leads_to(&mark(91, MAX_PIECE + 106)));
+        assert!(!log.leads_to(&mark(91, MAX_PIECE + 105)));
+        assert!(!log.leads_to(&Mark { system: "1/2".to_owned(), ..mark(91, u64::MAX) }));
+    }
+
+    #[test]
+    fn a_log_goes_on_until_it_overlaps_a_verified_later_base() {
+        let (mut old, new) = (log(&mark(10, 100)), log(&mark(50, 200)));
+        assert!(!is_superseded(&old, &[base(BackupState::Succeeded, &new)]));
+        old.add(Piece { start: 0, end: 150, at: Some(WallTime(60)) });
+        assert!(!is_superseded(
+            &old,
+            &[base(BackupState::Uploading, &new), base(BackupState::Succeeded, &old)]
+        ));
+        assert!(is_superseded(&old, &[base(BackupState::Succeeded, &new)]));
+        assert!(!is_superseded(&new, &[base(BackupState::Succeeded, &old)]));
+    }
+
+    #[test]
+    fn bases_neither_pile_up_nor_repeat_quickly() {
+        let overrun = Log { end: Some(End::Overrun), ..log(&mark(0, 0)) };
+        assert!(has_base(&[base(BackupState::Uploading, &overrun)], Some("")));
+        assert!(!has_base(&[base(BackupState::Succeeded, &overrun)], Some("")));
+        assert!(!has_base(&[base(BackupState::Succeeded, &log(&mark(0, 0)))], Some("another")));
+        let next = |count, since| {
+            next_attempt(&vec![base(BackupState::Succeeded, &overrun); count], UnixMillis(since)).0
+        };
+        assert_eq!([next(0, 0), next(1, 0), next(20, 0), next(20, 5)], [0, 20_000, 3_600_000, 5]);
+    }
+
+    #[test]
+    fn the_condition_says_what_would_be_lost() {
+        for (end, seconds, reason, health) in [
+            (None, 90, "", Health::Healthy),
+            (None, 91, "log_behind", Health::Warning),
+            (Some(End::Overrun), 1, "log_gap", Health::Warning),
+            (Some(End::Replaced), 3600, "awaiting_backup", Health::Progressing),
+            (Some(End::Replaced), 3601, "overdue", Health::Warning),
+        ] {
+            let bases = [base(BackupState::Succeeded, &Log { end, ..log(&mark(0, 0)) })];
+            let condition = status(bases.iter()).unwrap().condition("shop/data", UnixMillis(seconds * 1000));
+            assert_eq!((condition.reason, condition.health()), (reason, health));
+            assert!(condition.message.ends_with("the writes since 1970-01-01T00:00:00Z."), "{condition:?}");
+        }
+    }
+}

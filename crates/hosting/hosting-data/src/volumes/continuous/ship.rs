@@ -1,0 +1,221 @@
+//! One round of a log: commit a restore point, and store the pieces up to it. A round can be dropped at any moment.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use hosting_model::hosting::{Replica, Task};
+use hosting_model::wal::{self, Mark, Piece};
+use model::WallTime;
+use model::alert::event::Event;
+use scheduler::storage::database_in;
+use server_base::{clock, lock};
+use sha2::{Digest, Sha256};
+use store::StoreError;
+
+use super::folder::Folder;
+use super::log::{self, End, Log};
+use super::{backups_of, exec, max_log_mib};
+use crate::Context;
+use crate::volumes::records::BackupRecord;
+
+/// How much of the stored log is read again. It includes the time of the last commit.
+const OVERLAP: usize = 256;
+const MAX_MARK_BYTES: usize = 512;
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+const PIECE_TIMEOUT: Duration = Duration::from_mins(5);
+
+/// A lock for each base that has a round under way.
+pub(crate) type Locks = Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>;
+
+/// Why a round has stored no restore point.
+enum Halt {
+    Ended(End),
+    /// The next round tries again.
+    Failed(String),
+}
+
+impl From<String> for Halt {
+    fn from(text: String) -> Self {
+        Self::Failed(text)
+    }
+}
+
+impl From<StoreError> for Halt {
+    fn from(error: StoreError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<exec::Failure> for Halt {
+    fn from(failure: exec::Failure) -> Self {
+        match failure.code {
+            Some(wal::GONE) => Self::Ended(End::Overrun),
+            Some(wal::OTHER_DATA) => Self::Ended(End::Replaced),
+            _ => Self::Failed(failure.text),
+        }
+    }
+}
+
+/// Brings a base's log up to the present, and returns the time of its new restore point. The record gets any failure.
+pub(super) async fn round(context: &Context, id: &str) -> Option<WallTime> {
+    let turn = {
+        let mut locks = lock(&context.backups.log_locks);
+        locks.retain(|_, it| Arc::strong_count(it) > 1);
+        locks.entry(id.to_owned()).or_default().clone()
+    };
+    let _turn = turn.lock().await;
+    let base = context.store.record(id).await.ok()?.filter(log::is_open)?;
+    let mut round = Round { context, log: base.log.clone()?, base };
+    let halt = match round.run().await {
+        Ok(at) => return Some(at),
+        Err(halt) => halt,
+    };
+    if let Err(error) = round.record(halt).await {
+        tracing::warn!(backup = id, "cannot update a continuous backup: {error}");
+    }
+    None
+}
+
+struct Round<'a> {
+    context: &'a Context,
+    base: BackupRecord,
+    log: Log,
+}
+
+async fn within<T, E: Into<Halt>>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, Halt> {
+    let result = tokio::time::timeout(limit, work)
+        .await
+        .map_err(|_| format!("no answer within {} s", limit.as_secs()))?;
+    result.map_err(Into::into)
+}
+
+impl Round<'_> {
+    async fn run(&mut self) -> Result<WallTime, Halt> {
+        let context = self.context;
+        let folder = Folder::of(context, &self.base).await?;
+        if log::is_inherited(&self.base, context.history.lost_at()) {
+            let known = self.log.bytes;
+            folder.pieces().await?.into_iter().filter(|it| it.end > known).for_each(|it| self.log.add(it));
+            self.log.saved_at = clock::now();
+            return Err(Halt::Ended(End::Inherited));
+        }
+        let BackupRecord { project, volume, .. } = &self.base;
+        if log::is_superseded(&self.log, &backups_of(context, project, volume).await?) {
+            return Err(Halt::Ended(End::Superseded));
+        }
+        let snapshot = context.store.project(project).await?.filter(|it| database_in(it, volume).is_some());
+        let snapshot = snapshot.ok_or(Halt::Ended(End::TurnedOff))?;
+        let replica = exec::database_replica(&snapshot, volume)
+            .ok_or_else(|| "the database is not running".to_owned())?;
+        let max_mib = max_log_mib(context, &snapshot, volume).await?;
+        let shipped = self.ship(&folder, &replica, max_mib.unwrap_or(self.log.max_mib)).await;
+        // A deployment that turns it off may still roll back.
+        if max_mib.is_none() && snapshot.deployment.is_none() {
+            within(COMMAND_TIMEOUT, exec::run(context, &replica, &wal::release_command(), MAX_MARK_BYTES))
+                .await?;
+            return Err(Halt::Ended(End::TurnedOff));
+        }
+        shipped
+    }
+
+    async fn ship(&mut self, folder: &Folder, replica: &Replica, max_mib: u32) -> Result<WallTime, Halt> {
+        self.ship_pending(folder, replica).await?;
+        let asked_at = clock::now();
+        let output = within(
+            COMMAND_TIMEOUT,
+            exec::run(self.context, replica, &wal::mark_command(max_mib), MAX_MARK_BYTES),
+        )
+        .await?;
+        let mark: Mark =
+            serde_json::from_slice(&output).map_err(|_| "the database named no restore point".to_owned())?;
+        if !self.log.leads_to(&mark) {
+            return Err(Halt::Ended(End::Replaced));
+        }
+        let at = mark.at;
+        self.log.pending = Some((mark, asked_at));
+        self.save().await?;
+        self.ship_pending(folder, replica).await?;
+        self.context.hub.projects_changed([self.base.project.clone()]);
+        Ok(at)
+    }
+
+    async fn ship_pending(&mut self, folder: &Folder, replica: &Replica) -> Result<(), Halt> {
+        while let Some(piece) = self.log.next_piece() {
+            let (content, tail) = within(PIECE_TIMEOUT, self.fetch(replica, piece)).await?;
+            within(PIECE_TIMEOUT, folder.put(self.context, piece, content)).await?;
+            self.log.add(piece);
+            self.log.tail = Some(tail);
+            if !self.save().await? {
+                folder.delete_piece(piece).await?;
+                return Err(Halt::Failed("its base was deleted".to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a piece's content, and the log's tail after it.
+    async fn fetch(&self, replica: &Replica, piece: Piece) -> Result<(Vec<u8>, String), Halt> {
+        let origin = self.log.origin.as_ref().ok_or(StoreError::Corrupt("log"))?;
+        let overlap = usize::try_from(piece.start).map_or(OVERLAP, |it| it.min(OVERLAP));
+        let (from, to) = (origin.position + piece.start - overlap as u64, origin.position + piece.end);
+        let length = usize::try_from(to - from).unwrap_or_default();
+        let mut content =
+            exec::run(self.context, replica, &wal::read_command(&origin.system, from, to), length).await?;
+        if content.len() != length {
+            return Err(format!("only {} of {length} bytes arrived", content.len()).into());
+        }
+        let digest = |bytes: &[u8]| hex::encode(Sha256::digest(bytes));
+        if self.log.tail.as_ref().is_some_and(|it| *it != digest(&content[..overlap])) {
+            return Err(Halt::Ended(End::Replaced));
+        }
+        let tail = digest(&content[length.saturating_sub(OVERLAP)..]);
+        content.drain(..overlap);
+        Ok((content, tail))
+    }
+
+    /// Returns false if the base is no longer open.
+    async fn save(&self) -> Result<bool, StoreError> {
+        let new = self.log.clone();
+        let change = move |it: &mut BackupRecord| {
+            let was_open = log::is_open(it);
+            it.log = Some(new.clone());
+            was_open
+        };
+        Ok(self.context.store.change_record(&self.base.id, None, change).await?.is_some())
+    }
+
+    async fn record(mut self, halt: Halt) -> Result<(), StoreError> {
+        let BackupRecord { id, project, volume, .. } = &self.base;
+        self.log.error = match &halt {
+            Halt::Failed(cause) => Some(format!("cannot store its log: {cause}")),
+            Halt::Ended(End::Overrun) => Some(format!(
+                "its log ends at {:.19}Z, because PostgreSQL wrote more than max_log before the rest was stored",
+                clock::rfc3339(self.log.period.map(|it| it.until).unwrap_or_default())
+            )),
+            Halt::Ended(_) => None,
+        };
+        if let Halt::Ended(end) = halt {
+            self.log.end = Some(end);
+        }
+        if self.base.log.as_ref() == Some(&self.log) || !self.save().await? {
+            return Ok(());
+        }
+        if let Some(error) = &self.log.error {
+            if self.log.end.is_some() {
+                self.context
+                    .store
+                    .raise_event(Event::backup_failed(id, project, volume, error), clock::now())
+                    .await?;
+            }
+            if self.log.end.is_some() || self.base.log.iter().all(|it| it.error.is_none()) {
+                tracing::info!(backup = id, "{project}/{volume}: {}", Task::without_output(error));
+            }
+        }
+        crate::volumes::notify_changed(self.context, project);
+        Ok(())
+    }
+}
