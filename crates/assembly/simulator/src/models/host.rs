@@ -6,6 +6,7 @@ mod engine;
 mod link;
 mod sync;
 mod tasks;
+mod wal;
 
 use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
@@ -195,6 +196,7 @@ impl ModelHost {
             if self.perform_io(&mut link).await || self.transfer(&link).await {
                 continue;
             }
+            self.state.borrow_mut().answer_execs(&mut link);
             let is_cut_off = self.state.borrow().is_cut_off();
             link.flush(is_cut_off).await;
             tokio::select! {
@@ -288,6 +290,14 @@ impl ModelHost {
 impl State {
     fn has(&self, faults: &[Fault]) -> bool {
         faults.iter().any(|it| self.faults.contains_key(it))
+    }
+
+    fn answer_execs(&mut self, link: &mut Link) {
+        for open in self.agent.iter_mut().flat_map(|it| it.execs.drain(..)) {
+            for payload in wal::answer(&mut self.disk.engine, link, &open) {
+                link.send_binary(payload.encode(open.stream_id));
+            }
+        }
     }
 
     fn is_engine_up(&self) -> bool {

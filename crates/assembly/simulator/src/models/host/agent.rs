@@ -12,7 +12,7 @@ use host_proto::message::{
     DiskMetrics, EngineMetrics, Facts, HostMetrics, IngressStatus, Metrics, NetSelftest, Pong,
 };
 use host_proto::report::ReplicaReport;
-use host_proto::task::backup::XATTRS;
+use host_proto::task::backup::{REPLAY, XATTRS};
 use host_proto::task::sync::FEATURE as VOLUME_SYNC;
 use host_proto::{DesiredState, Frame, Moment, Secret, ToAgent, ToServer};
 use reconcile::ReceivedState;
@@ -67,6 +67,7 @@ pub(super) struct Agent {
     session: Session,
     /// The session's outputs that need the connection.
     pub(super) io: VecDeque<Output>,
+    pub(super) execs: VecDeque<host_proto::stream::ExecOpen>,
     presented_token: TokenChoice,
     received: Option<ReceivedState>,
     is_fresh: bool,
@@ -98,6 +99,7 @@ impl Agent {
             started_at: Instant::now(),
             session: Session::new(Settings { session_secret, has_previous_token, position }, seed),
             io: VecDeque::new(),
+            execs: VecDeque::new(),
             presented_token: TokenChoice::Current,
             received: disk.cache.clone(),
             is_fresh: false,
@@ -159,7 +161,7 @@ impl Agent {
             .then(|| disk.tasks.advance(&mut disk.engine, disk.cache.as_ref()))
             .flatten();
         for result in disk.tasks.take_results() {
-            self.send(ToServer::JobResult(result));
+            self.send(result);
         }
         self.handle_outputs(environment);
         let timeout = self.session.poll_timeout().map(|it| self.instant(it));
@@ -208,6 +210,7 @@ impl Agent {
                     ToAgent::RecordsRequest(request) => {
                         self.send(ToServer::RecordsResult(disk.records.as_mut().unwrap().answer(request)));
                     }
+                    ToAgent::ExecOpen(open) => self.execs.push_back(*open),
                     request => disk.tasks.handle(request, &mut disk.engine),
                 },
                 Output::Event(Event::Online(_)) => {
@@ -242,6 +245,8 @@ impl Agent {
                 "netd",
                 "nft",
                 XATTRS,
+                REPLAY,
+                host_proto::stream::FEATURE,
                 VOLUME_SYNC,
                 SERVICE_ADDRESSES,
             ]
@@ -366,6 +371,7 @@ impl Agent {
             engine_error: actual.containers.known().is_none().then(|| ENGINE_ERROR.to_owned()),
             firewall_error: None,
             netd_error: None,
+            idle: Vec::new(),
             refused_removals: plan.refused.any(),
             selftest: NetSelftest { dns_ok: true, docker_firewall_ok: true, firewall_ok: true },
             used_subnets: actual.used_subnets.known().cloned(),

@@ -182,6 +182,7 @@ pub struct Engine {
     pub processes: BTreeMap<String, Process>,
     /// By volume name.
     pub(super) rows: BTreeMap<String, Rows>,
+    pub(super) logs: BTreeMap<String, super::wal::Log>,
     /// The volumes that a database has written to, unlike an unfinished restore's.
     written: BTreeSet<String>,
     /// The agent's markers of the volume incarnations that have held data.
@@ -191,7 +192,7 @@ pub struct Engine {
     next_id: u32,
     host: String,
     events: UnboundedSender<(String, Event)>,
-    wall_clock: fn() -> String,
+    pub(super) wall_clock: fn() -> String,
 }
 
 impl Engine {
@@ -204,6 +205,7 @@ impl Engine {
             actual: Actual::empty(),
             processes: BTreeMap::new(),
             rows: BTreeMap::new(),
+            logs: BTreeMap::new(),
             written: BTreeSet::new(),
             markers: BTreeSet::new(),
             halted: BTreeSet::new(),

@@ -20,9 +20,6 @@ use testkit::raw::Connection;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const UPGRADE_HEADERS: &str = "connection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
     sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\nsec-websocket-protocol: hostagent.v1\r\n";
-/// The magic number and header of a zstd frame, and the length of those with the header of one uncompressed block.
-const ZSTD_HEADER: [u8; 6] = [0x28, 0xb5, 0x2f, 0xfd, 0, 0x50];
-const ZSTD_OVERHEAD: usize = ZSTD_HEADER.len() + 3;
 
 pub(super) struct Link {
     server: SocketAddr,
@@ -133,12 +130,18 @@ impl Link {
         tokio::time::timeout(REQUEST_TIMEOUT, exchange).await.ok()?
     }
 
+    pub(super) fn send_binary(&mut self, frame: Vec<u8>) {
+        self.unsent.push_back((opcode::BINARY, frame));
+    }
+
+    pub(super) fn rows_to_json(&self, rows: &Rows) -> Vec<u8> {
+        let rows: Vec<_> = rows.iter().map(|(host, at)| (host, *at - self.origin)).collect();
+        serde_json::to_vec(&rows).unwrap()
+    }
+
     /// Returns the rows as a zstd stream, and its digest.
     pub(super) fn encode(&self, rows: &Rows) -> (Vec<u8>, String) {
-        let rows: Vec<_> = rows.iter().map(|(host, at)| (host, *at - self.origin)).collect();
-        let content = serde_json::to_vec(&rows).unwrap();
-        let block = (content.len() << 3 | 1).to_le_bytes();
-        let stream = [&ZSTD_HEADER, &block[..3], &content].concat();
+        let stream = zstd::bulk::compress(&self.rows_to_json(rows), 1).unwrap();
         let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &stream);
         (stream, format!("sha256:{}", hex::encode(digest)))
     }
@@ -151,12 +154,15 @@ impl Link {
         (self.request(&head, token, &stream).await?.0 < 300).then_some(digest)
     }
 
+    /// Fetches a backup, or a log, whose last line counts.
     pub(super) async fn download(&self, id: &str, token: &Secret) -> Option<Rows> {
         // HTTP/1.0, so that the body is not chunked.
         let response = self.request(&format!("GET {BACKUPS_PATH}/{id} HTTP/1.0\r\n"), token, &[]).await;
         let (mut stream, mut body) = (response.filter(|it| it.0 == 200)?.1, Vec::new());
         stream.read_to_end(&mut body).await.ok()?;
-        let rows: Vec<(String, Duration)> = serde_json::from_slice(body.get(ZSTD_OVERHEAD..)?).ok()?;
+        let content = zstd::decode_all(&body[..]).ok()?;
+        let rows: Vec<(String, Duration)> =
+            serde_json::from_slice(content.rsplit(|it| *it == b'\n').next()?).ok()?;
         Some(rows.into_iter().map(|(host, age)| (host, self.origin + age)).collect())
     }
 }

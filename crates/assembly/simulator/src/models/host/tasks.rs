@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use host_proto::ToAgent;
 use host_proto::id::{ReplicaId, TaskId};
 use host_proto::task::backup::{Backup, BackupLocation, RestoreItem};
 use host_proto::task::sync::SyncPass;
-use host_proto::task::{JobKind, Outcome, Status, TaskResult};
+use host_proto::task::{JobKind, Outcome, Status, TaskLog, TaskResult};
+use host_proto::{ToAgent, ToServer};
 use reconcile::{ContainerState, ReceivedState};
 use tokio::time::Instant;
 
 use super::engine::{Engine, Event, Rows};
-use super::sync;
+use super::{sync, wal};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const COPY_DURATION: Duration = Duration::from_secs(5);
@@ -46,6 +46,7 @@ struct Task {
     containers: Option<Vec<String>>,
     transfer: Option<Transfer>,
     outcome: Option<Outcome>,
+    log: String,
     is_sent: bool,
 }
 
@@ -63,6 +64,7 @@ impl Tasks {
                     containers: None,
                     transfer: None,
                     outcome: None,
+                    log: String::new(),
                     is_sent: false,
                 };
                 self.0.entry(job.id).or_insert(new).is_sent = false;
@@ -128,13 +130,16 @@ impl Tasks {
         self.0.get_mut(id).into_iter().for_each(|it| it.end(outcome.clone(), engine));
     }
 
-    pub(super) fn take_results(&mut self) -> Vec<TaskResult> {
+    pub(super) fn take_results(&mut self) -> Vec<ToServer> {
         let result = |(id, task): (&TaskId, &mut Task)| {
             let outcome = task.outcome.clone()?;
             task.is_sent = true;
-            Some(TaskResult { id: id.clone(), log_size: 0, outcome })
+            let log = Some(TaskLog { id: id.clone(), offset: 0, text: task.log.clone() })
+                .filter(|it| !it.text.is_empty());
+            let result = TaskResult { id: id.clone(), log_size: task.log.len() as u64, outcome };
+            Some(log.map(ToServer::JobLog).into_iter().chain([ToServer::JobResult(result)]))
         };
-        self.0.iter_mut().filter(|it| !it.1.is_sent).filter_map(result).collect()
+        self.0.iter_mut().filter(|it| !it.1.is_sent).filter_map(result).flatten().collect()
     }
 }
 
@@ -177,6 +182,10 @@ impl Task {
         });
         if self.received_at.elapsed() >= COPY_DURATION {
             let rows = engine.rows.get(volume).cloned().ok_or("the volume is empty")?;
+            if matches!(&backup.source, BackupLocation::Command { command, .. } if wal::call(command.expose()).starts_with(&["base"]))
+            {
+                self.log = wal::mark(engine, volume);
+            }
             self.transfer = Some(Transfer::Upload { backup_id: backup.backup_id, rows });
         }
         Ok(())
@@ -211,8 +220,14 @@ impl Task {
         Ok(())
     }
 
-    fn restore(&mut self, items: Vec<RestoreItem>, engine: &Engine) -> Result<(), &'static str> {
-        for item in &items {
+    fn restore(&mut self, mut items: Vec<RestoreItem>, engine: &Engine) -> Result<(), &'static str> {
+        for item in &mut items {
+            if let Some(replay) = item.replay.take() {
+                item.into = Some(BackupLocation::Volume(replay.volume));
+                if replay.log_bytes > 0 {
+                    item.backup_id = replay.log_id;
+                }
+            }
             let Some(BackupLocation::Volume(volume)) = &item.into else { continue };
             if !engine.volumes().any(|it| it == volume) {
                 return (self.received_at.elapsed() < VOLUME_TIMEOUT)
