@@ -15,6 +15,7 @@
     { id: 'volume', head: 'Volume', least: 120 }, { id: 'state', head: 'State', least: 170, fold: 1, label: '' }, { id: 'created', head: 'Started', least: 150, fold: 2 },
     { id: 'size', head: 'Size', least: 80, fold: 3, number: true }, { id: 'target', head: 'Target', least: 110, fold: 4 }, { id: 'controls', head: 'Actions', least: 180 },
   ];
+  const KINDS = { dump: 'dump', base: 'base and log', restore_point: 'restore point' };
   const PAGE = 25;
   let volume = $state('');
   let shown = $state(PAGE);
@@ -27,7 +28,7 @@
 </script>
 
 {#snippet cell(id: string, backup: Backup)}
-  {#if id === 'volume'}{nameOf(backup)}<span class="detail">{backup.database ? `${backup.database} dump` : `${backup.mode} mode`}, from {backup.host}</span>
+  {#if id === 'volume'}{nameOf(backup)}<span class="detail">{backup.database ? `${backup.database} ${KINDS[backup.continuous?.kind ?? 'dump']}` : `${backup.mode} mode`}, from {backup.host}</span>
   {:else if id === 'state'}<StatusMark kind="task" word={backup.state} />{#if backup.error}<bdi class="detail">{oneLine(backup.error, 400)}</bdi>{/if}
     {#each backup.warnings ?? [] as warning (warning)}<bdi class="detail">Warning: {oneLine(warning, 400)}</bdi>{/each}
   {:else if id === 'created'}<Age time={backup.created_at} /> <span class="muted">by {backup.scheduled ? 'schedule' : oneLine(backup.created_by, 60)}</span>
@@ -35,7 +36,7 @@
   {:else if id === 'target'}<span title={backup.location}>{backup.target}</span>
   {:else}
     {#if backup.restorable && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Restore {nameOf(backup)} from {absolute(backup.created_at)}" onclick={() => (restoring = backup)}>Restore</button>{/if}
-    {#if backup.state === 'succeeded' && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Test backup {backup.id}" onclick={() => (testing = backup)}>Test</button>{/if}
+    {#if backup.state === 'succeeded' && backup.continuous?.kind !== 'restore_point' && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Test backup {backup.id}" onclick={() => (testing = backup)}>Test</button>{/if}
     {#if backup.state !== 'deleting' && !session.whyNot('admin')}<button type="button" class="button plain danger" aria-label="Delete backup {backup.id}" onclick={() => (deleting = backup)}>Delete</button>{/if}
   {/if}
 {/snippet}

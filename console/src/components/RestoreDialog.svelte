@@ -13,10 +13,12 @@
     backup: Backup;
     /** All backups, newest first. */
     all: Backup[];
+    /** Asks for a time in the continuous backup, starting with this one. */
+    time?: string;
     ondone: () => void;
     onclose: () => void;
   }
-  const { backup, all, ondone, onclose }: Props = $props();
+  const { backup, all, time, ondone, onclose }: Props = $props();
   /** The latest backup of each other volume of the project, for a service that moves with several. */
   const others = untrack(() => {
     const candidates = all.filter((one) => one.restorable && one.project === backup.project && one.volume !== backup.volume);
@@ -28,20 +30,23 @@
   let also = $state<string[]>([]);
   let empty = $state(false);
   let command = $state('');
-  const request = $derived({ backups: [backup.id, ...also], host: host || undefined, empty_volumes: empty, restore_command: command || undefined } satisfies NewRestore);
+  let local = $state(untrack(() => absolute(time ?? '')?.slice(0, 19).replace(' ', 'T')));
+  const at = $derived(time && (local && absolute(local) ? new Date(local).toISOString() : 'none'));
+  const request = $derived({ backups: [backup.id, ...also], at, host: host || undefined, empty_volumes: empty, restore_command: command || undefined } satisfies NewRestore);
 </script>
 
 <PlanDialog request={planOf('/restores', request)} title="Restore {backup.project}/{backup.volume}?" action="Restore" danger act={() => volumes.restore(request).then(ondone)} {onclose}
-  command="muster volumes restore {request.backups.map(shellQuote).join(' ')}{host ? ` --host ${shellQuote(host)}` : ''}{empty ? ' --empty-volumes' : ''}{command ? ` --restore-command ${shellQuote(command)}` : ''}">
+  command="muster volumes restore {request.backups.map(shellQuote).join(' ')}{at ? ` --at ${at}` : ''}{host ? ` --host ${shellQuote(host)}` : ''}{empty ? ' --empty-volumes' : ''}{command ? ` --restore-command ${shellQuote(command)}` : ''}">
   <div class="form">
-    <p>The backup of {absolute(backup.created_at)} goes into a new volume. The current volume is kept until you delete it.</p>
+    {#if time}<label>Time, in your zone <input class="field" type="datetime-local" step="1" bind:value={local} /></label>
+    {:else}<p>The backup of {absolute(backup.restores_to ?? backup.created_at)} goes into a new volume.{backup.continuous ? '' : ' The current volume is kept until you delete it.'}</p>{/if}
     <label>Host
       <select class="field" bind:value={host}>
         <option value="">automatic</option>
         {#each choices.value?.filter(({ state }) => state === 'online') ?? [] as { id, name } (id)}<option>{name}</option>{/each}
       </select>
     </label>
-    {#if backup.mode === 'dump'}<label>Restore command <input class="field mono" placeholder={backup.restore_command} spellcheck="false" onchange={(event) => (command = event.currentTarget.value)} /></label>{/if}
+    {#if backup.mode === 'dump' && !backup.continuous}<label>Restore command <input class="field mono" placeholder={backup.restore_command} spellcheck="false" onchange={(event) => (command = event.currentTarget.value)} /></label>{/if}
     {#each others as other (other.id)}<label><input type="checkbox" value={other.id} bind:group={also} /> Also restore {other.volume} from {absolute(other.created_at)}</label>{/each}
     <label><input type="checkbox" bind:checked={empty} /> If a service moves, start its other volumes empty</label>
   </div>

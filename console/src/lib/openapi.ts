@@ -797,6 +797,7 @@ export interface components {
         };
         /** @description A backup of one volume. */
         Backup: {
+            continuous?: components["schemas"]["ContinuousPart"] | null;
             /** @description When it started, RFC 3339. */
             created_at: string;
             /** @description Who started it. */
@@ -823,6 +824,8 @@ export interface components {
             restorable: boolean;
             /** @description The command that loads a dump. */
             restore_command: string | null;
+            /** @description The time that restoring it returns to, RFC 3339: when it started, or the end of its log. */
+            restores_to?: string | null;
             /** @description Whether a schedule started it. Retention applies only to those. */
             scheduled: boolean;
             /** @description SHA-256 of the encrypted file, in hexadecimal. */
@@ -915,6 +918,8 @@ export interface components {
         };
         /** @description A volume's backup schedule. */
         BackupSchedule: {
+            /** @description Whether the log is streamed, and `cron` schedules the bases. */
+            continuous?: boolean;
             /** @description The cron expression. */
             cron: string;
             /** @description The service whose `x-muster.backup` declares it, unless it was set by command. */
@@ -1538,6 +1543,21 @@ export interface components {
         };
         /** @enum {string} */
         ConnectionState: "connected" | "silent" | "disconnected";
+        /** @description What a continuous backup has at its target. */
+        ContinuousPart: {
+            /** @enum {string} */
+            kind: "base";
+            /**
+             * Format: int64
+             * @description The size of the log before compression.
+             */
+            log_bytes: number;
+        } | {
+            /** @description The base's ID. */
+            base: string;
+            /** @enum {string} */
+            kind: "restore_point";
+        };
         /** @description An object that a user made or owns, and that keeps acting or grants access. */
         CreatedAccess: {
             /**
@@ -2562,12 +2582,14 @@ export interface components {
             last_restore_test?: components["schemas"]["RestoreTest"] | null;
             /** @description When a restore or a restore test of it last succeeded, RFC 3339. */
             last_restored_at?: string | null;
-            /** @description When its most recent successful backup started, RFC 3339. */
+            /** @description When its most recent successful backup started, or the end of its log, RFC 3339. */
             last_success_at: string | null;
             /** @description Its name in the project. */
             name: string;
             /** @description Its project. */
             project: string;
+            /** @description The periods in which continuous backups can restore any time, the oldest first. */
+            restorable_periods?: components["schemas"]["RestorablePeriod"][];
             schedule: components["schemas"]["BackupSchedule"] | null;
             /** @description The services that mount it. */
             services: string[];
@@ -3335,6 +3357,11 @@ export interface components {
         NewPassword: boolean | string;
         /** @description Body of `POST /restores`. */
         NewRestore: {
+            /**
+             * @description Restore the volumes of `backups` to this time, RFC 3339, from whichever of their continuous backups covers it.
+             * @default null
+             */
+            at?: string | null;
             /**
              * @description Backup IDs, one per volume. The services switch to all of the new volumes at once.
              * @default []
@@ -4347,6 +4374,13 @@ export interface components {
              *     is `offline`, `unsupported` or `unapproved`.
              */
             state: components["schemas"]["RestartState"];
+        };
+        /** @description The times from one to another, RFC 3339, by the database's clock. */
+        RestorablePeriod: {
+            /** @description The first time. */
+            from: string;
+            /** @description The last time. */
+            until: string;
         };
         /** @description A restore into new volumes, and the switch to them. */
         Restore: {

@@ -7,6 +7,7 @@
   import BackupTargets from '../components/BackupTargets.svelte';
   import ConditionNotes from '../components/ConditionNotes.svelte';
   import HostLink from '../components/HostLink.svelte';
+  import LogTimeline from '../components/LogTimeline.svelte';
   import PlanDialog from '../components/PlanDialog.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
@@ -58,7 +59,7 @@
     {#if volume.last_restored_at}<span class="detail">last restored <Age time={volume.last_restored_at} /></span>{:else if volume.last_success_at}<span class="detail">never restored</span>{/if}
   {:else if id === 'schedule'}
     {#if volume.schedule}
-      <code>{volume.schedule.cron}</code> {volume.schedule.time_zone}
+      {volume.schedule.continuous ? 'continuous, bases ' : ''}<code>{volume.schedule.cron}</code> {volume.schedule.time_zone}
       <span class="detail">next <Age time={volume.schedule.next_at} />; keeps {retentionWords(volume.schedule.retention)}</span>
       {#if volume.schedule.declared_by}<span class="detail">from x-muster.backup of {volume.schedule.declared_by}</span>{/if}
       {#each volume.schedule.warnings ?? [] as warning (warning)}<bdi class="detail">Warning: {oneLine(warning, 400)}</bdi>{/each}
@@ -91,6 +92,7 @@
       <Notice tone="warn" title="Export the backup key"><p>If this server is lost, no backup can be read without it. An admin can export it under Backup targets.</p></Notice>
     {/if}
     {#if backups.length > 0 && all.some(isUsed)}<RestorePoints volumes={all.filter(isUsed)} {backups} />{/if}
+    {#each all.filter((one) => one.restorable_periods?.length) as volume (volume.id)}<LogTimeline {volume} {backups} {ondone} />{/each}
     <Table caption="Volumes" columns={COLUMNS} rows={all} key={(volume) => volume.id} mark={nameOf} {cell} none="Named volumes of deployed Compose files appear here." />
     {#if restores.length > 0}<Section title="Recent restores"><Table caption="Restores" columns={RESTORES} rows={restores.slice(0, 5)} key={(restore) => restore.id} cell={restoreCell} /></Section>{/if}
     {#if tests.length > 0}<Section title="Recent restore tests"><RestoreTestTable tests={tests.slice(0, 5)} /></Section>{/if}
