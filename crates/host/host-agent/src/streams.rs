@@ -66,36 +66,56 @@ pub(crate) async fn exec(stream: Stream, target: Result<Target, Reset>, open: Ex
     }
 }
 
-/// Sends the output, then the exit code.
-async fn copy_output(
-    stream: &Stream,
-    mut output: BoxStream<'static, (Channel, Bytes)>,
-    process: &Process,
-) -> Result<(), Reset> {
-    let (mut backlog, mut buffered) = (VecDeque::new(), 0);
-    loop {
-        if backlog.is_empty() {
-            backlog.extend(output.next().await);
-        }
-        let Some((channel, data)) = backlog.pop_front() else { break };
-        // Two seconds after a process exits, the engine discards the output that it could not deliver.
+/// The output of an exec. Two seconds after the process exits, the engine discards what it could not deliver.
+pub(crate) struct Output<'a> {
+    stream: BoxStream<'static, (Channel, Bytes)>,
+    process: &'a Process,
+    backlog: VecDeque<(Channel, Bytes)>,
+    buffered: usize,
+}
+
+impl<'a> Output<'a> {
+    pub(crate) fn new(stream: BoxStream<'static, (Channel, Bytes)>, process: &'a Process) -> Self {
+        Self { stream, process, backlog: VecDeque::new(), buffered: 0 }
+    }
+
+    pub(crate) async fn next(&mut self) -> Option<(Channel, Bytes)> {
+        let Some(item) = self.backlog.pop_front() else { return self.stream.next().await };
+        self.buffered -= item.1.len();
+        Some(item)
+    }
+
+    /// Waits for a slow receiver. If the process exits meanwhile, the rest of its output is buffered.
+    pub(crate) async fn deliver<T>(&mut self, delivery: impl Future<Output = T>) -> T {
         let drain_after_exit = async {
-            while !process.has_exited() {
+            while !self.process.has_exited() {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
-            while buffered < MAX_FINAL_OUTPUT
-                && let Some(item) = output.next().await
+            while self.buffered < MAX_FINAL_OUTPUT
+                && let Some(item) = self.stream.next().await
             {
-                buffered += item.1.len();
-                backlog.push_back(item);
+                self.buffered += item.1.len();
+                self.backlog.push_back(item);
             }
             std::future::pending().await
         };
         tokio::select! {
             biased;
-            sent = stream.send(channel, &data) => sent?,
-            () = drain_after_exit => {}
+            delivered = delivery => delivered,
+            never = drain_after_exit => never,
         }
+    }
+}
+
+/// Sends the output, then the exit code.
+async fn copy_output(
+    stream: &Stream,
+    output: BoxStream<'static, (Channel, Bytes)>,
+    process: &Process,
+) -> Result<(), Reset> {
+    let mut output = Output::new(output, process);
+    while let Some((channel, data)) = output.next().await {
+        output.deliver(stream.send(channel, &data)).await?;
     }
     let code =
         process.exit_code().await.map_err(|it| failed(format!("the exit code is unknown: {}", it.text)))?;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::StreamExt;
 use host_drivers::docker::exec::Exec;
 use host_proto::Secret;
 use host_proto::id::ReplicaId;
@@ -10,6 +9,7 @@ use host_proto::stream::{Channel, ExecOpen};
 use host_proto::task::Outcome;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
+use crate::streams::Output;
 use crate::tasks::Task;
 
 /// How much of the end of standard error goes into an error message.
@@ -53,8 +53,7 @@ pub(super) async fn run_to_exit(
         user: None,
         workdir: None,
     };
-    let Exec { mut input, mut output, process } =
-        engine.exec(&container, &open).await.map_err(|it| it.text)?;
+    let Exec { mut input, output, process } = engine.exec(&container, &open).await.map_err(|it| it.text)?;
     let feed = async {
         // If the command stops reading, its exit code determines the result.
         let mut stdin = tokio::io::BufReader::with_capacity(super::PIPE_CAPACITY / 4, stdin);
@@ -64,13 +63,14 @@ pub(super) async fn run_to_exit(
     };
     let mut stderr = Vec::new();
     let drain = async {
+        let mut output = Output::new(output, &process);
         while let Some((channel, bytes)) = output.next().await {
             if channel == Channel::Err {
                 task.log.write(&String::from_utf8_lossy(&bytes));
                 stderr.extend(bytes);
                 stderr.drain(..stderr.len().saturating_sub(STDERR_TAIL));
             } else {
-                stdout.write_all(&bytes).await?;
+                output.deliver(stdout.write_all(&bytes)).await?;
             }
         }
         stdout.shutdown().await

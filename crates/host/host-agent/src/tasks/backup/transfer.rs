@@ -181,26 +181,38 @@ pub(super) async fn upload(
     let (frames, queue) = mpsc::channel(1);
     let remote = BackupEndpoint { identity: identity.to_owned(), id: id.to_owned() };
     let send = async { send(remote, queue).await.map_err(|failure| failure.1) };
-    let compress = async move {
-        let (mut digest, mut size, mut ended) = (Sha256::new(), 0, false);
-        while !ended {
+    let (chunks, mut uncompressed) = mpsc::channel::<Vec<u8>>(1);
+    // Reading goes on during compression, so that the dump does not wait for it.
+    let read = async move {
+        let (mut size, mut ended) = (0, false);
+        while !ended && let Ok(slot) = chunks.reserve().await {
             let (mut chunk, deadline) = (Vec::with_capacity(MAX_FRAME_INPUT), Instant::now() + KEEPALIVE);
             while chunk.len() < MAX_FRAME_INPUT && !ended {
                 let Ok(read) = timeout_at(deadline, input.read_buf(&mut chunk)).await else { break };
                 ended = read? == 0;
             }
             size += chunk.len() as u64;
+            slot.send(chunk);
+        }
+        io::Result::Ok(size)
+    };
+    let compress = async move {
+        let mut digest = Sha256::new();
+        while let Some(chunk) = uncompressed.recv().await {
             let frame = tokio::task::spawn_blocking(move || zstd::bulk::compress(&chunk, 3)).await??;
             digest.update(&frame);
             let sent = timeout(STALL_TIMEOUT, frames.send(Bytes::from(frame)))
                 .await
                 .map_err(|_| io::Error::other(STALLED_MESSAGE))?;
             // The request has ended early, and reports why.
-            ended |= sent.is_err();
+            if sent.is_err() {
+                break;
+            }
         }
-        io::Result::Ok((format!("sha256:{}", hex::encode(digest.finalize())), size))
+        io::Result::Ok(format!("sha256:{}", hex::encode(digest.finalize())))
     };
-    let sent = tokio::try_join!(send, async { compress.await.map_err(|it| it.to_string()) });
+    let sent =
+        tokio::try_join!(send, async { tokio::try_join!(compress, read).map_err(|it| it.to_string()) });
     sent.map(|((), summary)| summary).map_err(|error| format!("cannot send the data to the server: {error}"))
 }
 
