@@ -59,6 +59,27 @@ MONGO = Database(
     write() { echo "{\\"n\\": $1}" | notes mongoimport --stopOnError; }; count() { notes mongoexport >/tmp/notes && wc -l </tmp/notes; }""",
     {"app.sh": """create_user shop shop "$APP_PASSWORD" readWrite; echo '{"_id": 1}' | mongoimport -d shop -c seeds\n"""},
 )
+# Nothing in the service initiates the set, so a restore has to.
+REPLICA_SET = dataclasses.replace(
+    MONGO, image="mongo:5",
+    settings=MONGO.settings | {"entrypoint": [
+        "sh", "-c", "echo labkey >/tmp/key; chmod 400 /tmp/key; chown 999 /tmp/key; exec docker-entrypoint.sh mongod --replSet rs0 --keyFile /tmp/key",
+    ]},
+    client=MONGO.client.replace("-h $host", "-h rs0/$host") + """
+    admin() { $(command -v mongosh || command -v mongo) --quiet --host $host -u root -p root-$password admin --eval "$1"; }
+    prepare() { admin "try { rs.initiate({_id: 'rs0', members: [{_id: 0, host: '$host'}]}) } catch (error) {}" && count; }""",
+)
+# The rows are counted in a materialised view.
+CLICKHOUSE = Database(
+    "clickhouse-server:18", "/var/lib/clickhouse", {"environment": {"CLICKHOUSE_USER": "shop", "CLICKHOUSE_PASSWORD": "${PASSWORD}"}},
+    """sql() { clickhouse-client -h $host -u shop --password=$password -q "$1" </dev/null; }
+    prepare() {
+      sql 'CREATE TABLE IF NOT EXISTS notes (n Int32) ENGINE = MergeTree ORDER BY n' &&
+        sql 'CREATE TABLE IF NOT EXISTS migrations ENGINE = TinyLog AS SELECT 7 AS version' &&
+        sql 'CREATE MATERIALIZED VIEW IF NOT EXISTS seen ENGINE = MergeTree ORDER BY n AS SELECT n FROM notes'
+    }
+    write() { sql "INSERT INTO notes SELECT toInt32($1)"; }; count() { sql 'SELECT count() FROM seen'; }""",
+)
 
 
 def project(databases: dict[str, Database], password: str = PASSWORD, *, backup: str | bool = "daily", **others: Json) -> tuple[str, dict[str, str]]:

@@ -1,18 +1,21 @@
 """Online backups of each database as Compose files set it up, and of directories and SQLite."""
 
+import concurrent.futures
 import contextlib
 import dataclasses
 import json
 import os
 import pty
+import signal
 import sqlite3
 import subprocess
 import threading
+import time
 
 import database_images
 import databases
 from cluster import Cluster
-from databases import MARIADB, MONGO, MYSQL, POSTGRES, REDIS, VALKEY, Client, Database
+from databases import CLICKHOUSE, MARIADB, MONGO, MYSQL, POSTGRES, REDIS, REPLICA_SET, VALKEY, Client, Database
 from test_backups import back_up
 from world import check, equal, full_only, wait_for
 
@@ -62,6 +65,9 @@ SETUPS = {
         SEEDS, ONE_SEED,
     ),
     "mongo-port": Setup(on_port(MONGO, "--port 27018"), "./data", {"command": "--port 27018"}, MONGO.init, "! write 1"),
+    "mongo-replica-set": Setup(REPLICA_SET, "/var/srv/mongo", init=MONGO.init, proof="write 4"),
+    "clickhouse-relative": Setup(CLICKHOUSE, "./data", proof="write 4"),
+    "clickhouse-user": Setup(CLICKHOUSE, "db", {"user": "999:999"}, proof="write 4"),
     "redis-append-only": Setup(REDIS, "./data"),
     "valkey-host-path": Setup(VALKEY, "/var/srv/valkey"),
 }
@@ -135,6 +141,11 @@ def test_each_setup_of_mariadb_and_mysql(world):
 @full_only
 def test_each_setup_of_mongodb_redis_and_valkey(world):
     each_setup(world, "mongo", "redis", "valkey")
+
+
+@full_only
+def test_each_setup_of_clickhouse(world):
+    each_setup(world, "clickhouse")
 
 
 @full_only
@@ -228,3 +239,34 @@ def test_a_backup_asks_before_it_stops_a_service(world):
         os.close(theirs)
         check("stop" in shown.lower() and "[y/N]" in shown, shown)
         equal(len(plane.api("GET", "/api/v1/backups")["items"]), backups, f"backups after {shown}")
+
+
+def test_a_dump_that_ends_while_its_upload_stalls_keeps_its_end(world):
+    cluster = Cluster(world, hosts=1)
+    plane = cluster.plane
+    plane.deployed("app", "services: {web: {image: 'lab/web:v1', init: true, volumes: ['data:/data']}}\nvolumes: {data: {}}")
+
+    host, container = cluster.one("app", "web")
+    [mount] = container["Mounts"]
+
+    def until(code):
+        """Runs on the host, because the stalled output can hold up other execs in the container."""
+        wait_for(code, lambda: host.run("sh", "-c", f"cd {mount['Source']} && {code}", check=False)[0] == 0, 120, pause=0.2)
+
+    # It ends once its output has been blocked for a second.
+    dump = """cd /data; touch sent; until [ -e go ]; do sleep 0.1; done; tee sent </dev/zero &
+        until [ -s sent ] && [ "$(stat -c %s sent)" = "$(sleep 1; stat -c %s sent)" ]; do :; done; kill $!; touch ended"""
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        backup = pool.submit(back_up, plane, "app/data", "--dump-command", dump, "--restore-command", "wc -c >/data/size")
+        until("[ -e sent ]")
+        plane.child.process.send_signal(signal.SIGSTOP)
+        try:
+            until("touch go && [ -e ended ]")
+            # The engine discards undelivered output after two seconds, and does not say so.
+            time.sleep(4)
+        finally:
+            plane.child.process.send_signal(signal.SIGCONT)
+        backup.result()
+    sent = int(cluster.inside("app", "web", "stat", "-c", "%s", "/data/sent"))
+    plane.must("volumes", "restore", "app/data", "--yes", seconds=PATIENCE)
+    check((size := int(cluster.inside("app", "web", "cat", "/data/size"))) >= sent, f"{size} of {sent} bytes")

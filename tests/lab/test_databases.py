@@ -5,7 +5,8 @@ import dataclasses
 import database_images
 import databases
 from cluster import Cluster
-from databases import MARIADB, MONGO, MYSQL, POSTGRES, REDIS, VALKEY, Client
+from databases import CLICKHOUSE, MARIADB, MONGO, MYSQL, POSTGRES, REDIS, REPLICA_SET, VALKEY, Client
+from test_backups import back_up
 from world import check, equal, full_only, wait_for
 
 unready = database_images.unready
@@ -177,3 +178,28 @@ def test_mariadb_without_the_usual_root_password_restores_a_view_and_names_a_dat
     plane.must("volumes", "backup", "shop/renamed", "--mode", "dump")
     passed = plane.must("volumes", "test-restore", "shop/renamed", seconds=240)
     check("read 3 rows in 2 tables" in passed, passed)
+
+
+def test_clickhouse_is_frozen_under_a_writer_and_restored_with_its_view_and_log_table(world):
+    shop = Shop(world, CLICKHOUSE)
+    rows = shop.back_up_and_test()
+    shop.client.run("sql 'DROP TABLE migrations'")
+    shop.restores(rows)
+    equal(shop.client.run("sql 'SELECT version FROM migrations'"), "7", "the table that is no MergeTree")
+    rows = shop.client.count()
+    equal(int(shop.client.run("write 0; count")), rows + 1, "rows in the view after a write")
+
+
+def test_a_mongodb_replica_set_is_restored_as_a_primary_of_a_later_term_and_a_second_member_fails_the_dump(world):
+    shop = Shop(world, REPLICA_SET)
+    wait_for("some writes", lambda: shop.written() >= 5, 240, pause=0.3)
+    term = "admin 'print(Number(rs.status().term))'"
+    rows, before = shop.written(), int(shop.client.run(term))
+    equal(back_up(shop.plane, "shop/db")["mode"], "dump", "the mode")
+    equal(shop.cluster.inside("shop", "writer", "cat", "/tmp/errors"), "", "failed writes")
+    shop.restores(rows)
+    # The restart alone would add one.
+    check(int(shop.client.run(f"write 0; {term}")) > before + 1, "clients of a set with more elections would ignore this primary")
+    shop.client.run("""admin 'rs.add({host: "writer", votes: 0, priority: 0})'""")
+    code, err = wait_for("a refusal", lambda: "busy" not in (it := shop.plane.tool("volumes", "backup", "shop/db"))[2] and it[::2], 120, pause=1)
+    check(code == 1 and "several members" in err, err)

@@ -4,6 +4,8 @@
 
 use crate::service::backup::Engine;
 
+/// The action of a [`script`] that loads a dump from standard input.
+pub const LOAD: &str = "is_loading=true; await 300; load";
 /// Words that begin a compound command, which `report_stages` cannot rewrite.
 const RESERVED_WORDS: [&str; 7] = ["!", "case", "for", "if", "until", "while", "{"];
 const UNCHECKED: &str = "echo 'a failure in this pipeline would go unnoticed, because /bin/sh has no pipefail option \
@@ -33,6 +35,7 @@ pub fn script(engine: Engine, variables: &str, action: &str) -> String {
         Engine::MySql | Engine::MariaDb => include_str!("dump/mysql.sh"),
         Engine::MongoDb => include_str!("dump/mongodb.sh"),
         Engine::Redis | Engine::Valkey => include_str!("dump/redis.sh"),
+        Engine::ClickHouse => include_str!("dump/clickhouse.sh"),
     };
     let lines = include_str!("dump/common.sh").lines().chain(functions.lines());
     let code: Vec<_> = lines.filter(|it| !it.trim_start().starts_with('#')).collect();

@@ -39,7 +39,7 @@ await() {
   deadline=$(($(date +%s) + $1)) answer=''
   while [ "$(date +%s)" -lt "$deadline" ]; do
     if ! initialising && connect </dev/null; then return; fi
-    sleep 1
+    sleep 0.2 2>/dev/null || sleep 1
   done
   connect </dev/null || fail "the database does not accept connections after $1 s: $answer"
 }

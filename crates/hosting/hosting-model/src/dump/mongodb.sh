@@ -1,24 +1,56 @@
 # shellcheck shell=sh
 # MongoDB: every database and user. The server sets $port if the container's command does.
+# The dump of a replica set begins with a line that names its member, and includes the writes made while it was taken.
+
+port=${port:-${MONGODB_PORT_NUMBER:-27017}}
 
 run() {
   program=$1 && shift
   [ -z "$password" ] || set -- --username="${user:-root}" --password="$password" --authenticationDatabase=admin "$@"
-  "$program" --host=127.0.0.1 --port="${port:-${MONGODB_PORT_NUMBER:-27017}}" "$@"
+  "$program" --host=127.0.0.1 --port="$port" "$@"
 }
+
+javascript() {
+  shell=$(tool mongosh mongo) || exit
+  # The shells write to the home directory, which is the volume in the official image.
+  output=$(HOME=/tmp run "$shell" --quiet --norc --eval "
+    function must(reply) { if (!reply.ok || reply.writeErrors) throw Error(JSON.stringify(reply)); return reply; }
+    var hello = must(db.adminCommand({isMaster: 1})), result = ''; $1; print('result:' + result)" </dev/null 2>&1) || fail "$output"
+  printf '%s\n' "$output" | sed -n 's/^result://p'
+}
+
+has_data() { answer=$(run mongodump --db=admin --collection=system.version --archive 2>&1 >/dev/null); }
 
 connect() {
   tool mongodump >/dev/null
   user=$(variable MONGO_INITDB_ROOT_USERNAME MONGODB_INITDB_ROOT_USERNAME MONGODB_ROOT_USER)
   password=$(variable MONGO_INITDB_ROOT_PASSWORD MONGODB_INITDB_ROOT_PASSWORD MONGODB_ROOT_PASSWORD)
-  answer=$(run mongodump --db=admin --collection=system.version --archive 2>&1 >/dev/null) && return
+  has_data && return
+  # A new member of a replica set has no data until `load` initiates the set.
+  case ${is_loading:-}$answer in true*NotPrimaryOrSecondary* | true*NotMasterOrSecondary*) return 0 ;; esac
   case $answer in
     *uthentication* | *nauthorized*) refused 'MONGO_INITDB_ROOT_USERNAME and MONGO_INITDB_ROOT_PASSWORD' ;;
   esac
   return 1
 }
 
-dump() { run mongodump --archive; }
+# Prints the address of a replica set's only member, and nothing for a standalone server.
+member() {
+  size=$(run mongodump --quiet --db=local --collection=system.replset --out=- | wc -c)
+  [ "$size" -eq 0 ] || javascript "if (hello.setName) {
+    var instead = '; set dump_command and restore_command, or x-muster.backup.mode: stop';
+    if (rs.conf().members.length > 1) throw Error('a dump cannot restore a replica set with several members' + instead);
+    if (!/^(127[.0-9]+|[\\w.-]*[a-z][\\w.-]*):$port\$/i.test(hello.me))
+      throw Error('a dump can restore a member only with a host name and the port $port, not ' + hello.me + instead);
+    result = hello.me;
+  }"
+}
+
+dump() {
+  member=$(member) || exit
+  [ -z "$member" ] || echo "#member $member"
+  run mongodump --archive ${member:+--oplog}
+}
 
 restore() { run mongorestore --archive --stopOnError "$@" >&2; }
 
@@ -32,7 +64,41 @@ import() {
     restore --drop --nsExclude=admin.system.users --nsExclude=admin.system.roles
 }
 
+# Makes the server the primary of a set with the member $1, unless it is standalone. The service may initiate the set too.
+# Connected clients ignore a primary of an earlier term than they know, so the next start takes its term from the clock.
+initiate() {
+  case $1 in *[!A-Za-z0-9_.:-]*) fail 'the dump names no valid member of a replica set' ;; esac
+  (echo "127.0.0.1 ${1%:*}" >>/etc/hosts) 2>/dev/null
+  javascript "if (hello.setName || hello.isreplicaset) {
+    var options = must(db.adminCommand({getCmdLineOpts: 1})).parsed.replication, cause = '';
+    var config = {_id: (options.replSet || options.replSetName).split('/')[0], members: [{_id: 0, host: '$1'}]};
+    try { must(db.adminCommand({replSetInitiate: config})); } catch (error) { cause = error.message; }
+    for (var tries = 0; !db.adminCommand({isMaster: 1}).ismaster; tries++) {
+      if (tries > 600) throw Error('the replica set has no primary: ' + cause);
+      sleep(100);
+    }
+    var local = db.getSiblingDB('local'), vote = local.replset.election.findOne();
+    vote.term = NumberLong('$(($(date +%s) - 1700000000))');
+    must(local.runCommand({drop: 'replset.election'}));
+    must(local.runCommand({insert: 'replset.election', documents: [vote], writeConcern: {w: 1, j: true}}));
+  }
+  // A replay cannot be combined with the filters of import, so the collections of init scripts go first.
+  for (var entry of must(db.adminCommand({listDatabases: 1})).databases) {
+    if (!/^(admin|config|local)\$/.test(entry.name)) must(db.getSiblingDB(entry.name).dropDatabase());
+  }" >/dev/null
+}
+
 # Every command logs in over the network.
-load() { import && check >&2; }
+load() {
+  first=$(dd bs=1 count=1 2>/dev/null)
+  if [ "$first" = '#' ]; then
+    read -r _ member && initiate "$member" && restore --oplogReplay || exit
+  else
+    # Such a dump names no member, so only the service can initiate a set.
+    is_loading='' && await 60
+    { printf %s "$first" && cat; } | import || exit
+  fi
+  check >&2
+}
 
 check() { run mongodump --archive >/dev/null && echo 'read every collection'; }

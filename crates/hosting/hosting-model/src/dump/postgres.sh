@@ -41,6 +41,21 @@ settings() {
     AND name !~ '^(archive_|primary_|recovery_|restore_|ssl|synchron.*_standby_)|_(file|directory|directories)\$' ORDER BY seqno"
 }
 
+# Copies a dump up to its first database, and leaves the rest unread.
+globals() {
+  while IFS= read -r line; do
+    printf '%s\n' "$line"
+    case $line in '\connect '*) return ;; esac
+  done
+}
+
+# A new server already has some of the roles, and cannot drop the one that loads the dump.
+keep_roles() {
+  # shellcheck disable=SC2016
+  LC_ALL=C sed '/^DROP ROLE /d
+    s/^CREATE ROLE .*;$/DO $role$BEGIN & EXCEPTION WHEN duplicate_object THEN NULL; END$role$;/'
+}
+
 dump() {
   if [ "$is_superuser" = on ]; then
     tool pg_dumpall >/dev/null
@@ -48,12 +63,7 @@ dump() {
     own_credentials
     admits "$(uname -n)" || echo "${stale:?}"
     settings || exit
-    # A new server already has some of the roles, and cannot drop the one that loads the dump.
-    # shellcheck disable=SC2016
-    pg_dumpall -w --clean --if-exists | LC_ALL=C sed '1,/^\\connect /{
-      /^DROP ROLE /d
-      s/^CREATE ROLE .*;$/DO $role$BEGIN & EXCEPTION WHEN duplicate_object THEN NULL; END$role$;/
-    }'
+    pg_dumpall -w --clean --if-exists | { globals | keep_roles && cat; }
   else
     others=$(sql -c "SELECT string_agg(datname, ', ') FROM pg_database
       WHERE NOT datistemplate AND datname NOT IN ('postgres', current_database())") || exit
@@ -64,22 +74,21 @@ dump() {
 
 # Copies a dump, and changes two things outside its rows. It drops a database even if a worker such as pg_cron's is
 # connected. And it sets a search path, for functions in indexes and constraints that do not qualify their names.
+# Everything but the rows also goes to descriptor 4.
 adapt_statements() {
   force=$(sql -c "SELECT ' WITH (FORCE)' WHERE current_setting('server_version_num')::int >= 130000" </dev/null) || exit
   path="SELECT pg_catalog.set_config('search_path', concat_ws(', ', 'pg_catalog, public',"
   path="$path string_agg(extnamespace::regnamespace::text, ', ')), false) FROM pg_catalog.pg_extension;"
   LC_ALL=C sed "/^COPY .* FROM stdin;\$/,/^\\\\\\.\$/b
+    w /dev/fd/4
     s/^\(DROP DATABASE .*\);\$/\1$force;/
     s/^SELECT pg_catalog.set_config('search_path', '', false);\$/$path/
     s/^CREATE EXTENSION IF NOT EXISTS .* WITH SCHEMA .*;\$/& $path/"
 }
 
-# Copies a dump, and adds the statements for passwords and settings between its roles and its first database.
+# Copies a dump up to its first database, and adds the statements for passwords and settings.
 adapt_globals() {
-  if [ "$is_superuser" != on ]; then
-    cat
-    return
-  fi
+  [ "$is_superuser" = on ] || return 0
   echo 'CREATE TEMP TABLE own_passwords (name text, hash text); CREATE TEMP TABLE settings (name text, value text);'
   own=$(own_credentials)
   while IFS= read -r line; do
@@ -92,7 +101,6 @@ adapt_globals() {
     esac
   done
   printf '%s\n' "$line"
-  cat
 }
 
 # Settings take effect at the next start. Those that this version rejects, and libraries that it lacks, are left out.
@@ -144,9 +152,14 @@ admits_restored() {
   return "$admitted"
 }
 
+# Rows pass through one filter only, because BusyBox's are slow.
+adapt() {
+  { adapt_globals | adapt_statements && adapt_statements; } 4>&1 >&5 | whole_dump strictly >/dev/null
+} 5>&1
+
 import() {
   # Without these options, an error would quote a row.
-  whole_dump strictly | adapt_statements | adapt_globals | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null || exit
+  adapt | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null || exit
   admit_md5_roles
 }
 

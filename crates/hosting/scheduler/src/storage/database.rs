@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use hosting_model::ContainerSpec;
-use hosting_model::dump::{quote, script};
+use hosting_model::dump::{LOAD, quote, script};
 use hosting_model::service::backup::Engine;
 
 /// Image names without registry, namespace or tag. A variant adds a suffix, as in `timescaledb-ha`.
@@ -30,6 +30,13 @@ pub(super) fn holds_database(image: &str, target: &str) -> bool {
     (is_server || is_directory) && !is_other(name) && !is_other(target)
 }
 
+/// Whether an image is known to keep a database among its files that a host cannot copy while it runs.
+pub(super) fn embeds_database(container: &ContainerSpec) -> bool {
+    const APPS: [&str; 7] =
+        ["filebrowser", "meilisearch", "portainer-ce", "portainer-ee", "prometheus", "solr", "typesense"];
+    container.image.repository().rsplit('/').next().is_some_and(|it| APPS.contains(&it))
+}
+
 /// Whether a container runs a database server of any kind.
 pub fn is_database(container: &ContainerSpec) -> bool {
     Database::of(container).is_some() || holds_database(&container.image.to_string(), "/")
@@ -42,7 +49,7 @@ pub(super) fn is_other(name: &str) -> bool {
 }
 
 /// Each engine's image names, the directories that identify it in any image, and the other places of its files.
-const ENGINES: [(Engine, &str, &str, &str); 6] = [
+const ENGINES: [(Engine, &str, &str, &str); 7] = [
     (
         Engine::Postgres,
         "pgautoupgrade pgvecto pgvector postgis postgres postgresql timescaledb",
@@ -54,7 +61,12 @@ const ENGINES: [(Engine, &str, &str, &str); 6] = [
     (Engine::MongoDb, "mongo mongodb", "/bitnami/mongodb/data /var/lib/mongodb", "/data/db"),
     (Engine::Redis, "redis", "/bitnami/redis/data /var/lib/redis", "/data"),
     (Engine::Valkey, "valkey", "/bitnami/valkey/data /var/lib/valkey", "/data"),
+    (Engine::ClickHouse, "clickhouse", "", "/var/lib/clickhouse"),
 ];
+
+/// Words in the command of a server that is part of a cluster, or accepts only TLS.
+const WITHOUT_DUMP: [&str; 5] =
+    ["--cluster-enabled", "--configsvr", "--shardsvr", "--tls-port", "requireTLS"];
 
 /// A database server that Muster has commands for.
 #[derive(Clone, PartialEq, Eq)]
@@ -71,6 +83,8 @@ pub struct Database {
     variables: String,
     /// False if a new server on an empty volume cannot load its dump.
     pub can_reload: bool,
+    /// Whether it is a member of a MongoDB replica set.
+    is_member: bool,
     /// False if only a directory identifies it, so that the image may be an app with a database inside.
     pub is_stock_image: bool,
 }
@@ -88,7 +102,10 @@ impl Database {
     /// Recognises a server by its image's name, or else by a data directory that it mounts writable.
     pub fn of(container: &ContainerSpec) -> Option<Self> {
         let repository = container.image.repository();
-        let name = repository.rsplit('/').next().filter(|it| !is_other(it) && !it.contains("sentinel"))?;
+        let name = repository
+            .rsplit('/')
+            .next()
+            .filter(|it| !is_other(it) && !it.contains("sentinel") && !it.contains("keeper"))?;
         let family = name.split('-').next().filter(|_| !name.starts_with("percona-server-mongodb"));
         let family = family.unwrap_or("mongodb");
         let is_mounted = |directory: &str| {
@@ -100,7 +117,7 @@ impl Database {
         };
         let by_name = ENGINES.iter().find(|it| it.1.split(' ').any(|it| it == family));
         let &(engine, _, own, others) =
-            by_name.or_else(|| ENGINES.iter().find(|it| it.2.split(' ').any(is_mounted)))?;
+            by_name.or_else(|| ENGINES.iter().find(|it| it.2.split_whitespace().any(is_mounted)))?;
         let arguments: Vec<&str> =
             container.entrypoint.iter().chain(&container.command).flatten().map(String::as_str).collect();
         let words = || arguments.iter().flat_map(|it| it.split([' ', '\n', '=']));
@@ -108,7 +125,7 @@ impl Database {
             Engine::Postgres => container.env.get("PGDATA").map(String::as_str),
             _ => words().skip_while(|it| !matches!(*it, "--datadir" | "--dbpath" | "--dir")).nth(1),
         };
-        let defaults = own.split(' ').chain(others.split_whitespace());
+        let defaults = own.split_whitespace().chain(others.split_whitespace());
         let (major, minor) = by_name.and(container.image.tag()).map_or((None, None), |it| version(name, it));
         let config = words().find(|it| Path::new(it).extension().is_some_and(|it| it == "conf"));
         let options = [
@@ -129,16 +146,30 @@ impl Database {
             variables: options
                 .map(|(name, value)| format!("{name}={}\n", value.unwrap_or_default()))
                 .concat(),
-            can_reload: family != "timescaledb"
-                && !words().any(|it| matches!(it, "--replSet" | "--cluster-enabled" | "--tls-port"))
-                && !container.env.contains_key("MONGODB_REPLICA_SET_MODE"),
+            can_reload: family != "timescaledb" && !words().any(|it| WITHOUT_DUMP.contains(&it)),
+            is_member: words().any(|it| it == "--replSet")
+                || container.env.contains_key("MONGODB_REPLICA_SET_MODE"),
         })
+    }
+
+    /// Whether another service may hold a part of its state, so that its dump alone would not restore it.
+    pub(super) fn shares_state_with(&self, other: &ContainerSpec) -> bool {
+        match self.engine {
+            Engine::ClickHouse => {
+                ["zookeeper", "clickhouse-keeper"].iter().any(|it| other.image.repository().contains(it))
+            }
+            _ => self.is_member && Self::of(other).is_some_and(|it| it.is_member),
+        }
     }
 
     /// The mount point that holds its files: the innermost one above its data directory.
     pub fn data_mount<'a>(&self, targets: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-        let holds = |target: &&str| self.directories.iter().any(|it| Path::new(it).starts_with(target));
-        targets.filter(holds).max_by_key(|it| it.len())
+        targets.filter(|it| self.is_below(it)).max_by_key(|it| it.len())
+    }
+
+    /// Whether a mount point is its data directory, or above it.
+    pub(super) fn is_below(&self, target: &str) -> bool {
+        self.directories.iter().any(|it| Path::new(it).starts_with(target))
     }
 
     /// A command that writes a dump to standard output. `mount_point` is its [`Self::data_mount`].
@@ -151,7 +182,7 @@ impl Database {
 
     /// A command that loads a dump from standard input, and checks the result.
     pub fn load_command(&self) -> String {
-        script(self.engine, &self.variables, "await 300; load")
+        script(self.engine, &self.variables, LOAD)
     }
 
     /// A command that reads every table, and prints a summary.

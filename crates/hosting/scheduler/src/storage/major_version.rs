@@ -23,7 +23,7 @@ impl Series {
             Engine::MySql => major < 9,
             Engine::MariaDb | Engine::MongoDb => true,
             // Every version reads the files of earlier ones.
-            Engine::Redis | Engine::Valkey => return None,
+            Engine::Redis | Engine::Valkey | Engine::ClickHouse => return None,
         };
         Some(Self(major, database.minor.filter(|_| has_minor_series)))
     }
@@ -89,7 +89,7 @@ pub fn major_change(from: &ServiceSpec, to: &ServiceSpec) -> Option<MajorChange>
         && match engine {
             Engine::Postgres => to.container.image.repository().contains("pgautoupgrade"),
             Engine::MySql | Engine::MongoDb => after.step(engine) <= before.step(engine).saturating_add(1),
-            Engine::MariaDb | Engine::Redis | Engine::Valkey => true,
+            Engine::MariaDb | Engine::Redis | Engine::Valkey | Engine::ClickHouse => true,
         };
     let reloads = keeps_storage && to.update.reload.unwrap_or(!upgrades_in_place);
     Some(MajorChange { engine, from: before, to: after, reloads, keeps_storage, targets })
@@ -97,8 +97,16 @@ pub fn major_change(from: &ServiceSpec, to: &ServiceSpec) -> Option<MajorChange>
 
 /// Whether a service uses a database's image only for its tools, as a job or a backup sidecar does.
 pub fn is_client(spec: &ServiceSpec) -> bool {
-    const SERVERS: [&str; 7] =
-        ["docker-entrypoint.sh", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"];
+    const SERVERS: [&str; 8] = [
+        "clickhouse-server",
+        "docker-entrypoint.sh",
+        "mariadbd",
+        "mongod",
+        "mysqld",
+        "postgres",
+        "redis-server",
+        "valkey-server",
+    ];
     let Some(database) = Database::of(&spec.container) else { return false };
     let arguments = spec.container.entrypoint.iter().chain(&spec.container.command).flatten();
     let is_server = |argument: &String| {
@@ -139,6 +147,7 @@ pub(crate) fn data_target(spec: &ServiceSpec, database: &Database) -> String {
         Engine::MySql | Engine::MariaDb => "/var/lib/mysql",
         Engine::MongoDb => "/data/db",
         Engine::Redis | Engine::Valkey => "/data",
+        Engine::ClickHouse => "/var/lib/clickhouse",
     };
     let targets = spec.container.mounts.iter().map(|it| it.target.as_str());
     database.data_mount(targets.chain([volume])).unwrap_or(volume).to_owned()

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 
 use compose::Service;
+use host_proto::task::backup::DIRECTORIES;
 use hosting_api::adoption::Adopt;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::{Mount, MountSource, Order, SharedResources};
 use hosting_store::ProjectWrite;
 use scheduler::HostView;
-use scheduler::storage::{Proposed, desired_order, review, review_declarations, review_schedules};
+use scheduler::storage::{
+    Proposed, desired_order, review, review_declarations, review_schedules, review_stops,
+};
 use server_base::clock;
 use store::StoreError;
 
@@ -91,6 +94,9 @@ impl Services {
             &self.store.backup_targets().await?,
             &mut findings,
         );
+        findings.warnings.extend(review_stops(snapshot, &proposed, &scheduled, |host| {
+            self.live.has_feature(host, DIRECTORIES) == Some(false)
+        }));
         let trashed = self.trashed_names(snapshot, &proposed).await?;
         let releases = plan.planned.iter().flat_map(|it| &it.release);
         let forced =
