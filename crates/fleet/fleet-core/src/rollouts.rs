@@ -199,12 +199,12 @@ impl Rollouts {
         if updates.is_empty() && joined.is_empty() {
             return;
         }
-        let plan = self.configs.plan();
+        let (plan, now) = (self.configs.plan(), Instant::now());
         for (key, update) in updates.drain() {
             self.apply_update(&plan, key, &update);
             match placements.entry(key) {
                 Entry::Occupied(mut known) => known.get_mut().0 = update.placement,
-                Entry::Vacant(vacant) => drop(vacant.insert((update.placement, Instant::now()))),
+                Entry::Vacant(vacant) => drop(vacant.insert((update.placement, now))),
             }
             if update.needs_drift_check {
                 self.drift_queue.push_back(key.0);
@@ -274,17 +274,20 @@ impl Rollouts {
             !is_transient(placement) || since.elapsed() >= TRANSIENT_WRITE_DELAY
         };
         let due = placements.iter().filter(|(_, waiting)| is_due(waiting));
-        let due: Vec<_> = due.map(|((uid, slot), (placement, _))| (*uid, *slot, placement.clone())).collect();
+        let mut due: Vec<_> = due.map(|(key, _)| *key).collect();
+        // Each chunk then touches its own part of the index, instead of all of it.
+        due.sort_unstable_by_key(|(uid, _)| *uid);
         for chunk in due.chunks(WRITE_CHUNK) {
-            let written = match self.record_failures(chunk).await {
-                Ok(()) => self.store.put_slot_placements(chunk.to_vec()).await,
+            let rows: Vec<_> = chunk.iter().map(|key| (key.0, key.1, placements[key].0.clone())).collect();
+            let written = match self.record_failures(&rows).await {
+                Ok(()) => self.store.put_slot_placements(rows).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
                 tracing::debug!(error = %error_chain(&error), "configuration state updates are delayed");
                 return;
             }
-            chunk.iter().for_each(|(uid, slot, _)| drop(placements.remove(&(*uid, *slot))));
+            chunk.iter().for_each(|key| drop(placements.remove(key)));
             self.hub.changed(chunk.iter().map(|(uid, ..)| *uid));
         }
     }

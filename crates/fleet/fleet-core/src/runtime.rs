@@ -153,8 +153,10 @@ impl Runtime {
         let mut threads = Vec::new();
         for (number, socket) in sockets.into_iter().enumerate() {
             let server = self.server.clone();
-            let runtime = coalescing::runtime(&socket, move || {
-                (server.websockets(), server.traffic().accepted().get())
+            let runtime = coalescing::runtime(&socket, move || coalescing::Counts {
+                open: (server.websockets() + server.http_connections()) as u64,
+                accepted: server.traffic().accepted().get(),
+                admitted: server.traffic().admitted().get(),
             })?;
             let agents = AgentThread {
                 server: self.server.clone(),

@@ -348,6 +348,7 @@ impl<H: Handler> Channel<H> {
         if self.outbox.is_some() {
             self.attach(&agent);
         }
+        self.shared.traffic.admitted().add(1);
         self.counters().processed(true);
         self.shared.handler.passed(&agent, Direction::FromAgent, data);
         self.shared.handler.reported(&agent, &report);

@@ -206,6 +206,11 @@ impl<H: Handler> Server<H> {
         self.shared.sockets().len()
     }
 
+    /// How many other connections [`Self::serve`] and [`Self::serve_stream`] have open.
+    pub fn http_connections(&self) -> usize {
+        self.shared.closing.receiver_count()
+    }
+
     /// Returns the handler.
     pub fn handler(&self) -> &H {
         &self.shared.handler
@@ -332,7 +337,7 @@ impl<H: Handler> Shared<H> {
         self.sockets().values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Returns the shutdown signal for HTTP connections.
+    /// Returns the shutdown signal for an HTTP connection, which counts as open while it holds it.
     pub(crate) fn closing(&self) -> watch::Receiver<bool> {
         self.closing.subscribe()
     }

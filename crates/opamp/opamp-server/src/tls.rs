@@ -236,7 +236,7 @@ impl AsyncWrite for TlsStream {
         if let Some(first) = bufs.first().filter(|it| bufs.len() == 1 || it.len() >= MAX_READ) {
             return self.poll_write(cx, first);
         }
-        let mut joined = Vec::new();
+        let mut joined = Vec::with_capacity(bufs.iter().map(|it| it.len()).sum::<usize>().min(MAX_WRITE));
         bufs.iter().for_each(|it| joined.extend_from_slice(&it[..it.len().min(MAX_WRITE - joined.len())]));
         self.poll_write(cx, &joined)
     }

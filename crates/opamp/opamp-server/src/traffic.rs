@@ -108,6 +108,7 @@ pub struct Traffic {
     http: Flow,
     refused: [Count; Reason::ALL.len()],
     accepted: Count,
+    admitted: Count,
 }
 
 impl Traffic {
@@ -122,6 +123,11 @@ impl Traffic {
     /// Returns the counter of connections that [`crate::Server::serve`] has accepted.
     pub const fn accepted(&self) -> &Count {
         &self.accepted
+    }
+
+    /// Returns the counter of sessions that have started.
+    pub const fn admitted(&self) -> &Count {
+        &self.admitted
     }
 
     /// Returns the refusal counter for a reason.

@@ -65,6 +65,12 @@ fn unready_resources(configs: &Configs, agent: &LiveAgent) -> Vec<String> {
     unready.take(MAX_NAMED).map(|(name, _)| sanitize_text(name)).collect()
 }
 
+fn runs_pipelines(configs: &Configs, agent: &LiveAgent) -> bool {
+    !agent.data().is_idle()
+        && agent.data().unhealthy_components().is_some()
+        && configs.ledger.lock().outline(agent.instance_uid()).is_some_and(|it| it.has_pipelines())
+}
+
 fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Reading)> {
     let (uid, data) = (agent.instance_uid(), agent.data());
     let (is_described, capabilities) =
@@ -77,21 +83,19 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Readi
         expects_metrics: !data.is_idle() && configs.collects_metrics_of(agent),
         is_unapplied: is_unapplied && capabilities.has(Bit::ReportsRemoteConfig),
         is_unhealthy: data.health() == Some(false),
-        runs_pipelines: !data.is_idle()
-            && data.unhealthy_components().is_some()
-            && configs.ledger.lock().outline(uid).is_some_and(|it| it.has_pipelines()),
+        runs_pipelines: runs_pipelines(configs, agent),
         unready: unready_resources(configs, agent),
     };
     // A silent agent's findings stay as they were when it was last seen.
     (data.session() != 0 && is_described && !data.is_silent()).then_some((uid, reading))
 }
 
-/// Whether an agent without a monitor or metrics can have findings. Stored ones are from an earlier session, or from
-/// before this task was restarted.
+/// Whether an agent without a monitor, metrics or pipelines can have findings. Stored ones are from an earlier session,
+/// or from before this task was restarted.
 fn may_have_findings(agent: &LiveAgent, resumed_before: UnixMillis) -> bool {
     let (data, is_first_step) = (agent.data(), resumed_before == UnixMillis(0));
     data.is_unapplied.load(Ordering::Relaxed)
-        || data.unhealthy_components().is_some()
+        || data.unhealthy_components().is_some_and(|set| set != 0)
         || is_first_step
         || (data.since() >= resumed_before && !data.was_enrolled())
 }
@@ -111,9 +115,13 @@ async fn step(
         let is_due = |agent: &LiveAgent| {
             may_have_findings(agent, resumed_before) || watched.contains(&agent.instance_uid())
         };
-        for agent in scanned.agents().filter(is_due) {
+        // The ledger's lock cannot be taken in the first filter.
+        let candidates =
+            scanned.agents().filter(|it| it.data().unhealthy_components().is_some() || is_due(it));
+        let configs = &scanned.handler().configs;
+        for agent in candidates.into_iter().filter(|it| is_due(it) || runs_pipelines(configs, it)) {
             arrivals.extend((agent.data().since() >= resumed_before).then(|| agent.instance_uid()));
-            readings.extend(read(&scanned.handler().configs, &agent));
+            readings.extend(read(configs, &agent));
         }
         (arrivals, readings)
     });

@@ -119,8 +119,10 @@ pub(crate) fn immediate_grant(
     (is_targeted && is_capable).then_some(Grant::new(target, 1, was_healthy, at))
 }
 
+/// Sorted by instance_uid, so that their replies to an offer are stored in batches of neighbouring rows.
 pub(crate) fn live_agents(server: &Server<Endpoint>) -> Vec<Arc<LiveAgent>> {
     let mut agents = Vec::with_capacity(server.agents().len());
     server.agents().for_each(|agent| agents.push(agent.clone()));
+    agents.sort_by_cached_key(|agent| agent.instance_uid());
     agents
 }

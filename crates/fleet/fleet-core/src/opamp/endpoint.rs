@@ -184,12 +184,13 @@ impl Handler for Endpoint {
         if report.is_first() && state.was_enrolled() {
             return;
         }
-        let new_write = || self.empty_write(agent, state.session(), clock::now());
+        let now = clock::now();
+        let new_write = || self.empty_write(agent, state.session(), now);
         self.write_queue.push(agent, new_write, |write| {
             if report.is_first() {
                 write.session = Some(session_start(agent, state.since()));
             }
-            write.last_seen = clock::now();
+            write.last_seen = now;
             add_report(write, agent, report, &self.configs.plan().secrets.scrubber);
         });
     }

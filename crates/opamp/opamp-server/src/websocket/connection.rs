@@ -106,6 +106,7 @@ struct Connection<H: Handler> {
     progress: ReadProgress,
     liveness: Liveness,
     timer: Pin<Box<Sleep>>,
+    postponed_at: Moment,
     probes: Vec<oneshot::Sender<()>>,
     waker_registered: bool,
 }
@@ -128,7 +129,17 @@ impl<H: Handler> Connection<H> {
         let liveness = Liveness::new(now, interval, shared.settings.missed_pings);
         let first = coalesce(now + interval, shared.settings.ping_after);
         let timer = Box::pin(tokio::time::sleep_until(shared.clock.instant(first)));
-        Self { ws, channel, outbox, progress, liveness, timer, probes: Vec::new(), waker_registered: false }
+        Self {
+            ws,
+            channel,
+            outbox,
+            progress,
+            liveness,
+            timer,
+            postponed_at: now,
+            probes: Vec::new(),
+            waker_registered: false,
+        }
     }
 
     async fn serve(&mut self) {
@@ -176,6 +187,11 @@ impl<H: Handler> Connection<H> {
             _ => self.progress.mark_complete(),
         }
         self.liveness.touch(now);
+        // Postponing the timer is cheaper than waking for it between two heartbeats.
+        if now.since(self.postponed_at) > self.channel.shared.settings.ping_after / 2 {
+            self.postponed_at = now;
+            self.set_timer(self.liveness.due());
+        }
         for probe in self.probes.drain(..) {
             let _ = probe.send(());
         }
@@ -332,18 +348,21 @@ impl<H: Handler> Connection<H> {
         for uid in due {
             self.push(uid).await?;
         }
+        self.set_timer(liveness_deadline);
+        Ok(())
+    }
+
+    fn set_timer(&mut self, liveness_deadline: Moment) {
         let liveness_deadline = coalesce(liveness_deadline, self.channel.shared.settings.ping_after);
         let next = self.next_session_timeout().map_or(liveness_deadline, |at| at.min(liveness_deadline));
         self.timer.as_mut().reset(self.channel.shared.clock.instant(next));
-        Ok(())
     }
 
     fn next_session_timeout(&self) -> Option<Moment> {
         self.channel.agents().filter_map(|agent| agent.read(ServerSession::poll_timeout)).min()
     }
 
-    /// Moves the timer earlier if a session's deadline requires it. It is never postponed here, so that a heartbeat
-    /// costs no timer update.
+    /// Moves the timer earlier if a session's deadline requires it.
     fn wake_at(&mut self, moment: Option<Moment>) {
         let Some(moment) = moment else { return };
         let at = self.channel.shared.clock.instant(moment);

@@ -36,9 +36,14 @@ impl Liveness {
         self.pings = 0;
     }
 
+    /// When the peer is next pinged or dropped.
+    pub(crate) fn due(&self) -> Moment {
+        self.last_seen + self.interval.saturating_mul(self.pings + 1)
+    }
+
     /// Checks liveness at `now`.
     pub(crate) fn poll(&mut self, now: Moment) -> Verdict {
-        let due = self.last_seen + self.interval.saturating_mul(self.pings + 1);
+        let due = self.due();
         if now < due {
             return Verdict::Wait(due);
         }
