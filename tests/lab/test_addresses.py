@@ -91,6 +91,23 @@ def test_a_client_that_resolves_once_keeps_working_through_updates_beside_a_dns_
     equal(resolve(cluster, "client", "api"), addresses[-1:], "the address after the table was removed")
 
 
+def test_only_a_replica_without_clients_skips_its_drain(world):
+    cluster = Cluster(world, 1, flags=["--debug"])
+    [host] = cluster.hosts
+    settings = {"idle": {"ports": ["8080:80"]}, "by-port": {"ports": ["8081:80"]}, "by-name": {}, "direct": {"deploy": {"endpoint_mode": "dnsrr"}}}
+    deploy(cluster, client=IDLE, **{name: web("v1", **more) for name, more in settings.items()})
+    old = {name: cluster.one("shop", name)[1]["Config"]["Labels"]["muster.replica"] for name in settings}
+    for name in settings:
+        wait_for(name, lambda name=name: cluster.inside("shop", "client", "wget", "-qO-", f"http://{name}") == "v1\n")
+    [outside], [inside] = sockets.make(cluster.lab.wire.path), sockets.make(cluster.namespace("shop", "client"))
+    with outside, inside:
+        outside.connect((host.ip, 8081))
+        inside.connect((resolve(cluster, "client", "by-name")[0], 80))
+        deploy(cluster, client=IDLE, **{name: web("v2", **more) for name, more in settings.items()})
+    log = "\n".join(cluster.plane.child.lines)
+    equal([name for name, replica in old.items() if f"draining replica {replica} has no clients" in log], ["idle"], "replicas that stopped early")
+
+
 @full_only
 def test_a_stable_address_follows_its_service_to_another_host_also_for_udp(world):
     cluster = Cluster(world, 2)

@@ -1,5 +1,6 @@
 //! Transparent huge pages add about 10 MiB of resident memory to the small heap of the supervisor, the host agent and
-//! netd. The allocator asks for them before `main`, so avoiding them takes a second `exec`.
+//! netd, and 30 MiB to that of a server with 300 hosts. The allocator asks for them before `main`, so avoiding them takes
+//! a second `exec`.
 //!
 //! Children inherit the setting. The supervisor lifts it for its agent. The host agent starts only clients, such as
 //! `docker` and `nft`: builds and containers run under the engine, which the setting does not reach.

@@ -21,6 +21,7 @@ const REJOIN_RETRY: Duration = Duration::from_secs(2);
 
 /// Runs the server.
 pub(crate) fn run(args: ServerArgs, debug: bool) -> Result<(), Failure> {
+    crate::huge_pages::reexec_without_thp();
     let (common, data_dir) = (args.common.clone(), args.data_dir.clone());
     logging::start(common.log_format, debug);
     let config = raw_config(args).check().map_err(config_failure)?;

@@ -388,6 +388,7 @@ impl SimHost {
             items,
             replicas: replica_reports,
             removed,
+            idle: Vec::new(),
             net_selftest: None,
             blocks,
             left_volumes: Some(host.unlisted_volumes(&state)),

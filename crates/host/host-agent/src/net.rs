@@ -1,6 +1,7 @@
 //! Host networking: the firewall table, and netd, which serves DNS and ports in a separate process.
 
 mod forwarding;
+mod idle;
 pub(crate) mod mesh;
 mod ports;
 

@@ -124,6 +124,7 @@ struct ActivePass {
     firewall: Result<Vec<ItemResult>, String>,
     firewall_error: Option<String>,
     net_items: Vec<ItemResult>,
+    idle: Vec<ReplicaId>,
     changed: bool,
     /// Whether the plan used an earlier observation, in which case another pass always follows.
     reused_observation: bool,

@@ -16,7 +16,7 @@ use std::io;
 use reconcile::firewall::{Ruleset, TABLE};
 use sha2::{Digest, Sha256};
 
-pub use conntrack::{UdpRoutes, delete_closed_connections};
+pub use conntrack::{UdpRoutes, addresses_with_clients, delete_closed_connections};
 pub use docker::{Backend, DockerFirewall, docker_uses_nftables};
 pub use generation::has_table;
 pub use iptables::Iptables;

@@ -24,6 +24,11 @@ pub struct Shared {
     /// `ingress.routes`.
     pub http_routes: Option<Arc<List>>,
     pub certificates: Option<Arc<List>>,
+    pub replicas: Option<Arc<List>>,
+    /// `dns.records`.
+    pub records: Option<Arc<List>>,
+    /// `dns.service_addresses`.
+    pub service_addresses: Option<Arc<List>>,
 }
 
 /// An encoded desired state. Its public fields are encoded when it is sent.
@@ -71,7 +76,7 @@ impl EncodedState {
         out.end(Section::Peers);
         out.array("volumes", cache.volumes.encode(volumes)).end(Section::Volumes);
         out.field("files", files).end(Section::Files);
-        out.array("replicas", cache.replicas.encode(replicas))
+        out.array("replicas", shared.replicas.unwrap_or_else(|| List::of(replicas)))
             .field("fenced_replica_ids", fenced_replica_ids);
         if !retired_replica_ids.is_empty() {
             out.field("retired_replica_ids", retired_replica_ids);
@@ -87,7 +92,7 @@ impl EncodedState {
         out.end(Section::Routes);
         let certificates = shared.certificates.unwrap_or_else(|| List::of(certificates));
         out.array("certificates", certificates).end(Section::Certificates);
-        out.dns(dns, cache).end(Section::Dns);
+        out.dns(dns, shared.records, shared.service_addresses).end(Section::Dns);
         let section_hashes = std::mem::take(&mut out.section_hashes);
         out.field("removals", removals).field("mode", mode).field("gc", gc);
         let hashes =
@@ -213,12 +218,13 @@ impl Writer {
         self.section_hashes.insert(section, to_hex(std::mem::take(&mut self.hash)));
     }
 
-    fn dns(&mut self, dns: &Dns, cache: &mut StateCache) -> &mut Self {
+    fn dns(&mut self, dns: &Dns, names: Option<Arc<List>>, addresses: Option<Arc<List>>) -> &mut Self {
         let Dns { domain, ttl_s, records, upstreams, service_addresses } = dns;
         self.raw(",\"dns\":{\"domain\":").value(domain).field("ttl_s", ttl_s);
-        self.array("records", cache.records.encode(records)).field("upstreams", upstreams);
-        if !service_addresses.is_empty() {
-            self.array("service_addresses", cache.service_addresses.encode(service_addresses));
+        self.array("records", names.unwrap_or_else(|| List::of(records))).field("upstreams", upstreams);
+        let addresses = addresses.unwrap_or_else(|| List::of(service_addresses));
+        if !addresses.0.is_empty() {
+            self.array("service_addresses", addresses);
         }
         self.raw("}")
     }

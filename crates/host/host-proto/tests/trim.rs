@@ -135,7 +135,7 @@ fn assert_bounded(path: &str, value: &Value) {
         Value::Array(items) => {
             let max = match path {
                 "hello/foreign/ports" | "state_applied/removed" | "state_applied/replicas" => MAX_REPLICAS,
-                "metrics/replicas" | "replica_status/replicas" => MAX_REPLICAS,
+                "metrics/replicas" | "replica_status/replicas" | "state_applied/idle" => MAX_REPLICAS,
                 path if path.ends_with("blocks") => MAX_USED_SUBNETS,
                 "state_applied/left_volumes" => MAX_ORPHANED_VOLUMES,
                 _ => 5000,
@@ -183,6 +183,7 @@ fn state_applied_is_truncated_and_affected_sections_fail() {
         "epoch": hostile_text(), "generation": 1, "result": "partial", "items": items,
         "sections": { "volumes": ok, "files": ok, "networks": { "ok": false, "error": hostile_text() } },
         "replicas": many(replica(), 2), "removed": many("rep_1", 70_000), "blocks": blocks(),
+        "idle": many("rep_1", 70_000),
         "left_volumes": many(json!({ "volume_id": "vol_1", "name": hostile_text() }), 600),
         "inventory": { "volumes": [hostile_text()], "containers": [{
             "id": hostile_text(), "name": hostile_text(), "image": hostile_text(),

@@ -29,6 +29,8 @@ pub struct Pass<'a> {
     pub firewall_error: Option<String>,
     /// Why netd could not be configured.
     pub netd_error: Option<String>,
+    /// Replicas that no client uses or can still reach.
+    pub idle: Vec<ReplicaId>,
     /// Whether the removal budget was exceeded (R33).
     pub refused_removals: bool,
     pub selftest: NetSelftest,
@@ -127,6 +129,7 @@ fn applied(pass: Pass<'_>) -> StateApplied {
         items: pass.items,
         replicas: Vec::new(),
         removed: Vec::new(),
+        idle: pass.idle,
         net_selftest: Some(pass.selftest),
         blocks: pass.used_subnets,
         left_volumes: pass.orphaned_volumes,
@@ -169,6 +172,7 @@ mod tests {
             engine_error: None,
             firewall_error: None,
             netd_error: None,
+            idle: Vec::new(),
             refused_removals: false,
             selftest: NetSelftest::default(),
             used_subnets: None,

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 
 use host_proto::desired::Domain;
 use host_proto::id::{FileId, HostId, ProjectId, ReplicaId, ServiceId};
@@ -42,16 +42,34 @@ pub struct Guard {
 #[derive(Debug, Default)]
 struct Sent {
     parts: BTreeMap<ProjectId, Parts>,
-    by_host: BTreeMap<HostId, BTreeSet<ProjectId>>,
+    /// Each host's projects, with the last snapshot that was found to have the host's part.
+    by_host: BTreeMap<HostId, BTreeMap<ProjectId, Weak<ProjectSnapshot>>>,
 }
 
 impl Sent {
+    /// Whether a host was sent its part of this snapshot.
+    fn has(&mut self, host: &HostId, stored: &Arc<ProjectSnapshot>) -> bool {
+        let id = &stored.project.id;
+        let Some(matching) = self.by_host.get_mut(host).and_then(|it| it.get_mut(id)) else {
+            return !stored.is_on(host);
+        };
+        if std::ptr::eq(matching.as_ptr(), Arc::as_ptr(stored)) {
+            return true;
+        }
+        let part = self.parts.get(id).and_then(|it| it.get(host));
+        let is_same = part.is_some_and(|it| stored.has_part(host, it));
+        if is_same {
+            *matching = Arc::downgrade(stored);
+        }
+        is_same
+    }
+
     fn set(&mut self, host: &HostId, project: &ProjectId, part: Option<Arc<ProjectSnapshot>>) {
         let parts = self.parts.entry(project.clone()).or_default();
         let projects = self.by_host.entry(host.clone()).or_default();
         if let Some(part) = part {
             parts.insert(host.clone(), part);
-            projects.insert(project.clone());
+            projects.insert(project.clone(), Weak::new());
             return;
         }
         parts.remove(host);
@@ -114,7 +132,7 @@ impl Guard {
         let rows = self.store.sent_projects(host.cloned()).await?;
         let mut sent = lock(&self.sent);
         if let Some(host) = host {
-            for project in sent.by_host.remove(host).unwrap_or_default() {
+            for project in sent.by_host.remove(host).unwrap_or_default().into_keys() {
                 sent.set(host, &project, None);
             }
         }
@@ -162,7 +180,7 @@ impl Guard {
     }
 
     fn projects_on(&self, host: &HostId) -> BTreeSet<ProjectId> {
-        lock(&self.sent).by_host.get(host).cloned().unwrap_or_default()
+        lock(&self.sent).by_host.get(host).into_iter().flat_map(BTreeMap::keys).cloned().collect()
     }
 
     fn is_marked(&self, project: &ProjectId) -> bool {
@@ -291,14 +309,13 @@ impl Guard {
         for stored in projects {
             let id = stored.project.id.clone();
             missing.remove(&id);
-            let sent = self.part(&id, host);
-            let is_unchanged =
-                sent.as_ref().map_or_else(|| !stored.is_on(host), |it| stored.has_part(host, it));
+            let is_unchanged = lock(&self.sent).has(host, &stored);
             if is_unchanged && !self.is_marked(&id) {
                 admitted.projects.push(stored);
             } else if self.admit_change(host, &id, Some(&*stored), &mut admitted).await? {
                 if !is_unchanged {
-                    admitted.must_record |= sent.is_none_or(|it| it.services != stored.services);
+                    admitted.must_record |=
+                        self.part(&id, host).is_none_or(|it| it.services != stored.services);
                     let part = stored.is_on(host).then(|| stored.part_on(host));
                     admitted.changes.push(self.change(host, id, part));
                 }

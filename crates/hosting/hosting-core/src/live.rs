@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host_proto::desired::DesiredState;
-use host_proto::id::HostId;
+use host_proto::id::{HostId, ReplicaId};
 use host_proto::message::{DockerFacts, Facts, Metrics, OrphanedVolume, ToAgent};
 use host_proto::report::{ItemResult, ReplicaReport};
 use host_proto::server::{Admission, HostRateLimiter};
@@ -43,6 +43,8 @@ const ALERT_RETENTION: Duration = Duration::from_hours(1);
 #[derive(Debug)]
 pub struct LiveHosts {
     hosts: Mutex<BTreeMap<HostId, Entry>>,
+    /// Locked before `hosts`.
+    far_ends: Mutex<mesh::FarEnds>,
     started: Instant,
     /// [`clock::resumed_at`] at the last tick of the monitor.
     resumed_at: Mutex<Option<UnixMillis>>,
@@ -141,6 +143,7 @@ pub struct LiveHostStatus {
     pub in_sync: bool,
     /// Number of replicas on the host that the server does not know.
     pub unknown_replicas: usize,
+    /// Without those of replicas and [`LiveHosts::tunnels`].
     pub metrics: Option<Arc<Metrics>>,
     /// The connected host's container engine; `None` while it is unreachable.
     pub engine: Option<DockerFacts>,
@@ -160,6 +163,7 @@ pub struct SchedulerInputs {
     pub(crate) routes: Routes,
     pub(crate) isolated: IsolatedNetworks,
     pub(crate) drained: Drained,
+    pub(crate) idle: BTreeSet<ReplicaId>,
     pub(crate) foreign_ports: BTreeSet<u16>,
     pub(crate) occupied_subnets: Arc<[OccupiedSubnet]>,
     pub(crate) refused_subnets: Vec<Subnet>,
@@ -171,6 +175,7 @@ impl Default for LiveHosts {
     fn default() -> Self {
         Self {
             hosts: Mutex::default(),
+            far_ends: Mutex::default(),
             started: Instant::now(),
             resumed_at: Mutex::default(),
             connection_closed: Notify::new(),
@@ -264,6 +269,7 @@ impl LiveHosts {
             routes: routes.clone(),
             isolated: isolated.clone(),
             drained: drained.clone(),
+            idle: host_state.idle.clone(),
             foreign_ports: foreign_ports.iter().chain(listening).copied().collect(),
             occupied_subnets: taken.clone(),
             refused_subnets: refused.clone(),

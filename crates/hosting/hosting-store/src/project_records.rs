@@ -3,6 +3,7 @@
 mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use host_proto::id::{HostId, ProjectId, ReplicaId};
 use hosting_model::hosting::ProjectSnapshot;
@@ -20,6 +21,13 @@ use crate::{Store, json, projects};
 
 /// Records of other formats are not imported.
 pub const FORMAT: u32 = 1;
+/// What [`OutsideRows`] holds.
+const OUTSIDE: [(&str, &str); 4] = [
+    ("id, purging, document", "FROM trash"),
+    ("service_id, spec", "FROM manual_domain"),
+    ("name, path, spec", "FROM domain_rules"),
+    ("id", "FROM ingress_certificate"),
+];
 
 /// Secrets in it are sealed, as in the database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +36,10 @@ pub struct Content {
     source: Rows,
     source_blobs: Rows,
 }
+
+/// The rows of all records that reach hosts without changing a project's snapshot.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct OutsideRows(Vec<Rows>);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ProjectRecord {
@@ -61,6 +73,19 @@ impl Store {
                 projects::load_without_secrets(&reader.conn, id.as_str())?,
                 content(&reader.conn, id.as_str())?,
             ))
+        })
+        .await
+    }
+
+    /// Every project that is not in the trash, without its secrets. A snapshot is the same allocation until it changes.
+    pub async fn record_sources(&self) -> Result<(Vec<Arc<ProjectSnapshot>>, OutsideRows), StoreError> {
+        self.read_cached(|view| {
+            let sql = format!("SELECT id FROM project WHERE {} ORDER BY id", crate::trash::LIVE);
+            let ids =
+                json::rows(&mut view.conn.prepare_cached(&sql)?, [], |row| Ok(row.get::<_, String>(0)?))?;
+            let found = ids.iter().filter_map(|id| view.get(&projects::WITHOUT_SECRETS, id).transpose());
+            let outside = OUTSIDE.iter().map(|(columns, from)| tables::select(view.conn, columns, from, ""));
+            Ok((found.collect::<Result<_, _>>()?, OutsideRows(outside.collect::<Result<_, _>>()?)))
         })
         .await
     }

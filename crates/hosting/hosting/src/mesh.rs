@@ -46,7 +46,8 @@ fn host_health(
     let live = services.live.status(&host.id);
     let metrics = live.metrics.filter(|_| live.online);
     let netd_down = metrics.as_ref().is_some_and(|it| it.mesh.is_none());
-    let mut status = metrics.and_then(|it| it.mesh.clone()).unwrap_or_default();
+    let with_tunnels = |it| MeshStatus { links: services.live.tunnels(&host.id), ..it };
+    let mut status = metrics.and_then(|it| it.mesh.clone()).map(with_tunnels).unwrap_or_default();
     let state =
         if !live.online {
             MeshHostState::Offline

@@ -4,14 +4,15 @@
 mod catch_up;
 mod shelf;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::{Phase, ProjectSnapshot, VolumePlacement};
 use hosting_model::lineage::Lineage;
-use hosting_store::project_records::{Content, ProjectRecord};
+use hosting_store::project_records::{Content, OutsideRows, ProjectRecord};
 use scheduler::restore::RESTORING;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -28,7 +29,7 @@ const MAX_COPIES: usize = 8;
 const IDLE_INTERVAL: Duration = Duration::from_mins(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_PAUSE: Duration = Duration::from_millis(100);
-/// A pass reads every project. The pause after it is this many times as long as that took.
+/// The pause after a pass is this many times as long as it took to read the projects.
 const PAUSE_FACTOR: u32 = 10;
 
 struct Keeper {
@@ -38,6 +39,11 @@ struct Keeper {
     lineages: BTreeMap<ProjectId, Lineage>,
     /// The records read from held hosts, by version; `None` if one does not open.
     fetched: BTreeMap<(HostId, ProjectId, String), Option<ProjectRecord>>,
+    /// Each project as it was before its record was last read. While it and `outside` stay the same, so does the record.
+    read: BTreeMap<ProjectId, Arc<ProjectSnapshot>>,
+    outside: OutsideRows,
+    /// When to read all records anyway.
+    reread_at: Instant,
     is_first_pass: bool,
     read_time: Duration,
 }
@@ -48,6 +54,9 @@ pub(crate) async fn run(context: Context) {
         shelves: BTreeMap::new(),
         lineages: BTreeMap::new(),
         fetched: BTreeMap::new(),
+        read: BTreeMap::new(),
+        outside: OutsideRows::default(),
+        reread_at: Instant::now(),
         is_first_pass: true,
         read_time: Duration::ZERO,
     };
@@ -61,7 +70,8 @@ pub(crate) async fn run(context: Context) {
         )
         .await;
         let is_done = result.is_ok() && keeper.shelves.values().all(|it| it.is_listed() && !it.is_held);
-        let wait = if is_done { IDLE_INTERVAL } else { RETRY_INTERVAL };
+        let until_reread = keeper.reread_at.checked_duration_since(Instant::now()).filter(|it| !it.is_zero());
+        let wait = if is_done { until_reread.unwrap_or(IDLE_INTERVAL) } else { RETRY_INTERVAL };
         let _ = tokio::time::timeout(wait, keeper.context.services.records_due.notified()).await;
     }
 }
@@ -75,6 +85,11 @@ fn is_at_rest(project: &ProjectSnapshot) -> bool {
         && !project.project.is_copy()
         && project.replicas.iter().all(|it| it.phase != Phase::Preparing)
         && !project.volumes.iter().any(is_staged)
+}
+
+/// The hosts that are to keep a project's record.
+fn keepers(project: &ProjectSnapshot) -> Vec<&HostId> {
+    project.hosts().into_iter().take(MAX_COPIES).collect()
 }
 
 fn digest(content: &Content) -> String {
@@ -94,13 +109,19 @@ impl Keeper {
         if self.shelves.is_empty() {
             return Ok(());
         }
-        let wanted = self.update_projects().await?;
+        self.update_projects().await?;
+        let read = &self.read;
         join_all(self.shelves.values_mut().map(async |shelf| {
             if shelf.needs(NEWEST_HOST, &newest_host) {
                 shelf.write(&services, NEWEST_HOST, &newest_host, "").await;
             }
-            let own = wanted.get(&shelf.host);
-            shelf.delete(&services, |it| it != NEWEST_HOST && !own.is_some_and(|own| own.contains(it))).await;
+            let host = shelf.host.clone();
+            let project = |subject: &str| read.get(&subject.parse::<ProjectId>().ok()?);
+            shelf
+                .delete(&services, |it| {
+                    it != NEWEST_HOST && !project(it).is_some_and(|it| keepers(it).contains(&&host))
+                })
+                .await;
         }))
         .await;
         self.catch_up().await
@@ -131,46 +152,61 @@ impl Keeper {
         Ok(hosts.iter().map(|it| it.id.to_string()).max().unwrap_or_default())
     }
 
-    /// Versions and sends what has changed. Returns the projects whose records each host is to keep.
-    async fn update_projects(&mut self) -> Result<BTreeMap<HostId, BTreeSet<String>>, StoreError> {
-        let (services, mut wanted) = (self.context.services.clone(), BTreeMap::<_, BTreeSet<_>>::new());
-        for id in services.store.project_ids().await? {
-            let started = Instant::now();
-            let (Some(project), content) = services.store.record_content(id.clone()).await? else { continue };
-            let digest = digest(&content);
-            self.read_time += started.elapsed();
-            let hosts: Vec<_> = project.hosts().into_iter().take(MAX_COPIES).collect();
-            for host in &hosts {
-                wanted.entry(HostId::clone(host)).or_default().insert(id.to_string());
-            }
-            if !is_at_rest(&project) {
-                continue;
-            }
-            let mut lineage = self.lineages.get(&id).cloned().unwrap_or_default();
-            if lineage.digest != digest {
-                lineage.add(
-                    format!("{:x}", server_base::random::number(u64::MAX)),
-                    digest,
-                    self.is_first_pass,
-                );
-                services.store.put_lineage(id.clone(), lineage.clone()).await?;
-                self.lineages.insert(id.clone(), lineage.clone());
-            }
-            let now = clock::now();
-            let record = ProjectRecord { lineage, content, written_at: (now, clock::to_wall(now)) };
-            let version = record.lineage.newest();
-            let outdated: Vec<_> = self
-                .shelves
-                .values_mut()
-                .filter(|it| hosts.contains(&&it.host) && it.needs(id.as_str(), version))
-                .collect();
-            if !outdated.is_empty() {
-                // An empty record still says that the project has changed.
-                let sealed = shelf::seal(&services, &id, &record).unwrap_or_default();
-                join_all(outdated.into_iter().map(|it| it.write(&services, id.as_str(), version, &sealed)))
-                    .await;
+    /// Versions and sends what has changed.
+    async fn update_projects(&mut self) -> Result<(), StoreError> {
+        let (projects, outside) = self.context.store.record_sources().await?;
+        if outside != self.outside
+            || self.reread_at <= Instant::now()
+            || self.shelves.values().any(|it| it.is_held)
+        {
+            self.read.clear();
+            (self.outside, self.reread_at) = (outside, Instant::now() + IDLE_INTERVAL);
+        }
+        let before = std::mem::take(&mut self.read);
+        for project in &projects {
+            let is_same = before.get(&project.project.id).is_some_and(|it| Arc::ptr_eq(it, project));
+            if is_at_rest(project) && !(is_same && self.is_kept(project)) {
+                self.update_project(&project.project.id).await?;
             }
         }
-        Ok(wanted)
+        self.read = projects.into_iter().map(|it| (it.project.id.clone(), it)).collect();
+        Ok(())
+    }
+
+    /// Whether no host needs the newest version of a project's record.
+    fn is_kept(&self, project: &ProjectSnapshot) -> bool {
+        let id = &project.project.id;
+        let mut shelves = keepers(project).into_iter().filter_map(|it| self.shelves.get(it));
+        self.lineages
+            .get(id)
+            .is_some_and(|lineage| !shelves.any(|it| it.needs(id.as_str(), lineage.newest())))
+    }
+
+    async fn update_project(&mut self, id: &ProjectId) -> Result<(), StoreError> {
+        let (services, started) = (self.context.services.clone(), Instant::now());
+        let (project, content) = services.store.record_content(id.clone()).await?;
+        let Some(project) = project.filter(is_at_rest) else { return Ok(()) };
+        let digest = digest(&content);
+        self.read_time += started.elapsed();
+        let mut lineage = self.lineages.get(id).cloned().unwrap_or_default();
+        if lineage.digest != digest {
+            lineage.add(format!("{:x}", server_base::random::number(u64::MAX)), digest, self.is_first_pass);
+            services.store.put_lineage(id.clone(), lineage.clone()).await?;
+            self.lineages.insert(id.clone(), lineage.clone());
+        }
+        let now = clock::now();
+        let record = ProjectRecord { lineage, content, written_at: (now, clock::to_wall(now)) };
+        let (hosts, version) = (keepers(&project), record.lineage.newest());
+        let outdated: Vec<_> = self
+            .shelves
+            .values_mut()
+            .filter(|it| hosts.contains(&&it.host) && it.needs(id.as_str(), version))
+            .collect();
+        if !outdated.is_empty() {
+            // An empty record still says that the project has changed.
+            let sealed = shelf::seal(&services, id, &record).unwrap_or_default();
+            join_all(outdated.into_iter().map(|it| it.write(&services, id.as_str(), version, &sealed))).await;
+        }
+        Ok(())
     }
 }

@@ -1,18 +1,20 @@
 //! Computes a host's desired state from stored data: the networks and volumes in use, files, replicas in every phase
 //! except removal, and the ports and DNS names that route to working replicas.
 
+mod cache;
 mod isolation;
 pub(crate) mod names;
+mod part;
 mod replicas;
 mod routes;
-mod shared_networks;
 mod uploads;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+pub use cache::ProjectCache;
 use host_proto::desired::{
-    DesiredRun, DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals,
-    ReplicaSpec, Volume, VolumeOrigin, VolumeState,
+    DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, ReplicaSpec,
+    Volume, VolumeOrigin, VolumeState,
 };
 use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
 use host_proto::secret::Secret;
@@ -24,6 +26,7 @@ use hosting_model::service::bind;
 use model::UnixMillis;
 pub use routes::{route_of, routes_of};
 
+use self::part::Part;
 use crate::blocks::is_internal;
 use crate::host_view::IsolatedNetworks;
 use crate::mobility::uses;
@@ -72,15 +75,19 @@ pub struct FileContent {
 
 /// Computes the desired state of a host, without its hashes.
 pub fn desired_state<P: std::borrow::Borrow<ProjectSnapshot>>(inputs: &HostInputs<'_, P>) -> DesiredState {
-    build(inputs, true)
+    let projects: Vec<&ProjectSnapshot> = inputs.projects.iter().map(P::borrow).collect();
+    let parts: Vec<_> = projects.iter().map(|it| Part::new(it, &projects, inputs.host)).collect();
+    let mut state = assemble(inputs, &parts.iter().collect::<Vec<_>>());
+    state.replicas = parts.into_iter().flat_map(|it| it.replicas).collect();
+    for names in projects.iter().map(|it| names::local(it, &inputs.host.id)) {
+        state.dns.records.extend(names.records);
+        state.dns.service_addresses.extend(names.service_addresses);
+    }
+    state
 }
 
-/// DNS records and service addresses are left out unless `with_names` is set.
-pub(crate) fn build<P: std::borrow::Borrow<ProjectSnapshot>>(
-    inputs: &HostInputs<'_, P>,
-    with_names: bool,
-) -> DesiredState {
-    let projects: Vec<&ProjectSnapshot> = inputs.projects.iter().map(P::borrow).collect();
+/// Joins the parts to a state without replicas and names.
+fn assemble<P>(inputs: &HostInputs<'_, P>, parts: &[&Part]) -> DesiredState {
     let mut state = DesiredState::empty(inputs.epoch, inputs.generation);
     state.adopt = inputs.host.adopting;
     state.mode = match inputs.host.mode {
@@ -91,82 +98,36 @@ pub(crate) fn build<P: std::borrow::Borrow<ProjectSnapshot>>(
     };
     state.gc = Gc::default();
     state.dns = Dns { domain: DOMAIN.to_owned(), ttl_s: TTL_S, ..Dns::default() };
-    let mut removals = Removals {
+    state.removals = Removals {
         replicas: saturating_u32(inputs.unknown),
         networks: MAX_NETWORK_REMOVALS,
         ..Removals::default()
     };
-    for project in &projects {
-        add_project(inputs, project, &mut state, &mut removals);
-        if with_names {
-            add_names(project, inputs.host, &mut state.dns);
-        }
+    for part in parts {
+        state.networks.extend_from_slice(&part.networks);
+        state.volumes.extend_from_slice(&part.volumes);
+        state.firewall.extend_from_slice(&part.firewall);
+        state.takeovers.extend_from_slice(&part.takeovers);
+        state.routes.extend_from_slice(&part.routes);
+        state.files.extend(part.files.iter().filter_map(|file| content(inputs, file)));
+        state.removals.replicas += saturating_u32(part.removing);
+        // Ports are cheap to open again, so their removal needs no budget of its own.
+        state.removals.routes = u32::MAX;
     }
-    for spec in &mut state.replicas {
-        replicas::join_other_projects(&projects, inputs.host, spec);
+    if parts.iter().any(|it| it.joins_networks) {
+        // The host gets a shared network once. It is internal if any project declares it internal.
+        state
+            .networks
+            .sort_by_cached_key(|it| (it.id.clone(), it.egress == Egress::Allow, it.project_id.clone()));
+        state.networks.dedup_by(|a, b| a.id == b.id);
     }
-    shared_networks::merge(&projects, &mut state);
-    state.removals = removals;
     // Send a host only the credentials that its own images need.
-    let needs = |auth: &&RegistryAuth| state.replicas.iter().any(|spec| auth.is_for(spec.image.registry()));
+    let needs = |auth: &&RegistryAuth| parts.iter().flat_map(|it| &it.registries).any(|it| auth.is_for(it));
     let auth = inputs.registries.iter().filter(needs).cloned().collect();
     state.registry = Registry { address: None, auth };
     state.files.sort_by(|a, b| a.id.cmp(&b.id));
     state.files.dedup_by(|a, b| a.id == b.id);
     state
-}
-
-fn add_project<P>(
-    inputs: &HostInputs<'_, P>,
-    project: &ProjectSnapshot,
-    state: &mut DesiredState,
-    removals: &mut Removals,
-) {
-    let local: Vec<_> = project.replicas.iter().filter(|it| it.host_id == inputs.host.id).collect();
-    let containers = || project.containers().filter(|it| it.host_id == inputs.host.id);
-    removals.replicas += saturating_u32(containers().filter(|it| it.phase == Phase::Removing).count());
-    let running: Vec<_> = local.iter().copied().filter(|it| it.phase != Phase::Removing).collect();
-    let used: BTreeSet<&NetworkId> =
-        containers().flat_map(|it| it.addresses.iter().map(|address| &address.network_id)).collect();
-    for placement in project.networks.iter().filter(|it| it.host_id == inputs.host.id) {
-        if used.contains(&placement.id) {
-            state.networks.push(network(project, placement));
-        }
-    }
-    for placement in project.volumes.iter().filter(|it| it.host_id == inputs.host.id) {
-        state.volumes.push(volume(project, placement));
-    }
-    for replica in &running {
-        let Some(release) = project.release_of(replica) else { continue };
-        let Some(service) = project.services.iter().find(|it| it.id == replica.service_id) else { continue };
-        state.firewall.extend(crate::telemetry::server_rules(replica, release));
-        let mut built = replicas::replica(project, service, release, replica, inputs.host);
-        if inputs.host.mode == HostMode::Maintenance
-            && built.spec.desired == DesiredRun::Running
-            && crate::mobility::can_stop_now(project, service, replica)
-        {
-            built.spec.desired = DesiredRun::Stopped;
-        }
-        state.files.extend(built.files.iter().filter_map(|file| content(inputs, file)));
-        state.replicas.push(built.spec);
-    }
-    let jobs =
-        project.jobs.iter().filter(|it| it.replica.host_id == inputs.host.id && it.replica.is_active());
-    for built in jobs.filter_map(|it| replicas::job(project, it, inputs.host)) {
-        state.files.extend(built.files.iter().filter_map(|file| content(inputs, file)));
-        state.replicas.push(built.spec);
-    }
-    if project.adoption.as_ref().is_some_and(|it| it.host_id == inputs.host.id) {
-        state.takeovers.extend(crate::adoption::takeover(project));
-    }
-    routes::add(project, inputs.host, state, removals);
-}
-
-fn add_names(project: &ProjectSnapshot, host: &Host, dns: &mut Dns) {
-    let running: Vec<_> =
-        project.replicas.iter().filter(|it| it.host_id == host.id && it.phase != Phase::Removing).collect();
-    names::add(project, &running, &mut dns.records);
-    crate::stable::add(project, &host.id, &running, |it| Some(it.ip), &mut dns.service_addresses);
 }
 
 fn content<P>(inputs: &HostInputs<'_, P>, file_use: &replicas::FileUse) -> Option<File> {
@@ -185,7 +146,7 @@ fn content<P>(inputs: &HostInputs<'_, P>, file_use: &replicas::FileUse) -> Optio
 
 fn network(project: &ProjectSnapshot, placement: &NetworkPlacement) -> Network {
     Network {
-        id: placement.id.clone(),
+        id: placement.engine_id().clone(),
         name: network_name(&project.project.name, placement),
         bridge: bridge(placement.engine_id()),
         project_id: project.project.id.clone(),

@@ -81,6 +81,8 @@ pub struct HostView {
     pub isolated: IsolatedNetworks,
     /// Draining replicas that the last applied state routes no traffic to.
     pub drained: Drained,
+    /// Those of them that no client uses or can still reach, except through the ingress of another host.
+    pub idle: BTreeSet<ReplicaId>,
 }
 
 /// Returns the name of a replica's host if that host is offline.

@@ -30,6 +30,8 @@ pub struct Topology {
     by_host: BTreeMap<HostId, Vec<NetworkId>>,
     by_project: BTreeMap<ProjectId, Vec<NetworkId>>,
     by_name: BTreeMap<String, Vec<NetworkId>>,
+    /// Those of `by_host` whose network is on another host too.
+    spanning: BTreeMap<HostId, Vec<NetworkId>>,
     /// One entry for each of `members`, in the same order.
     peers: Vec<EncodedPeer>,
 }
@@ -151,6 +153,15 @@ impl Topology {
             self.by_project.entry(network.project_id.clone()).or_default().push(network.id.clone());
             self.by_name.entry(name.clone()).or_default().push(network.id.clone());
         }
+        for ids in self.by_name.values() {
+            let networks: Vec<_> =
+                ids.iter().filter_map(|id| Some(&self.segments.get(id)?.network)).collect();
+            if networks.windows(2).any(|pair| pair[0].host_id != pair[1].host_id) {
+                for network in networks {
+                    self.spanning.entry(network.host_id.clone()).or_default().push(network.id.clone());
+                }
+            }
+        }
         self.peers = self.encode_peers();
         self
     }
@@ -218,9 +229,9 @@ impl Topology {
         if hosts.len() > 1 { hosts } else { BTreeSet::new() }
     }
 
-    /// The projects whose names a host resolves.
+    /// The projects on the networks that a host shares with others. It resolves their names too.
     pub fn projects_sharing_with(&self, host: &HostId) -> BTreeSet<&ProjectId> {
-        self.connected(self.by_host.get(host)).map(|it| &it.network.project_id).collect()
+        self.connected(self.spanning.get(host)).map(|it| &it.network.project_id).collect()
     }
 
     /// Returns the routed segments that share a network with one of these.

@@ -27,7 +27,7 @@ use crate::place::{PlacementResult, matches_placement, place};
 use crate::{adoption, anonymous};
 
 /// Delay between removing a replica from DNS and routes and stopping it. It equals the DNS TTL, and lets requests
-/// finish that the kernel has already translated to the replica. A host's acknowledgement covers neither.
+/// finish that the kernel has already translated to the replica. An idle replica needs neither.
 pub const DRAIN_DELAY: Duration = Duration::from_secs(2);
 /// Maximum wait for a host to confirm that a replica is drained.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

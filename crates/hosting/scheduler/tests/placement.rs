@@ -62,6 +62,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         routes: scheduler::Routes::new(),
         isolated: scheduler::IsolatedNetworks::new(),
         drained: scheduler::Drained::new(),
+        idle: BTreeSet::new(),
     }
 }
 
@@ -478,4 +479,19 @@ fn failover_prefers_the_platform_that_an_image_ran_on_and_requires_it_for_a_buil
 fn replicas_that_do_not_fit_into_a_subnet_go_to_the_next_host() {
     let added = Fleet::new(None, 300, vec![host(1, None), host(2, None)]).added();
     assert_eq!((added.iter().filter(|it| *it == "h1").count(), added.len()), (253, 300));
+}
+
+#[test]
+fn only_an_idle_replica_stops_before_its_drain_delay() {
+    let mut fleet = Fleet::new(None, 0, vec![host(1, None)]);
+    fleet.add_serving_replica(1, &fleet.release().id.clone(), 0);
+    fleet.snapshot.replicas[0].phase = Phase::Draining;
+    let id = fleet.snapshot.replicas[0].id.clone();
+    let stop = Change::Phase { replica_id: id.clone(), phase: Phase::Removing };
+    let stops =
+        |fleet: &Fleet, at| step(&fleet.snapshot, &fleet.hosts, UnixMillis(at)).changes.contains(&stop);
+    fleet.hosts[0].drained.insert(id.clone(), UnixMillis(100));
+    assert!(!stops(&fleet, 2_099) && stops(&fleet, 2_100));
+    fleet.hosts[0].idle.insert(id);
+    assert!(stops(&fleet, 100));
 }

@@ -37,7 +37,9 @@ pub(super) fn hello(facts: &Facts) -> Hello {
     let name = &facts.hostname;
     Hello {
         protocol: ProtocolVersion::CURRENT,
-        features: vec!["logs".to_owned(), host_proto::delta::FEATURE.to_owned()],
+        features: ["logs", host_proto::delta::FEATURE, host_proto::records::FEATURE]
+            .map(str::to_owned)
+            .into(),
         agent: AgentBuild {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             arch: "x86_64".to_owned(),

@@ -1,7 +1,7 @@
 //! A simulated host: the real agent session over a connection, without an engine. It applies every desired state
 //! immediately, and sends the same pings and metrics as an agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,8 +15,9 @@ use host_proto::message::{
     AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, IngressStatus, Metrics, NetMetrics, Pong,
     ReplicaMetrics, SectionResult, StateApplied,
 };
-use host_proto::report::Outcome;
-use host_proto::{DesiredState, Frame, Moment, ToServer};
+use host_proto::records::{RecordsRequest, RecordsResult};
+use host_proto::report::{Outcome, ReplicaReport};
+use host_proto::{DesiredState, Frame, Moment, ToAgent, ToServer};
 use tokio::time::Instant;
 
 use super::demo::Engine;
@@ -51,6 +52,9 @@ pub(super) struct SimHost {
     counters: Arc<HostCounters>,
     state: Option<Box<DesiredState>>,
     ingress: Option<IngressStatus>,
+    /// The names of the records that it was given. It drops their contents.
+    records: BTreeSet<String>,
+    reports: Vec<ReplicaReport>,
     metrics_seq: u64,
     next_metrics: Instant,
     /// Without one, every replica runs.
@@ -81,6 +85,8 @@ impl SimHost {
             counters,
             state: None,
             ingress: None,
+            records: BTreeSet::new(),
+            reports: Vec::new(),
             metrics_seq: 0,
             next_metrics,
             engine,
@@ -166,7 +172,11 @@ impl SimHost {
                 }
                 Output::Abort | Output::Stopped => bail!("the session ended"),
                 Output::Request(request) => {
-                    if let Some(answer) = self.engine.as_ref().and_then(|engine| engine.answer(*request)) {
+                    if let ToAgent::RecordsRequest(request) = &request.body {
+                        self.keep_records(request);
+                    } else if let Some(answer) =
+                        self.engine.as_ref().and_then(|engine| engine.answer(*request))
+                    {
                         self.session.handle(now, Input::Send(Box::new(answer)));
                     }
                 }
@@ -176,12 +186,14 @@ impl SimHost {
         Ok(())
     }
 
-    /// Reports every replica immediately.
+    /// Reports immediately. Like an agent, it leaves out the replicas that have not changed.
     fn apply(&mut self, state: Box<DesiredState>) {
-        let replicas: Vec<_> = match &mut self.engine {
+        let reports: Vec<_> = match &mut self.engine {
             Some(engine) => state.replicas.iter().map(|spec| engine.run(spec)).collect(),
             None => state.replicas.iter().map(machine::running).collect(),
         };
+        let replicas = reports.iter().filter(|it| !self.reports.contains(it)).cloned().collect();
+        self.reports = reports;
         let before = self.state.as_ref().map_or(&[][..], |before| &before.replicas);
         let removed = before.iter().map(|it| &it.replica_id);
         let removed = removed.filter(|id| state.replicas.iter().all(|it| it.replica_id != **id));
@@ -194,6 +206,7 @@ impl SimHost {
             items: Vec::new(),
             replicas,
             removed: removed.cloned().collect(),
+            idle: Vec::new(),
             net_selftest: None,
             blocks: None,
             left_volumes: None,
@@ -217,6 +230,17 @@ impl SimHost {
             }
         }
         self.state = Some(state);
+    }
+
+    fn keep_records(&mut self, request: &RecordsRequest) {
+        self.records.extend(request.write.as_ref().map(|it| it.name.clone()));
+        self.records.retain(|it| !request.delete.contains(it));
+        let names = self.records.iter().cloned().collect();
+        self.notify(ToServer::RecordsResult(RecordsResult {
+            request_id: request.request_id,
+            names,
+            ..RecordsResult::default()
+        }));
     }
 
     fn notify(&mut self, message: ToServer) {

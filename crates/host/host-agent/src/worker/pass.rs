@@ -78,6 +78,7 @@ impl Worker {
             firewall,
             firewall_error: None,
             net_items: Vec::new(),
+            idle: Vec::new(),
             changed,
             reused_observation: reuse_observation,
         });
@@ -227,6 +228,10 @@ impl Worker {
         }
         if let Some(active) = &mut self.active_pass {
             active.net_items.extend(items);
+            // Any other pass is repeated before its result is reported.
+            if !active.changed && !active.reused_observation {
+                active.idle = self.deps.net.idle_replicas(&state).await;
+            }
         }
     }
 
@@ -308,6 +313,7 @@ impl Worker {
             engine_error,
             firewall_error: active.firewall_error,
             netd_error: self.deps.net.last_error.clone(),
+            idle: active.idle,
             refused_removals: active.plan.refused.any(),
             selftest: self.deps.net.selftest.clone(),
             used_subnets: active.actual.used_subnets.known().cloned(),

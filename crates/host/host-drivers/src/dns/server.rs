@@ -1,7 +1,7 @@
 //! The DNS server's sockets: UDP and TCP on each gateway address, bound even before the engine has created the bridge.
 //! The sockets of a removed gateway are closed, so that clients fail fast.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -104,8 +104,9 @@ impl Server {
     /// Applies a configuration and opens any missing listeners. Returns each gateway's listen address or bind error;
     /// calling it again retries.
     pub async fn set(&mut self, config: &Config) -> Vec<(Ipv4Addr, io::Result<SocketAddr>)> {
-        *self.shared.zone_config.write().unwrap_or_else(PoisonError::into_inner) =
-            Arc::new(ZoneConfig::new(config));
+        let mut next = ZoneConfig::new(config);
+        next.zone.succeed(&self.shared.zone_config().zone);
+        *self.shared.zone_config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
         let desired_gateways: Vec<_> =
             config.networks.iter().filter(|network| network.names).map(|network| network.gateway).collect();
         let port = self.port.unwrap_or(config.dns_port);
@@ -118,6 +119,11 @@ impl Server {
             tasks.shutdown().await;
         }
         desired_gateways.into_iter().map(|gateway| (gateway, self.listen(gateway, port))).collect()
+    }
+
+    /// Returns the replica addresses that clients were given, as opposed to stable addresses.
+    pub fn resolved(&self) -> BTreeSet<IpAddr> {
+        self.shared.zone_config().zone.resolved()
     }
 
     /// Returns the counters since the process started.

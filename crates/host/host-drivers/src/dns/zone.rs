@@ -1,8 +1,10 @@
-//! The DNS zone and its per-client visibility. It is rebuilt from each configuration and is otherwise read-only.
+//! The DNS zone and its per-client visibility. It is rebuilt from each configuration.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use host_proto::desired::{Dns, DnsRecord, DnsValue, RecordType, ServiceAddress};
 use host_proto::id::{NetworkId, ProjectId};
@@ -27,6 +29,8 @@ pub struct Zone {
     projects: HashMap<ProjectId, Project>,
     /// The stable address of each replica address.
     stable: HashMap<IpAddr, ServiceAddress>,
+    /// Whether each replica address has been in an answer.
+    resolved: HashMap<IpAddr, Arc<AtomicBool>>,
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +87,7 @@ impl Zone {
             range: config.range,
             networks: config.networks.clone(),
             members: members.collect(),
+            resolved: config.members.keys().map(|ip| (IpAddr::V4(*ip), Arc::default())).collect(),
             own_resolvers: config.own_resolvers.iter().copied().collect(),
             owners: config.owners.iter().map(|(ip, project)| (IpAddr::V4(*ip), project.clone())).collect(),
             projects,
@@ -90,6 +95,20 @@ impl Zone {
                 .flat_map(|it| it.replicas.iter().map(|ip| ((*ip).into(), it.clone())))
                 .collect(),
         }
+    }
+
+    /// Takes over what an earlier zone has answered, or is answering now, about the replicas that remain.
+    pub(super) fn succeed(&mut self, earlier: &Self) {
+        for (ip, is_resolved) in &mut self.resolved {
+            if let Some(known) = earlier.resolved.get(ip) {
+                *is_resolved = Arc::clone(known);
+            }
+        }
+    }
+
+    /// The replica addresses that have been in an answer.
+    pub(super) fn resolved(&self) -> BTreeSet<IpAddr> {
+        self.resolved.iter().filter(|(_, it)| it.load(Ordering::SeqCst)).map(|(ip, _)| *ip).collect()
     }
 
     /// Returns the TTL in seconds.
@@ -112,6 +131,11 @@ impl Zone {
             QueryKind::Pointer => view.pointer(name),
             _ => view.forward(name, kind),
         };
+        if let Lookup::Addresses(addresses) = &found {
+            for is_resolved in addresses.iter().filter_map(|ip| self.resolved.get(ip)) {
+                is_resolved.store(true, Ordering::SeqCst);
+            }
+        }
         (found != Lookup::External || !self.own_resolvers.contains(&v4)).then_some(found)
     }
 }

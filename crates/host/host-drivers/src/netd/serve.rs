@@ -164,6 +164,7 @@ impl Netd {
                 items: self.items.clone(),
                 mesh: Some(self.mesh.status()),
                 dns: self.server.counters(),
+                resolved: Some(self.server.resolved()),
                 service_addresses: true,
                 access_rules: true,
                 ports: self.ports.counters(),

@@ -1,8 +1,9 @@
 //! Wire protocol between the agent and netd: length-limited JSON lines, one response per request. The two may run
 //! different versions, so fields are only ever added.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::IpAddr;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -52,6 +53,8 @@ pub struct Status {
     pub mesh: Option<host_proto::mesh::MeshStatus>,
     /// DNS query and response counters.
     pub dns: DnsCounters,
+    /// The replica addresses that have been in a DNS answer; absent from an older netd.
+    pub resolved: Option<BTreeSet<IpAddr>>,
     /// Whether it serves stable addresses and listens on the configured DNS port. An older netd listens on port 53.
     pub service_addresses: bool,
     /// Whether its proxy enforces access rules.

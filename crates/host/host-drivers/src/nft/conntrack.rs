@@ -99,13 +99,30 @@ pub fn delete_closed_connections(backends: &BTreeSet<Ipv4Addr>) -> io::Result<()
     let deletions = netlink::open()?;
     let is_former = |it: Flow| it.replier != it.destination && backends.contains(it.replier.ip());
     dump(|entry| {
-        let is_stale = flow(entry, TCP).is_some_and(is_former)
-            && attribute(entry, &TCP_STATE).is_some_and(|state| CLOSED.contains(&state));
+        let is_stale = flow(entry, TCP).is_some_and(is_former) && is_closed(entry);
         let Some(tuple) = attribute(entry, &[TUPLE_REPLY]).filter(|_| is_stale) else { return Ok(()) };
         let length = u16::try_from(tuple.len() + 4).map_err(io::Error::other)?;
         let header = [length.to_ne_bytes(), (TUPLE_REPLY | NESTED).to_ne_bytes()];
         netlink::send(&deletions, CT_DELETE, 0, &[header.as_flattened(), tuple].concat())
     })
+}
+
+/// Returns the addresses at the serving end of an open TCP connection or of a UDP flow. Blocks.
+///
+/// # Errors
+/// When the table cannot be read.
+pub fn addresses_with_clients() -> io::Result<BTreeSet<Ipv4Addr>> {
+    let mut addresses = BTreeSet::new();
+    dump(|entry| {
+        let open = flow(entry, TCP).filter(|_| !is_closed(entry)).or_else(|| flow(entry, UDP));
+        addresses.extend(open.map(|it| *it.replier.ip()));
+        Ok(())
+    })?;
+    Ok(addresses)
+}
+
+fn is_closed(entry: &[u8]) -> bool {
+    attribute(entry, &TCP_STATE).is_some_and(|state| CLOSED.contains(&state))
 }
 
 /// Calls `visit` with the attributes of every IPv4 entry.

@@ -160,6 +160,7 @@ impl Session {
             items: Vec::new(),
             replicas: Vec::new(),
             removed: Vec::new(),
+            idle: Vec::new(),
             net_selftest: None,
             blocks: None,
             left_volumes: None,

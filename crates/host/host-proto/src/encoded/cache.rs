@@ -6,18 +6,15 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::{Item, List};
-use crate::desired::{DnsRecord, FirewallRule, Network, ReplicaSpec, Route, ServiceAddress, Volume};
+use crate::desired::{FirewallRule, Network, Route, Volume};
 
-/// The lists of one host's last state that grow with its projects. Files, keys and registry passwords are not kept.
+/// The lists of one host's last state that grow with its projects, and are not [`super::Shared`].
 #[derive(Debug, Default)]
 pub struct StateCache {
     pub(super) networks: ListCache<Network>,
     pub(super) firewall: ListCache<FirewallRule>,
     pub(super) volumes: ListCache<Volume>,
-    pub(super) replicas: ListCache<ReplicaSpec>,
     pub(super) routes: ListCache<Route>,
-    pub(super) records: ListCache<DnsRecord>,
-    pub(super) service_addresses: ListCache<ServiceAddress>,
 }
 
 /// The last list that was encoded.
@@ -33,18 +30,29 @@ impl<T> Default for ListCache<T> {
 impl<T: Serialize + Clone + PartialEq> ListCache<T> {
     /// Returns the same as [`List::of`].
     pub fn encode(&mut self, values: &[T]) -> Arc<List> {
+        self.update(values);
+        List::new(self.items())
+    }
+
+    /// The elements of the last list.
+    pub fn items(&self) -> impl Iterator<Item = Item> {
+        self.0.iter().map(|(_, item)| item.clone())
+    }
+
+    /// Replaces the list.
+    pub fn update(&mut self, values: &[T]) {
         let entry = |value: &T| (value.clone(), Item::element(value));
         let same = self.0.iter().zip(values).take_while(|((old, _), new)| old == *new).count();
         // A change usually adds or removes elements in one place, so this aligns those that follow.
         let removed = self.0.len().saturating_sub(values.len());
         let added = values.len().saturating_sub(self.0.len());
+        self.0.reserve_exact(added);
         self.0.splice(same..same + removed, values[same..same + added].iter().map(entry));
         for (cached, value) in self.0.iter_mut().zip(values).skip(same + added) {
             if cached.0 != *value {
                 *cached = entry(value);
             }
         }
-        List::new(self.0.iter().map(|(_, item)| item.clone()))
     }
 }
 

@@ -31,6 +31,9 @@ pub struct StateApplied {
     /// Replicas whose containers were removed.
     #[serde(default)]
     pub removed: Vec<ReplicaId>,
+    /// Replicas without a route or an open connection, whose own address no client has resolved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub idle: Vec<ReplicaId>,
     /// Result of the network self-test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub net_selftest: Option<NetSelftest>,

@@ -22,6 +22,7 @@ impl Trim for StateApplied {
             items,
             replicas,
             removed,
+            idle,
             net_selftest: _,
             blocks,
             left_volumes,
@@ -40,6 +41,7 @@ impl Trim for StateApplied {
         trim_list(items, MAX_ITEMS);
         trim_list(replicas, MAX_REPLICAS);
         truncate_list(removed, MAX_REPLICAS);
+        truncate_list(idle, MAX_REPLICAS);
         if let Some(blocks) = blocks {
             trim_list(blocks, MAX_USED_SUBNETS);
         }

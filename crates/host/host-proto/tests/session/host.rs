@@ -192,6 +192,7 @@ impl Host {
             items: Vec::new(),
             replicas: Vec::new(),
             removed: Vec::new(),
+            idle: Vec::new(),
             net_selftest: None,
             blocks: None,
             left_volumes: None,

@@ -36,6 +36,8 @@ pub struct HostTracker {
     pub(crate) isolated: IsolatedNetworks,
     /// Replicas that the host no longer routes traffic to.
     pub(crate) drained: Drained,
+    /// Those of them that the host has since found to have no client.
+    pub(crate) idle: BTreeSet<ReplicaId>,
     pub(crate) foreign_ports: BTreeSet<u16>,
     /// Subnets that are already in use on the host.
     pub(crate) occupied_subnets: Arc<[OccupiedSubnet]>,
@@ -47,7 +49,7 @@ pub struct HostTracker {
     pub(crate) refused_subnets: Vec<Subnet>,
     /// Replicas that have a container on the host but are not assigned to it, without their logs.
     pub(crate) unknown_replicas: BTreeMap<ReplicaId, ReplicaReport>,
-    /// Shared with readers, because it has an entry for each mesh peer.
+    pub(crate) tunnels: Vec<super::mesh::Tunnel>,
     pub(crate) metrics: Option<Arc<Metrics>>,
     /// The container engine; `None` while it is unreachable.
     pub(crate) engine: Option<DockerFacts>,
@@ -141,6 +143,7 @@ impl HostTracker {
             engine: hello.facts.docker.clone(),
             alerts: std::mem::take(&mut self.alerts),
             metrics: self.metrics.take(),
+            tunnels: std::mem::take(&mut self.tunnels),
             ..Self::default()
         };
         self.track_unknown_replicas(hello.replicas.iter(), assigned);
@@ -197,6 +200,13 @@ impl HostTracker {
                 changed = true;
             }
             changed |= self.update_drained(now);
+            let idle = applied.idle.iter().filter(|it| ack.routing_applied && self.drained.contains_key(*it));
+            let idle: BTreeSet<_> = idle.cloned().collect();
+            for replica in idle.difference(&self.idle) {
+                tracing::debug!("draining replica {replica} has no clients");
+                changed = true;
+            }
+            self.idle = idle;
         }
         if let Some(taken) = applied.blocks.as_deref().map(OccupiedSubnet::from_report)
             && self.occupied_subnets != taken

@@ -226,7 +226,9 @@ impl Services {
             Err(error) => return Err(error),
         }
         self.ingress.project_changed(id);
-        self.records_due.notify_one();
+        if snapshot.deployment.is_none() || changes.iter().any(|it| matches!(it, Change::Deployment { .. })) {
+            self.records_due.notify_one();
+        }
         state.into_iter().for_each(|state| self.outcomes.record(state));
         self.hub.projects_changed([snapshot.project.name.clone()]);
         let refreshed = self.refresh_topology(None).await;

@@ -246,12 +246,11 @@ impl Services {
     }
 
     /// Handles a host's metrics report.
-    pub async fn handle_metrics(&self, id: &HostId, metrics: Metrics) -> Result<(), StoreError> {
+    pub async fn handle_metrics(&self, id: &HostId, mut metrics: Metrics) -> Result<(), StoreError> {
+        let links = metrics.mesh.as_mut().map(|it| std::mem::take(&mut it.links)).unwrap_or_default();
         // Counters and round-trip times differ in every report, so consoles poll for them.
-        let same_mesh = |before: &Metrics| match (&before.mesh, &metrics.mesh) {
-            (Some(before), Some(now)) => before.same_health(now),
-            (before, now) => before.is_none() && now.is_none(),
-        };
+        let same_tunnels = !self.live.record_tunnels(id, links);
+        let same_mesh = |before: &Metrics| same_tunnels && before.mesh == metrics.mesh;
         let disk_problems = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
         if self.live.with_entry(id, |entry| {
             let before = entry.state.metrics.as_deref();

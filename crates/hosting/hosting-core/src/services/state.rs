@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use host_proto::desired::RegistryAuth;
-use host_proto::encoded::{EncodedState, Shared, StateCache};
+use host_proto::encoded::{EncodedState, StateCache};
 use host_proto::generation::StateVersion;
 use host_proto::id::{FileId, HostId};
 use host_proto::server::{Input, Plan};
@@ -15,6 +15,7 @@ use host_proto::{DesiredState, Secret};
 use hosting_model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredential};
 use hosting_model::service::ServiceSpec;
 use hosting_store::HostRows;
+use scheduler::desired::ProjectCache;
 use scheduler::{FileContent, HostInputs};
 use sha2::{Digest, Sha256};
 use store::{SealedSecret, StoreError};
@@ -39,6 +40,13 @@ impl From<GuardedState> for Input {
     }
 }
 
+/// What a connection keeps of its last state, to compute the next one faster.
+#[derive(Default)]
+pub struct HostCache {
+    projects: ProjectCache,
+    lists: StateCache,
+}
+
 /// What a host's connection does next.
 #[derive(Debug)]
 pub enum NextState {
@@ -51,7 +59,7 @@ pub enum NextState {
 
 /// What must be recorded about a desired state if it is sent.
 pub(super) struct Pending {
-    /// Without the lists that hosts share.
+    /// Without the lists that were already encoded.
     state: DesiredState,
     departing: DepartingReplicas,
     admitted: Admitted,
@@ -66,7 +74,7 @@ impl Services {
         number: u64,
         plan: Plan,
         last: &mut Option<StateVersion>,
-        cache: &mut StateCache,
+        cache: &mut HostCache,
         would_send: impl Fn(&EncodedState) -> bool,
     ) -> Result<NextState, StoreError> {
         let _no_import = self.guard.importing.read().await;
@@ -83,6 +91,9 @@ impl Services {
         }
         let above = (plan.first || would_send(&encoded)).then_some(plan.above);
         let changes = if above.is_some() || admitted.must_record { admitted.changes } else { Vec::new() };
+        // A project's record waits for the end of its deployment.
+        let is_deploying = !changes.is_empty()
+            && changes.iter().all(|it| it.part.as_ref().is_some_and(|it| it.deployment.is_some()));
         let generation = self.guard.record(id, changes, above).await?;
         // Their confirmations may be used up.
         admitted.confirmed.into_iter().for_each(|project| self.enqueue_reconcile(project));
@@ -92,7 +103,9 @@ impl Services {
         };
         (state.generation, encoded.generation) = (generation, generation);
         *last = Some(StateVersion::new(state.epoch.clone(), generation));
-        self.records_due.notify_one();
+        if !is_deploying {
+            self.records_due.notify_one();
+        }
         let is_newest = self.live.record_sent(id, number, &state, departing);
         Ok(if is_newest { NextState::Send(GuardedState(Box::new(encoded))) } else { NextState::Nothing })
     }
@@ -101,7 +114,7 @@ impl Services {
     pub(super) async fn load_desired_state(
         &self,
         id: &HostId,
-        cache: &mut StateCache,
+        cache: &mut HostCache,
     ) -> Result<Option<(EncodedState, Pending)>, StoreError> {
         let Some(HostRows { host, projects, trash, registries }) = self.store.host_rows(id.clone()).await?
         else {
@@ -140,7 +153,8 @@ impl Services {
             if host.adopting { self.withhold_replicas(id, &mut projects).await? } else { Vec::new() };
         let ingress = self.ingress.snapshot().await?;
         let topology = self.topology.get();
-        let mut state = topology.base_state(&HostInputs {
+        let remote = self.remote_projects(&topology, id, &projects).await?;
+        let inputs = HostInputs {
             host: &host,
             epoch: self.epoch_of(&host),
             generation: host.generation,
@@ -148,13 +162,16 @@ impl Services {
             files: &files,
             registries: &registries,
             unknown: self.live.unknown_replica_count(id),
-        });
+        };
+        let (mut state, mut shared) =
+            cache.projects.state(&inputs, &remote, &topology, |host| self.live.is_reachable(host));
         state.retired_replica_ids = retired;
         scheduler::trash::add_to_state(&mut state, trash.iter().filter_map(super::trash::volume));
-        let mut shared = Shared::default();
         ingress.add_to_desired_state(id, &self.sealer, &topology, &mut state, &mut shared);
-        self.add_mesh(&topology, &mut state, &mut shared, id, &projects).await?;
-        Ok(Some((EncodedState::new(&state, shared, cache), Pending { state, departing, admitted })))
+        Ok(Some((
+            EncodedState::new(&state, shared, &mut cache.lists),
+            Pending { state, departing, admitted },
+        )))
     }
 
     /// A replica that is being removed is left out of the state but keeps its networks, and an adopting host removes

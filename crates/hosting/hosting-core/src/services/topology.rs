@@ -1,12 +1,9 @@
 //! The mesh topology, cached from the store. Only the controller rebuilds it, because that allocates subnets.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use host_proto::DesiredState;
-use host_proto::encoded::Shared;
 use host_proto::id::{HostId, ProjectId};
 use host_proto::message::Facts;
 use hosting_model::hosting::{ProjectSnapshot, Subnet};
@@ -102,21 +99,18 @@ impl Services {
             .for_each(|host| self.live.state_changed(host));
     }
 
-    /// Adds the mesh to a host's desired state. `local` holds the projects on that host.
-    pub(super) async fn add_mesh(
+    /// The projects whose names a host resolves, apart from the `local` ones.
+    pub(super) async fn remote_projects(
         &self,
         topology: &Topology,
-        state: &mut DesiredState,
-        shared: &mut Shared,
         id: &HostId,
         local: &[Arc<ProjectSnapshot>],
-    ) -> Result<(), StoreError> {
-        let known: BTreeSet<_> = local.iter().map(|it| &it.project.id).collect();
-        let sharing = topology.projects_sharing_with(id);
-        let remote: Vec<ProjectId> = sharing.into_iter().filter(|it| !known.contains(it)).cloned().collect();
-        let remote = self.guard.projects(remote).await?;
-        let projects: Vec<&ProjectSnapshot> = local.iter().chain(&remote).map(Arc::as_ref).collect();
-        topology.extend(state, shared, id, &projects, |host| self.live.is_reachable(host));
-        Ok(())
+    ) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+        let mut sharing = topology.projects_sharing_with(id);
+        for project in local {
+            sharing.remove(&project.project.id);
+        }
+        let remote: Vec<ProjectId> = sharing.into_iter().cloned().collect();
+        self.guard.projects(remote).await
     }
 }

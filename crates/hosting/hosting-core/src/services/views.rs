@@ -46,7 +46,10 @@ impl Services {
         }
         let loads = self.store.host_loads(host_ids, query.ports).await?;
         let leftover = self.orphaned_volumes(loads.iter().map(|load| &load.host.id)).await?;
-        let fleet = self.topology.get().subnets();
+        let topology = self.topology.get();
+        let fleet = topology.subnets();
+        // A host knows nothing of the names and stable addresses that other hosts serve.
+        let is_local = || topology.hosts_sharing_with(&query.project.id).is_empty();
         let is_any_held = loads.iter().any(|it| it.host.adopting);
         let holds = if is_any_held { self.store.host_holds(None).await? } else { Vec::new() };
         let views = loads.into_iter().map(|mut load| {
@@ -73,6 +76,7 @@ impl Services {
                 routes: live.routes,
                 isolated: live.isolated,
                 drained: live.drained,
+                idle: live.idle.into_iter().filter(|_| is_local()).collect(),
                 unknown: live.unknown_replicas,
                 leftover_volumes: leftover.get(&load.host.id).cloned(),
                 inventory: load.inventory,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host_proto::encoded::{EncodedState, StateCache};
+use host_proto::encoded::EncodedState;
 use host_proto::generation::StateVersion;
 use host_proto::id::HostId;
 use host_proto::message::{CloseCode, DockerFacts, ErrorCode, ErrorMessage, Intervals};
@@ -17,7 +17,7 @@ use host_proto::server::{HostRateLimiter, Input, Output, Plan, Session, Settings
 use host_proto::{Frame, Moment, Secret, ToAgent, ToServer};
 use hosting_core::live::{LastSeen, LinkCommand, LinkReceivers, LinkStart};
 use hosting_core::services::Services;
-use hosting_core::services::state::NextState;
+use hosting_core::services::state::{HostCache, NextState};
 use hosting_store::HostLink;
 use model::{TokenHash, UnixMillis};
 use server_base::clock;
@@ -74,7 +74,7 @@ pub(crate) async fn serve(context: &Context, peer: HostPeer, socket: Socket) {
         receivers: None,
         epoch_due: false,
         stored: None,
-        encoded: StateCache::default(),
+        encoded: HostCache::default(),
         generation_floor: 0,
         subscribers: Vec::new(),
         retry_at: None,
@@ -130,7 +130,7 @@ struct Connection {
     epoch_due: bool,
     /// The latest version that the database is known to have had. An older one means that it has lost history.
     stored: Option<StateVersion>,
-    encoded: StateCache,
+    encoded: HostCache,
     /// The generation that every state must exceed, whatever its epoch. Only the published wire format has one.
     generation_floor: u64,
     /// When to recompute the desired state after a failure.

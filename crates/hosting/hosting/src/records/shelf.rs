@@ -1,5 +1,6 @@
 //! The records that one host keeps: their names, their sealed form, and the requests for them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -24,7 +25,7 @@ pub(super) struct Shelf {
     /// Identifies the connection on which it was listed.
     pub(super) connected_at: Option<UnixMillis>,
     /// `None` until it is listed, and after a failed request.
-    names: Option<Vec<String>>,
+    names: Option<BTreeSet<String>>,
     /// Whether its host is held. Its records are then evidence, and stay as they are.
     pub(super) is_held: bool,
 }
@@ -58,7 +59,7 @@ impl Shelf {
     }
 
     pub(super) fn needs(&self, subject: &str, version: &str) -> bool {
-        self.is_listed() && !self.is_held && self.records().all(|it| it != (subject, version))
+        !self.is_held && self.names.as_ref().is_some_and(|it| !it.contains(&format!("{subject}-{version}")))
     }
 
     pub(super) async fn list(&mut self, services: &Services) {
@@ -117,7 +118,7 @@ impl Shelf {
         let result = tokio::time::timeout(TIMEOUT, response).await.ok()??;
         match result.error {
             Some(error) => tracing::debug!(host = %self.host, error, "a host cannot keep its records"),
-            None => self.names = Some(result.names),
+            None => self.names = Some(result.names.into_iter().collect()),
         }
         result.content
     }

@@ -5,18 +5,49 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use host_proto::desired::{DnsPolicy, DnsRecord, DnsValue, RecordType};
-use host_proto::id::NetworkId;
+use host_proto::desired::{DnsPolicy, DnsRecord, DnsValue, RecordType, ServiceAddress};
+use host_proto::id::{HostId, NetworkId};
 use hosting_model::hosting::{Address, Phase, ProjectSnapshot, Replica};
 
 use crate::readiness::takes_traffic;
 
-pub(super) fn add(project: &ProjectSnapshot, running: &[&Replica], records: &mut Vec<DnsRecord>) {
-    add_with(project, running, |it| Some((it.ip, it.network_id.clone())), records);
+/// How the containers of a host find a project's replicas.
+#[derive(Default)]
+pub(crate) struct Names {
+    pub(crate) records: Vec<DnsRecord>,
+    pub(crate) service_addresses: Vec<ServiceAddress>,
 }
 
-/// Adds DNS records. `answer` maps an address to the IP to return and the local network that may query it, if any.
-pub(crate) fn add_with(
+impl Names {
+    /// `answer` maps an address to the IP to return and the local network that may query it, if any.
+    pub(crate) fn new(
+        project: &ProjectSnapshot,
+        host: &HostId,
+        is_visible: impl Fn(&HostId) -> bool,
+        answer: impl Fn(&Address) -> Option<(Ipv4Addr, NetworkId)>,
+    ) -> Self {
+        let running: Vec<_> = project
+            .replicas
+            .iter()
+            .filter(|it| it.phase != Phase::Removing && is_visible(&it.host_id))
+            .collect();
+        let mut names = Self::default();
+        add_records(project, &running, &answer, &mut names.records);
+        crate::stable::add(project, host, &running, |it| Some(answer(it)?.0), &mut names.service_addresses);
+        names
+    }
+}
+
+/// The names on a host without peers.
+pub(crate) fn local(project: &ProjectSnapshot, host: &HostId) -> Names {
+    let answer = |address: &Address| {
+        let placement = project.networks.iter().find(|it| it.id == address.network_id)?;
+        Some((address.ip, placement.engine_id().clone()))
+    };
+    Names::new(project, host, |it| it == host, answer)
+}
+
+fn add_records(
     project: &ProjectSnapshot,
     running: &[&Replica],
     answer: impl Fn(&Address) -> Option<(Ipv4Addr, NetworkId)>,

@@ -146,8 +146,14 @@ fn join(project: &ProjectSnapshot, host: &Host, service: &str, spec: &mut wire::
     spec.joins.extend(target.map(|it| (service.to_owned(), it.id.clone())));
 }
 
-/// Like `join`, for `container:PROJECT/SERVICE`, which is sent to the host as that container's name.
-pub(super) fn join_other_projects(projects: &[&ProjectSnapshot], host: &Host, spec: &mut wire::ReplicaSpec) {
+/// Like `join`, for `container:PROJECT/SERVICE`, which is sent to the host as that container's name. Returns
+/// whether the replica has such a reference.
+pub(super) fn join_other_projects(
+    projects: &[&ProjectSnapshot],
+    host: &Host,
+    spec: &mut wire::ReplicaSpec,
+) -> bool {
+    let mut joins = false;
     let job_hash = (spec.desired == wire::DesiredRun::Job).then(|| spec.spec_hash.clone());
     for field in wire::NAMESPACE_MODES {
         let mode = spec.engine.host_config.get(field).and_then(|it| it.as_str()).map(str::to_owned);
@@ -156,6 +162,7 @@ pub(super) fn join_other_projects(projects: &[&ProjectSnapshot], host: &Host, sp
         else {
             continue;
         };
+        joins = true;
         if let Some(target) = follow_namespace_owner(
             projects.iter().copied().find(|it| it.project.name == project),
             host,
@@ -170,6 +177,7 @@ pub(super) fn join_other_projects(projects: &[&ProjectSnapshot], host: &Host, sp
         spec.desired = wire::DesiredRun::Job;
         spec.spec_hash = hash;
     }
+    joins
 }
 
 /// Ties a container to the replica that owns its namespace, and returns that replica.

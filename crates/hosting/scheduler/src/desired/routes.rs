@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use host_proto::desired::{DesiredState, Removals, Route, RouteKind, Upstream};
+use host_proto::desired::{DesiredState, Route, RouteKind, Upstream};
 use host_proto::id::RouteId;
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::{Port, Protocol};
@@ -45,7 +45,7 @@ impl PortClaim<'_> {
     }
 }
 
-pub(super) fn add(project: &ProjectSnapshot, host: &Host, state: &mut DesiredState, removals: &mut Removals) {
+pub(super) fn of_project(project: &ProjectSnapshot, host: &Host) -> Vec<Route> {
     let mut all: Vec<PortClaim<'_>> = Vec::new();
     for service in &project.services {
         let local: Vec<&Replica> = project
@@ -81,9 +81,7 @@ pub(super) fn add(project: &ProjectSnapshot, host: &Host, state: &mut DesiredSta
         }
     }
     let open = all.iter().filter(|claim| !all.iter().any(|other| claim.yields_to(other)));
-    state.routes.extend(open.map(|it| it.route.clone()));
-    // Ports are cheap to open again, so their removal needs no budget of its own.
-    removals.routes = u32::MAX;
+    open.map(|it| it.route.clone()).collect()
 }
 
 /// Returns the upstreams for a release's port: the working replicas or, if there are none, the serving ones. A replica

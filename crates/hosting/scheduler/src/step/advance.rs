@@ -83,11 +83,14 @@ impl ServiceContext<'_> {
     }
 
     /// Returns when a draining replica may be stopped: shortly after its host confirms that no traffic is routed to it,
-    /// or after a timeout. `None` means immediately, because the host is offline and applies its state when it returns.
+    /// or after a timeout. `None` means immediately: it is idle, or the host is offline and applies its state later.
     fn drained_at(&self, replica: &Replica) -> Option<UnixMillis> {
         let view = self.hosts.iter().find(|view| view.host.id == replica.host_id)?;
         let deadline = replica.phase_since.after(DRAIN_TIMEOUT);
+        // Ingress hosts do not report which Collectors they export to.
+        let is_collector = self.snapshot.release_of(replica).is_some_and(|it| it.spec.is_collector());
         match view.presence {
+            Presence::Online if view.idle.contains(&replica.id) && !is_collector => None,
             Presence::Online => {
                 let drained = view.drained.get(&replica.id).map(|since| since.after(DRAIN_DELAY));
                 Some(drained.map_or(deadline, |at| at.min(deadline)))

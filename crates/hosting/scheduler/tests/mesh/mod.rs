@@ -1,11 +1,14 @@
 //! The mesh topology: unique routes for any stored subnets, endpoint order, and names across hosts.
 
+use std::sync::Arc;
+
 use host_proto::encoded::{EncodedState, Shared};
 use host_proto::id::NetworkId;
 use host_proto::message::WireGuardFacts;
 use host_proto::{DesiredState, Frame, ToAgent};
 use hosting_model::hosting::{Address, MeshHost, MeshSettings, NetworkPlacement, Segment, Subnet};
 use scheduler::address::free_aliasable_ip;
+use scheduler::desired::ProjectCache;
 use scheduler::mesh::Topology;
 use scheduler::{HostInputs, desired_state};
 
@@ -17,8 +20,8 @@ fn subnet(text: &str) -> Subnet {
 
 fn member(number: u8, subnets: &[&str]) -> MeshHost {
     let mut host = host(number, None).host;
-    std::sync::Arc::make_mut(&mut host.facts).wg = Some(WireGuardFacts::default());
-    std::sync::Arc::make_mut(&mut host.facts).private_ips = vec![[192, 168, 0, number].into()];
+    Arc::make_mut(&mut host.facts).wg = Some(WireGuardFacts::default());
+    Arc::make_mut(&mut host.facts).private_ips = vec![[192, 168, 0, number].into()];
     let segments = subnets.iter().zip(0..).map(|(text, index)| Segment {
         name: format!("net{index}"),
         alias: None,
@@ -37,21 +40,13 @@ fn build(hosts: &[MeshHost]) -> (Topology, Vec<(NetworkId, Subnet)>) {
     Topology::build(hosts.to_vec(), subnet("10.208.0.0/12"), subnet("10.208.4.0/24"), Vec::new())
 }
 
-/// Adds the mesh to a state, and returns what the host receives.
-fn extend(
-    hosts: &[MeshHost],
-    mut state: DesiredState,
-    host: &Host,
-    projects: &[&ProjectSnapshot],
-    is_reachable: impl Fn(&host_proto::id::HostId) -> bool,
-) -> DesiredState {
-    let mut shared = Shared::default();
-    build(hosts).0.extend(&mut state, &mut shared, &host.id, projects, is_reachable);
-    decode(&state, shared)
+fn inputs<'a>(host: &'a Host, projects: &'a [Arc<ProjectSnapshot>]) -> HostInputs<'a, Arc<ProjectSnapshot>> {
+    static FILES: BTreeMap<host_proto::id::FileId, scheduler::FileContent> = BTreeMap::new();
+    HostInputs { host, epoch: "e", generation: 1, projects, files: &FILES, registries: &[], unknown: 0 }
 }
 
-fn decode(state: &DesiredState, shared: Shared) -> DesiredState {
-    match Frame::<ToAgent>::decode(&EncodedState::new(state, shared, &mut Default::default()).text())
+fn decode((state, shared): (DesiredState, Shared)) -> DesiredState {
+    match Frame::<ToAgent>::decode(&EncodedState::new(&state, shared, &mut Default::default()).text())
         .unwrap()
         .body
     {
@@ -66,8 +61,8 @@ fn peers_have_their_subnets_and_no_endpoint_that_is_the_hosts_own_address() {
     for (host, number) in hosts.iter_mut().zip(1..) {
         host.host.mesh_ip = [10, 98, 0, number].into();
     }
-    std::sync::Arc::make_mut(&mut hosts[2].host.facts).private_ips.push([192, 168, 0, 2].into());
-    let state = extend(&hosts, DesiredState::empty("e", 1), &hosts[1].host, &[], |_| true);
+    Arc::make_mut(&mut hosts[2].host.facts).private_ips.push([192, 168, 0, 2].into());
+    let state = received(&Arc::new(build(&hosts).0), &hosts[1]);
     let peers: Vec<_> =
         state.peers.iter().map(|it| format!("{} {:?}", it.allowed_ips.join(" "), it.endpoints)).collect();
     let expected =
@@ -119,15 +114,13 @@ fn numbered<const N: usize>(subnets: [&[&str]; N]) -> Vec<MeshHost> {
     hosts
 }
 
-fn with_blocks(hosts: &[MeshHost], pool: &str, foreign: &[&str]) -> Topology {
+fn with_blocks(hosts: &[MeshHost], pool: &str, foreign: &[&str]) -> Arc<Topology> {
     let foreign = foreign.iter().copied().map(subnet).collect();
-    Topology::build(hosts.to_vec(), subnet(pool), subnet("10.98.0.0/16"), foreign).0
+    Topology::build(hosts.to_vec(), subnet(pool), subnet("10.98.0.0/16"), foreign).0.into()
 }
 
-fn received(topology: &Topology, host: &MeshHost) -> DesiredState {
-    let (mut state, mut shared) = (DesiredState::empty("e", 1), Shared::default());
-    topology.extend(&mut state, &mut shared, &host.host.id, &[], |_| true);
-    decode(&state, shared)
+fn received(topology: &Arc<Topology>, host: &MeshHost) -> DesiredState {
+    decode(ProjectCache::default().state(&inputs(&host.host, &[]), &[], topology, |_| true))
 }
 
 #[test]
@@ -182,16 +175,16 @@ fn endpoints_start_with_the_override_and_skip_a_shared_nat() {
         host.observed_ip = Some([203, 0, 113, nat].into());
     }
     hosts[2].settings = MeshSettings { endpoint: "203.0.113.2:7".parse().ok(), mtu: Some(1300) };
-    let state = extend(&hosts, DesiredState::empty("e", 1), &hosts[0].host, &[], |_| true);
+    let state = received(&Arc::new(build(&hosts).0), &hosts[0]);
     let endpoints: Vec<_> = state.peers.iter().map(|it| format!("{:?}", it.endpoints)).collect();
     assert_eq!(endpoints, ["[192.168.0.2:5050]", "[203.0.113.2:7, 203.0.113.2:5050, 192.168.0.3:5050]"]);
     assert_eq!(state.mesh.unwrap().mtu, 1300);
 }
 
-#[test]
-fn names_leave_out_unreachable_hosts_and_old_agents() {
+/// A project with a replica on each of four hosts. The last has no mesh.
+fn spread_project() -> ([MeshHost; 4], Arc<ProjectSnapshot>) {
     let mut hosts = [1, 2, 3, 4].map(|number| member(number, &["10.208.0.0/24"]));
-    std::sync::Arc::make_mut(&mut hosts[3].host.facts).wg = None;
+    Arc::make_mut(&mut hosts[3].host.facts).wg = None;
     let mut fleet = Fleet::new(None, 4, (1..=4).map(|number| host(number, None)).collect());
     let release = fleet.release().id.clone();
     for (index, number) in (1..=4).enumerate() {
@@ -201,21 +194,52 @@ fn names_leave_out_unreachable_hosts_and_old_agents() {
             vec![Address { network_id: placement.id.clone(), ip: [10, 208, 0, 2].into() }];
         fleet.snapshot.networks.push(placement);
     }
+    (hosts, Arc::new(fleet.snapshot))
+}
+
+#[test]
+fn a_cached_state_follows_each_of_its_inputs() {
+    let (hosts, shop) = spread_project();
+    let (mut cache, mut last) = (ProjectCache::default(), DesiredState::empty("e", 1));
+    let mut check = |host: &Host,
+                     projects: &[Arc<ProjectSnapshot>],
+                     topology: &Arc<Topology>,
+                     is_up: bool| {
+        let build =
+            |cache: &mut ProjectCache| decode(cache.state(&inputs(host, projects), &[], topology, |_| is_up));
+        let fresh = build(&mut ProjectCache::default());
+        assert_eq!(build(&mut cache), fresh);
+        assert_eq!(build(&mut cache), fresh);
+        assert_eq!(fresh.replicas, desired_state(&inputs(host, projects)).replicas);
+        assert_ne!((&fresh.replicas, &fresh.dns), (&last.replicas, &last.dns), "the step changes nothing");
+        last = fresh;
+    };
+    let [all, two] = [4, 2].map(|count| Arc::new(build(&hosts[..count]).0));
+    let (host, mut projects) = (&hosts[0].host, vec![shop]);
+    check(host, &projects, &all, false);
+    check(host, &projects, &all, true);
+    check(host, &projects, &two, true);
+    check(&hosts[1].host, &projects, &two, true);
+    let mut guest = ProjectSnapshot::clone(&projects[0]);
+    (guest.project.id, guest.project.name) = (ProjectId::generate(0, [0; 10]), "guest".to_owned());
+    for release in guest.releases.values_mut() {
+        release.spec.container.engine.host_config.insert("PidMode".to_owned(), "container:shop/web".into());
+    }
+    projects.insert(0, Arc::new(guest));
+    check(host, &projects, &two, true);
+    Arc::make_mut(&mut projects[1]).replicas[0].id = ReplicaId::generate(2, [9; 10]);
+    check(host, &projects, &two, true);
+    check(host, &projects[1..], &two, true);
+}
+
+#[test]
+fn names_leave_out_unreachable_hosts_and_old_agents() {
+    let (hosts, project) = spread_project();
+    let (projects, topology) = ([project], Arc::new(build(&hosts).0));
     let answers = |host: &Host| {
-        let projects = std::slice::from_ref(&fleet.snapshot);
-        let inputs = HostInputs {
-            host,
-            epoch: "e",
-            generation: 1,
-            projects,
-            files: &BTreeMap::new(),
-            registries: &[],
-            unknown: 0,
-        };
-        let meshed =
-            |base: DesiredState| extend(&hosts, base, host, &[&fleet.snapshot], |id| *id != hosts[2].host.id);
-        let state = meshed(build(&hosts).0.base_state(&inputs));
-        assert_eq!(state, meshed(desired_state(&inputs)));
+        let is_reachable = |id: &HostId| *id != hosts[2].host.id;
+        let state =
+            decode(ProjectCache::default().state(&inputs(host, &projects), &[], &topology, is_reachable));
         let web = state.dns.records.iter().find(|it| it.name == "web").unwrap();
         assert!(web.values.iter().all(|it| it.network_id == state.networks[0].id));
         (state.peers.len(), web.values.iter().map(|it| it.ip.to_string()).collect::<Vec<_>>().join(" "))

@@ -119,6 +119,7 @@ impl Sim {
             routes: scheduler::Routes::new(),
             isolated: scheduler::IsolatedNetworks::new(),
             drained: scheduler::Drained::new(),
+            idle: Default::default(),
         };
         Self {
             now: 1_000_000,

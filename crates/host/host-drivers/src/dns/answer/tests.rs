@@ -98,6 +98,20 @@ fn service_resolves_by_short_and_full_name() {
 }
 
 #[test]
+fn a_resolved_address_is_remembered_while_its_replica_exists() {
+    let mut with_web = config();
+    with_web.members.extend([2, 3].map(|last| (Ipv4Addr::new(10, 208, 1, last), Vec::new())));
+    let (first, mut second) = (Zone::new(&with_web), Zone::new(&with_web));
+    second.succeed(&first);
+    assert!(second.resolved().is_empty());
+    first.find(CLIENT_IP.parse().unwrap(), "web-1", QueryKind::V4);
+    assert_eq!(Vec::from_iter(second.resolved()), [IpAddr::from([10, 208, 1, 2])]);
+    let mut without_web = Zone::new(&config());
+    without_web.succeed(&second);
+    assert!(without_web.resolved().is_empty());
+}
+
+#[test]
 fn source_address_selects_the_project() {
     assert_eq!(check("10.208.3.7", "web", RecordType::A), "0 10.208.3.2");
     assert_eq!(check("10.208.3.7", "web.shop.internal", RecordType::A), "3 SOA");

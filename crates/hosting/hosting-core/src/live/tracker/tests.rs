@@ -49,6 +49,7 @@ fn applied() -> StateApplied {
         items: Vec::new(),
         replicas: Vec::new(),
         removed: Vec::new(),
+        idle: Vec::new(),
         net_selftest: None,
         blocks: None,
         left_volumes: None,
@@ -119,6 +120,20 @@ fn replica_removed_without_new_state_is_lost_once_previous_state_is_applied() {
     assert_eq!(tracker.lost_replicas(), [id("b")]);
     tracker.record_sent(SentState::of(&DesiredState::empty("e", 4), departing(&["c"], &[])));
     assert_eq!(tracker.lost_replicas(), [], "the new state was not answered");
+}
+
+#[test]
+fn replica_is_idle_only_by_a_report_from_after_its_drain_began() {
+    let with_idle = |applied| StateApplied { idle: vec![id("a"), id("b")], ..applied };
+    let mut tracker = tracker_with_sent_state(&[], &["a"]);
+    tracker.record_applied(&applied(), NOW);
+    for other in inconclusive_acks().into_iter().chain([failing(Section::Routes), failing(Section::Dns)]) {
+        tracker.record_applied(&with_idle(other), NOW);
+        assert!(tracker.idle.is_empty());
+    }
+    assert!(tracker.record_applied(&with_idle(applied()), NOW));
+    tracker.update_departing(departing(&[], &["a", "b"]), NOW);
+    assert_eq!(tracker.idle, BTreeSet::from([id("a")]));
 }
 
 #[test]

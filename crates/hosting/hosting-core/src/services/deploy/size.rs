@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use host_proto::encoded::StateCache;
 use host_proto::id::{FileId, HostId};
 use hosting_model::hosting::{Host, ProjectSnapshot, Release};
 use scheduler::HostView;
@@ -11,6 +10,7 @@ use scheduler::size::{MAX_STATE_BYTES, replica_bytes};
 use store::StoreError;
 
 use super::{DeploymentPlan, ServicePlan, Services};
+use crate::services::state::HostCache;
 
 /// Plans that add less than this to a host are not checked: there is always at least this much headroom.
 const MIN_CHECKED_GROWTH: usize = 64 << 10;
@@ -90,7 +90,7 @@ impl Services {
                 continue;
             }
             let current = self
-                .load_desired_state(id, &mut StateCache::default())
+                .load_desired_state(id, &mut HostCache::default())
                 .await?
                 .map_or(0, |(state, _)| state.size());
             let total = current + growth.bytes();

@@ -1,0 +1,137 @@
+//! Builds a host's desired state from the last one, so that only the projects that have changed cost anything. Each result
+//! is kept with all of its inputs, so nothing needs to be invalidated. Snapshots and topologies are immutable, and are
+//! compared by identity.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Weak};
+
+use host_proto::desired::{DesiredState, DnsRecord, ReplicaSpec, ServiceAddress};
+use host_proto::encoded::{List, ListCache, Shared};
+use host_proto::id::{HostId, ProjectId};
+use hosting_model::hosting::{Host, ProjectSnapshot, Segment};
+
+use super::part::Part;
+use super::{HostInputs, assemble};
+use crate::mesh::Topology;
+
+/// What each project added to a host's last state. It keeps no files, keys or registry passwords.
+#[derive(Default)]
+pub struct ProjectCache {
+    host: Option<Host>,
+    topology: Weak<Topology>,
+    spanning: Vec<Segment>,
+    parts: Vec<(ProjectId, CachedPart)>,
+    names: Vec<(ProjectId, CachedNames)>,
+}
+
+#[derive(Default)]
+struct CachedPart {
+    project: Weak<ProjectSnapshot>,
+    /// Without its replicas.
+    part: Part,
+    replicas: ListCache<ReplicaSpec>,
+}
+
+#[derive(Default)]
+struct CachedNames {
+    project: Weak<ProjectSnapshot>,
+    /// The other hosts of its replicas that could not be reached.
+    unreachable: BTreeSet<HostId>,
+    records: ListCache<DnsRecord>,
+    service_addresses: ListCache<ServiceAddress>,
+    aliases: Vec<(Ipv4Addr, Ipv4Addr)>,
+}
+
+impl ProjectCache {
+    /// Computes a host's state in the mesh. Its replicas, names and peers are in the second result, already encoded.
+    /// `remote` are those of [`Topology::projects_sharing_with`] the host that are not on it.
+    pub fn state(
+        &mut self,
+        inputs: &HostInputs<'_, Arc<ProjectSnapshot>>,
+        remote: &[Arc<ProjectSnapshot>],
+        topology: &Arc<Topology>,
+        is_reachable: impl Fn(&HostId) -> bool,
+    ) -> (DesiredState, Shared) {
+        let host = Host { generation: 0, last_seen: None, ..inputs.host.clone() };
+        if self.host.as_ref() != Some(&host) {
+            *self = Self { host: Some(host.clone()), ..Self::default() };
+        }
+        self.update_parts(inputs.projects, &host);
+        let mut state = assemble(inputs, &self.parts.iter().map(|(_, it)| &it.part).collect::<Vec<_>>());
+        let spanning = topology.spanning_segments(&host.id, &state.networks);
+        let projects: Vec<_> = inputs.projects.iter().chain(remote).collect();
+        self.update_names(&projects, &host.id, topology, &spanning, is_reachable);
+        let names = || self.names.iter().map(|(_, it)| it);
+        let mut shared = Shared {
+            replicas: Some(List::new(self.parts.iter().flat_map(|(_, it)| it.replicas.items()))),
+            records: Some(List::new(names().flat_map(|it| it.records.items()))),
+            service_addresses: Some(List::new(names().flat_map(|it| it.service_addresses.items()))),
+            ..Shared::default()
+        };
+        state.mesh = topology.mesh(&host.id, &spanning, &mut shared);
+        if let Some(mesh) = &mut state.mesh {
+            mesh.aliases = names().flat_map(|it| &it.aliases).copied().collect();
+        }
+        (state, shared)
+    }
+
+    fn update_parts(&mut self, projects: &[Arc<ProjectSnapshot>], host: &Host) {
+        let all: Vec<&ProjectSnapshot> = projects.iter().map(Arc::as_ref).collect();
+        align(&mut self.parts, all.iter().map(|it| &it.project.id));
+        for (project, (_, cached)) in projects.iter().zip(&mut self.parts) {
+            if replace(&mut cached.project, project) || cached.part.joins_namespaces {
+                cached.part = Part::new(project, &all, host);
+                cached.replicas.update(&std::mem::take(&mut cached.part.replicas));
+            }
+        }
+    }
+
+    fn update_names(
+        &mut self,
+        projects: &[&Arc<ProjectSnapshot>],
+        host: &HostId,
+        topology: &Arc<Topology>,
+        spanning: &[&Segment],
+        is_reachable: impl Fn(&HostId) -> bool,
+    ) {
+        let is_rewired =
+            replace(&mut self.topology, topology) || self.spanning.iter().ne(spanning.iter().copied());
+        if is_rewired {
+            self.spanning = spanning.iter().copied().cloned().collect();
+        }
+        align(&mut self.names, projects.iter().map(|it| &it.project.id));
+        for (&project, (_, cached)) in projects.iter().zip(&mut self.names) {
+            let hosts = project.replicas.iter().map(|it| &it.host_id);
+            let unreachable: BTreeSet<_> =
+                hosts.filter(|it| *it != host && !is_reachable(it)).cloned().collect();
+            if replace(&mut cached.project, project) || is_rewired || cached.unreachable != unreachable {
+                let names = topology.names(project, host, spanning, |it| !unreachable.contains(it));
+                cached.records.update(&names.records);
+                cached.service_addresses.update(&names.service_addresses);
+                cached.aliases = topology.aliases(project, host);
+                cached.unreachable = unreachable;
+            }
+        }
+    }
+}
+
+/// Makes `known` refer to `current`, and returns whether that changed it.
+fn replace<T>(known: &mut Weak<T>, current: &Arc<T>) -> bool {
+    let differs = !std::ptr::eq(known.as_ptr(), Arc::as_ptr(current));
+    if differs {
+        *known = Arc::downgrade(current);
+    }
+    differs
+}
+
+/// Leaves one entry for each of `ids`, in their order.
+fn align<'a, T: Default>(
+    entries: &mut Vec<(ProjectId, T)>,
+    ids: impl Iterator<Item = &'a ProjectId> + Clone,
+) {
+    if entries.iter().map(|(id, _)| id).ne(ids.clone()) {
+        let mut known: BTreeMap<_, _> = std::mem::take(entries).into_iter().collect();
+        *entries = ids.map(|id| (id.clone(), known.remove(id).unwrap_or_default())).collect();
+    }
+}
