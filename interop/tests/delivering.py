@@ -129,7 +129,7 @@ class Group(Operator):
                           "description": {"identifying_attributes": {"service.name": self.name}}},
                 "storage": {"directory": str(self.file.with_suffix(""))},
             }, settings or {})))
-            self.supervisors.append(start_supervisor(self.world, self.file, wrapper=self.wrapper))
+            self.supervisors.append(start_supervisor(self.world, self.file, wrapper=self.wrapper, program=self.program))
         wait_for("the agents", lambda: len(self.agents()) == count, 120, pause=0.5)
 
     def assign(self) -> None:

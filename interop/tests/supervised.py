@@ -42,9 +42,11 @@ def merged(base: Json, changes: Json) -> Json:
     return base | changes | both
 
 
-def start_supervisor(world: World, config: pathlib.Path, env: Json | None = None, wrapper: Sequence[str] = ()) -> Child:
+def start_supervisor(
+    world: World, config: pathlib.Path, env: Json | None = None, wrapper: Sequence[str] = (), program: pathlib.Path | None = None,
+) -> Child:
     """Runs as the user of the tests, who can read the temporary directory."""
-    return world.start("supervisor", [*wrapper, binary(), "supervisor", "--config", config, "--user", os.getuid()], env=env)
+    return world.start("supervisor", [*wrapper, program or binary(), "supervisor", "--config", config, "--user", os.getuid()], env=env)
 
 
 class Pipeline:

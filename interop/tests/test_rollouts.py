@@ -58,13 +58,14 @@ class Operator:
 
     def __init__(self, world: World, server: Muster) -> None:
         self.world, self.server = world, server
+        self.program = binary()
         fingerprint = server.api("GET", "/api/v1/overview")["ca_fingerprint"]
         self.env = {**os.environ, "MUSTER_URL": server.ready["console"], "MUSTER_TOKEN": server.token}
         if fingerprint:
             self.env["MUSTER_FINGERPRINT"] = fingerprint
 
     def cli(self, line: str, code: int = 0, stdin: str = "") -> str:
-        done = subprocess.run([binary(), *line.split()], cwd=self.world.folder, env=self.env, input=stdin, capture_output=True, text=True, timeout=400)
+        done = subprocess.run([self.program, *line.split()], cwd=self.world.folder, env=self.env, input=stdin, capture_output=True, text=True, timeout=400)
         equal(done.returncode, code, f"exit code of {line}: {done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
