@@ -20,6 +20,7 @@ class Shop:
     password: str = PASSWORD
     backup: Json | str | bool = dataclasses.field(default_factory=lambda: {"schedule": "continuous", "restore_test": False})
     source: str = "data"
+    options: tuple[str, ...] = ()
 
     def file(self, **others: Json) -> str:
         database = {
@@ -27,6 +28,7 @@ class Shop:
             "environment": {"POSTGRES_USER": "shop", "POSTGRES_PASSWORD": self.password},
             "healthcheck": {"test": ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "shop"], "interval": "2s", "retries": 120},
             "volumes": [f"{self.source}:{database_images.IMAGES[f'postgres:{self.major}'].volumes[0]}"],
+            "command": ["postgres", *self.options],
             "x-muster": {"backup": self.backup},
         }
         return json.dumps({"services": {"db": database, **others}, "volumes": {"data": {}}})

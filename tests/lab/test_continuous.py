@@ -15,7 +15,6 @@ from test_recovery import Site
 from world import ROOT, check, equal, full_only, starts_first, wait_for
 
 GUIDE = (ROOT / "docs/guide/point-in-time.md").read_text()
-# A row's commit is between its own `at` and the next row's.
 WRITER = "INSERT INTO notes (at) VALUES (clock_timestamp()) RETURNING 'wrote', n \\watch 0.05"
 
 
@@ -44,21 +43,21 @@ def open_shop(world, major, bucket=s3.Faulty, hosts=1, **options):
 def start_writer(shop):
     """It exits at its first failed write."""
     host, container = shop.cluster.one(shop.name, "db")
-    script = 'printf "%s\\n" "$0" | psql -U shop -qAt -v ON_ERROR_STOP=1'
+    script = 'printf "%s\\n" "$0" | PGPASSWORD=$POSTGRES_PASSWORD psql -U shop -qAt -v ON_ERROR_STOP=1'
     shop.writer = shop.cluster.world.start("writer", host.command("docker", "exec", container["Id"], "sh", "-c", script, WRITER))
     shop.writer.line("wrote")
 
 
 def moment(shop):
-    """A time under the writer, and the number of rows that had begun by then. The last of them may not have committed."""
+    """A time that the writer has passed."""
     at = shop.now()
     wait_for("a later row", lambda: shop.sql(f"SELECT max(at) > '{at}' FROM notes") == "t", pause=0.3)
-    return at, int(shop.sql(f"SELECT count(*) FROM notes WHERE at <= '{at}'"))
+    return at
 
 
-def has_rows(shop, begun):
-    rows = int(shop.sql("SELECT count(*) FROM notes"))
-    check(begun - 1 <= rows <= begun, f"{rows} rows are back, and {begun} had begun")
+def rows(shop, committed_until=None):
+    where = f"WHERE pg_xact_commit_timestamp(xmin) <= '{committed_until}'" if committed_until else ""
+    return shop.sql(f"SELECT count(*), max(n) FROM notes {where}")
 
 
 def refused(shop, *argv):
@@ -73,17 +72,18 @@ def pieces(shop, base):
 
 def a_dropped_table_returns_and_a_second_restore_goes_further_back(shop):
     start_writer(shop)
-    first, first_rows = moment(shop)
+    first = moment(shop)
     shop.sql("CREATE TABLE bulk AS SELECT repeat(md5(n::text), 30) FROM generate_series(1, 40000) n; INSERT INTO orders VALUES (101)")
-    second, second_rows = moment(shop)
+    second = moment(shop)
+    first_rows, second_rows = rows(shop, first), rows(shop, second)
     shop.sql("DROP TABLE orders")
     says(refused(shop, "restore", "shop/data", "--at", "1 day ago", "--yes"), "outside", shop.until_covered()[0]["from"])
     shop.restore(second)
-    has_rows(shop, second_rows)
+    equal(rows(shop), second_rows, "the rows")
     equal(shop.sql("SELECT count(*), (SELECT count(*) FROM bulk) FROM orders"), "101|40000", "orders and bulk rows")
     says(shop.must("trash", "list"), "replaced by restore")
     shop.restore(first)
-    has_rows(shop, first_rows)
+    equal(rows(shop), first_rows, "the rows")
     equal(shop.sql("SELECT count(*) FROM orders"), "100", "orders")
     equal(shop.sql("SELECT count(*) FROM pg_file_settings WHERE name ~ 'recovery|restore|standby'"), "0", "settings of the replay")
     shop.until_covered(shop.volume()["last_restored_at"])
@@ -150,7 +150,7 @@ def outages_leave_no_gap(shop):
     site.bucket.fault = "down"
     site.plane.start()
     shop.until("the failed upload", lambda it: "ServiceUnavailable" in (it["last_backup"]["error"] or ""))
-    at, _ = moment(shop)
+    at = moment(shop)
     site.bucket.fault = None
     equal((len(shop.until_covered(at)), len(shop.backups("base")), shop.writer.alive()), (1, 1, True), "periods, bases and the writer")
 
@@ -189,7 +189,7 @@ def recover_has_what_the_log_had(shop):
 
 def restores(world, major):
     follow(
-        world, open_shop(world, major),
+        world, open_shop(world, major, options=("-c", "track_commit_timestamp=on")),
         a_dropped_table_returns_and_a_second_restore_goes_further_back,
         the_guide_restores_without_muster,
         a_deployment_marks_a_point_that_an_undo_returns_to,
@@ -241,9 +241,10 @@ def restarts_and_moves_continue_the_log(shop):
     equal((len(shop.until_covered(shop.earlier)), len(shop.backups("base"))), (1, 1), "periods and bases")
 
 
-def a_rehearsal_replays_it(shop):
+def a_rehearsal_has_the_rows_without_a_dump(shop):
+    shop.client().run("rm $(command -v pg_dumpall)")
     shop.deploy("--rehearse", app=shop.app("SELECT 1 / count(*) FROM orders WHERE n = 101"))
-    equal([it for it in shop.cluster.plane.api("GET", "/api/v1/audit?limit=200")["items"] if "'mode': 'dump'" in str(it) and "rehearsal" in str(it)], [], "dumps")
+    shop.must("services", "restart", "shop/db", "--yes")
 
 
 def a_major_upgrade_starts_a_new_base_and_staging_takes_the_old_times(shop):
@@ -263,5 +264,5 @@ def a_major_upgrade_starts_a_new_base_and_staging_takes_the_old_times(shop):
 def test_journey_the_log_follows_its_database(world):
     follow(
         world, open_shop(world, 15, hosts=2, backup={"schedule": "continuous", "target": "server", "restore_test": False}),
-        restarts_and_moves_continue_the_log, a_rehearsal_replays_it, a_major_upgrade_starts_a_new_base_and_staging_takes_the_old_times,
+        restarts_and_moves_continue_the_log, a_rehearsal_has_the_rows_without_a_dump, a_major_upgrade_starts_a_new_base_and_staging_takes_the_old_times,
     )
