@@ -12,7 +12,7 @@
   const { volume, backups, ondone }: { volume: Volume; backups: Backup[]; ondone: () => void } = $props();
   const deployments = new Watched(async () => (await services.deployments({ project: volume.project, limit: '100' })).items);
   $effect(() => deployments.follow('projects'));
-  let restoring = $state<string | null>(null);
+  let restoring = $state.raw<{ backup: Backup; time: string } | null>(null);
 
   const periods = $derived(volume.restorable_periods ?? []);
   const first = $derived(periods[0]?.from ?? '');
@@ -23,7 +23,7 @@
   const percent = (time: string): number => Math.min(100, (100 * (Date.parse(time) - Date.parse(first))) / length);
 </script>
 
-<Section title="Continuous backup of {volume.project}/{volume.name}" aside="{span(clock.now - Date.parse(last))} of writes would be lost now" picture>
+<Section title="Continuous backup of {volume.project}/{volume.name}" aside={volume.schedule?.continuous ? `${span(clock.now - Date.parse(last))} of writes would be lost now` : 'turned off'} picture>
   <div class="marks">
     {#each deployments.value?.filter(({ created_at }) => percent(created_at) >= 0) ?? [] as { id, created_at } (id)}
       <a href="/deployments/{encodeURIComponent(id)}" style:left="{percent(created_at)}%" aria-label="Deployment {id}" title="Deployment {id} at {absolute(created_at)}">▼</a>
@@ -32,11 +32,11 @@
   <div class="track" role="img" aria-label="Restorable from {absolute(first)} to {absolute(last)}">
     {#each periods as { from, until } (from)}<i style:left="{percent(from)}%" style:width="{percent(until) - percent(from)}%"></i>{/each}
   </div>
-  <p class="ends muted"><span>{absolute(first)}</span><span>▼ deployment</span><span>now</span></p>
+  <p class="ends muted"><span>{absolute(first)}</span><span>Arrows are deployments.</span><span>now</span></p>
   {#each gaps.slice(-3) as { from, until } (from)}<p class="small muted">Gap from {absolute(from)} to {absolute(until)}</p>{/each}
-  {#if base && !session.whyNot('operator')}<p class="action"><button type="button" class="button" onclick={() => (restoring = last)}>Restore to a time</button></p>{/if}
+  {#if base && !session.whyNot('operator')}<p class="action"><button type="button" class="button" onclick={() => (restoring = { backup: base, time: last })}>Restore to a time</button></p>{/if}
 </Section>
-{#if base && restoring}<RestoreDialog backup={base} all={[]} time={restoring} {ondone} onclose={() => (restoring = null)} />{/if}
+{#if restoring}<RestoreDialog backup={restoring.backup} all={[]} time={restoring.time} {ondone} onclose={() => (restoring = null)} />{/if}
 
 <style>
   .marks, .track { position: relative; height: 20px; }

@@ -11,7 +11,7 @@ const ago = (hours: number) => new Date(clock.now - hours * 3_600_000).toISOStri
 test('periods, gaps and the deployments since the first base are in their places', async () => {
   const items = [{ id: '7', created_at: ago(25) }, { id: '6', created_at: ago(101) }] as Deployment[];
   vi.spyOn(services, 'deployments').mockResolvedValue({ items, next: null });
-  const volume = { project: 'shop', name: 'data', restorable_periods: [{ from: ago(100), until: ago(60) }, { from: ago(50), until: ago(1) }] } as Volume;
+  const volume = { project: 'shop', name: 'data', schedule: { continuous: true }, restorable_periods: [{ from: ago(100), until: ago(60) }, { from: ago(50), until: ago(1) }] } as Volume;
   const { findAllByRole, getByRole, getAllByText, container } = render(LogTimeline, { volume, backups: [], ondone: vi.fn() });
   const place = (length: string) => Math.round(parseFloat(length));
   expect((await findAllByRole('link')).map(({ style }) => place(style.left))).toEqual([75]);
