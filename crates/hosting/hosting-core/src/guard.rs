@@ -448,11 +448,13 @@ impl Guard {
     pub(crate) async fn keep_domains(&self, domains: &mut Domains) -> Result<(), StoreError> {
         let (sent, text) = self.sent_domains().await?;
         let marked: BTreeSet<ProjectId> = lock(&self.held).keys().cloned().collect();
-        let stored: BTreeSet<_> =
-            domains.projects.iter().flat_map(|it| &it.replicas).map(|it| &it.id).collect();
+        let has_forgotten_replica = |part: &ProjectSnapshot| {
+            let at = domains.projects.binary_search_by(|it| it.project.id.cmp(&part.project.id));
+            let is_stored = |it: &Replica| at.is_ok_and(|at| domains.projects[at].replica(&it.id).is_some());
+            part.replicas.iter().any(|it| it.is_active() && !is_stored(it))
+        };
         let may_be_held = |part: &ProjectSnapshot| {
-            (marked.contains(&part.project.id)
-                || part.replicas.iter().any(|it| it.is_active() && !stored.contains(&it.id)))
+            (marked.contains(&part.project.id) || has_forgotten_replica(part))
                 && (part.releases.values().any(|it| !it.spec.domains.is_empty())
                     || sent.iter().any(|(service, _)| has_service(part, service)))
         };

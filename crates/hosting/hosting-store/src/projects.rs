@@ -258,13 +258,16 @@ const REPLICA: &str =
     reported_since, history";
 
 pub(super) fn on_host(view: &View<'_>, host: &HostId) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+    // Every state needs this, and the database takes longer to sort and merge than to read.
     let sql = "SELECT project_id FROM replica WHERE host_id = ?1
-               UNION SELECT project_id FROM network_place WHERE host_id = ?1
-               UNION SELECT project_id FROM volume_place WHERE host_id = ?1
-               UNION SELECT project_id FROM adoption WHERE host_id = ?1 ORDER BY 1";
-    let id = |row: &Row<'_>| json::parsed(row, 0, "project id");
-    let ids: Vec<ProjectId> = json::rows(&mut view.conn.prepare_cached(sql)?, [host.as_str()], id)?;
-    snapshots(view, &ids)
+               UNION ALL SELECT project_id FROM volume_place WHERE host_id = ?1
+               UNION ALL SELECT project_id FROM adoption WHERE host_id = ?1";
+    let found =
+        json::rows(&mut view.conn.prepare_cached(sql)?, [host.as_str()], |row| Ok(row.get::<_, String>(0)?))?;
+    let networks = view.get(&super::loads::NETWORKS, host.as_str())?.unwrap_or_default();
+    let with_networks = networks.iter().map(|(_, it)| it.project_id.as_str());
+    let ids: BTreeSet<&str> = found.iter().map(String::as_str).chain(with_networks).collect();
+    ids.into_iter().filter_map(|id| view.get(&SNAPSHOT, id).transpose()).collect()
 }
 
 fn snapshots(view: &View<'_>, ids: &[ProjectId]) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {

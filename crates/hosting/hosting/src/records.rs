@@ -44,6 +44,8 @@ struct Keeper {
     outside: OutsideRows,
     /// When to read all records anyway.
     reread_at: Instant,
+    /// Whether a shelf may lack the record of an unchanged project, or have one too many.
+    must_compare: bool,
     is_first_pass: bool,
     read_time: Duration,
 }
@@ -57,6 +59,7 @@ pub(crate) async fn run(context: Context) {
         read: BTreeMap::new(),
         outside: OutsideRows::default(),
         reread_at: Instant::now(),
+        must_compare: true,
         is_first_pass: true,
         read_time: Duration::ZERO,
     };
@@ -110,10 +113,13 @@ impl Keeper {
             return Ok(());
         }
         self.update_projects().await?;
-        let read = &self.read;
+        let (read, must_compare) = (&self.read, std::mem::take(&mut self.must_compare));
         join_all(self.shelves.values_mut().map(async |shelf| {
             if shelf.needs(NEWEST_HOST, &newest_host) {
                 shelf.write(&services, NEWEST_HOST, &newest_host, "").await;
+            }
+            if !must_compare {
+                return;
             }
             let host = shelf.host.clone();
             let project = |subject: &str| read.get(&subject.parse::<ProjectId>().ok()?);
@@ -144,6 +150,7 @@ impl Keeper {
             let shelf = known.remove(&host).filter(|it| it.connected_at == connected_at);
             self.shelves.insert(host.clone(), shelf.unwrap_or_else(|| Shelf::new(host, connected_at)));
         }
+        self.must_compare |= self.shelves.values().any(|it| !it.is_listed() || it.is_held);
         let hosts = services.store.host_summaries().await?;
         for host in &hosts {
             self.shelves.entry(host.id.clone()).and_modify(|it| it.is_held = host.adopting);
@@ -163,9 +170,16 @@ impl Keeper {
             (self.outside, self.reread_at) = (outside, Instant::now() + IDLE_INTERVAL);
         }
         let before = std::mem::take(&mut self.read);
+        self.must_compare |= before.len() != projects.len() || before.is_empty();
         for project in &projects {
-            let is_same = before.get(&project.project.id).is_some_and(|it| Arc::ptr_eq(it, project));
-            if is_at_rest(project) && !(is_same && self.is_kept(project)) {
+            let known = before.get(&project.project.id);
+            let is_due = if known.is_some_and(|it| Arc::ptr_eq(it, project)) {
+                self.must_compare && !self.is_kept(project)
+            } else {
+                self.must_compare |= known.is_none_or(|it| keepers(it) != keepers(project));
+                true
+            };
+            if is_due && is_at_rest(project) {
                 self.update_project(&project.project.id).await?;
             }
         }
