@@ -7,7 +7,9 @@ import contextlib
 import itertools
 import json
 import pathlib
+import sqlite3
 import statistics
+import subprocess
 import sys
 import threading
 import time
@@ -22,6 +24,8 @@ COLLECTORS = 10
 # The last quarter's median may exceed the third's by this share, plus the slack of its unit. History, which is kept, fits in that.
 GROWTH = 0.05
 SLACK = {"memory kB": 2048, "descriptors": 3, "disk kB": 512}
+# These files grow to a fixed size and then start over, which can take longer than the trial. They must stay within it.
+BOUNDED = {"access.log": 65 << 20, "access.log.1": 65 << 20, "muster.db-wal": 64 << 20}
 OVERVIEW = ("status", "hosts", "services", "domains", "agents", "alerts")
 
 
@@ -29,12 +33,19 @@ def anonymous_kb(process: pathlib.Path) -> int:
     return int((process / "status").read_text().partition("RssAnon:")[2].split()[0])
 
 
+def database_bytes(file: pathlib.Path) -> int:
+    """Includes the pages that are only in its write-ahead log so far."""
+    with contextlib.closing(sqlite3.connect(f"file:{file}?mode=ro", uri=True)) as database:
+        return int(database.execute("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size").fetchone()[0])
+
+
 def disk_kb(folders: Iterable[pathlib.Path]) -> int:
-    """Leaves out the access log, which gets a line for each request until it is rotated at 64 MiB."""
     total = 0
     for file in itertools.chain.from_iterable(it.rglob("*") for it in folders):
         with contextlib.suppress(FileNotFoundError):
-            total += 0 if file.name.startswith("access.log") else file.lstat().st_size
+            size = database_bytes(file) if file.name == "muster.db" else file.lstat().st_size
+            check(size <= BOUNDED.get(file.name, size), f"{file.name} has {size} bytes")
+            total += 0 if file.name in BOUNDED else size
     return total // 1024
 
 
@@ -64,7 +75,7 @@ class Soak(Installation):
         for unit, values in figures.items():
             for name, value in values.items():
                 self.samples[unit, name].append(value)
-        say(json.dumps(figures))
+        say(json.dumps(figures | {"WAL kB": (self.plane.data / "muster.db-wal").stat().st_size // 1024}))
 
     def look(self) -> None:
         for path in OVERVIEW:
@@ -128,7 +139,7 @@ def main() -> int:
         for part in (lambda: soak.work(minutes * 60), soak.check_alerts, soak.check_clients, soak.check_backups, soak.check_levels):
             try:
                 part()
-            except (Failed, OSError) as failure:
+            except (Failed, OSError, subprocess.TimeoutExpired) as failure:
                 say(f"failed: {failure}")
                 passed = False
         for line in soak.plane.child.lines:
