@@ -13,6 +13,7 @@ use store::value;
 use store::value::unsigned;
 
 use super::preview::UNAPPROVED;
+use super::report::remote_config_status;
 use super::select::Selected;
 use crate::Store;
 
@@ -55,12 +56,22 @@ impl Store {
     ) -> Result<HashMap<InstanceUid, [Bytes; 2]>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT r.description, r.remote_config_status FROM agent a
-                 JOIN agent_report r ON r.agent_id = a.id WHERE a.uid = ?1",
+                "SELECT r.description, r.remote_config_status, a.remote_config_status, a.remote_config_hash,
+                     a.remote_config_error
+                 FROM agent a JOIN agent_report r ON r.agent_id = a.id WHERE a.uid = ?1",
             )?;
             statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
             let part = |bytes: Option<Vec<u8>>| Bytes::from(bytes.unwrap_or_default());
-            let parts = |row: &Row<'_>| Ok([part(row.get(0)?), part(row.get(1)?)]);
+            let parts = |row: &Row<'_>| {
+                // A status that fits in the agent's row is not in its report.
+                let status = match (row.get(1)?, row.get::<_, Option<i32>>(2)?) {
+                    (None, Some(status)) => {
+                        remote_config_status(status, part(row.get(3)?).into(), row.get(4)?)
+                    }
+                    (whole, _) => part(whole),
+                };
+                Ok([part(row.get(0)?), status])
+            };
             let mut found = HashMap::with_capacity(uids.len());
             for uid in uids {
                 found.extend(statement.query_row([uid.as_bytes()], parts).optional()?.map(|it| (uid, it)));
