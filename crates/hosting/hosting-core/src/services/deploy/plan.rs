@@ -90,6 +90,7 @@ fn details(planned: &ServicePlan) -> Vec<String> {
             lines.extend(spec.domains.iter().map(|it| format!("domain {}", scheduler::describe::domain(it))));
         }
         lines.extend(super::binds::describe(&spec.container));
+        lines.extend(scheduler::storage::describe_backup(spec));
         lines.extend(planned.adopted.iter().cloned());
         lines
             .extend(spec.host_access.then(|| format!("host access: {}", super::host_access::describe(spec))));
