@@ -11,7 +11,7 @@ from muster import Muster
 from sampled import with_processors
 from supervised import merged, old_collector, script
 from test_delivery import is_rolled_back, until_condition, wrong_key
-from test_samples import TAP
+from test_samples import has_tap
 from world import check, descendants, equal, full_only, wait_for
 
 
@@ -69,8 +69,8 @@ def a_draft_is_previewed_on_live_data(fleet):
     (fleet.world.folder / "draft.yaml").write_text(json.dumps(with_processors(fleet.config, {"filter": {"logs": {"log_record": ["true"]}}})))
     [exporter] = json.loads(fleet.cli(f"configs preview edge --agent {agent} -f draft.yaml -o json"))["exporters"]
     check(exporter["records"]["before"] > 0 and exporter["records"]["after"] == 0, f"the draft drops everything: {exporter}")
-    files = list(fleet.world.folder.glob("edge-*/muster/config/effective.yaml"))
-    wait_for("the end of the capture", lambda: [TAP in it.read_text() for it in files] == [False, False], 120, pause=0.5)
+    storages = [it.parent for it in fleet.world.folder.glob("edge-*/muster")]
+    wait_for("the end of the capture", lambda: [has_tap(it) for it in storages] == [False, False], 120, pause=0.5)
     until_all_deliver(fleet)
 
 

@@ -1,5 +1,6 @@
 """Samples, previews and `muster configs test` with a real Collector."""
 
+import contextlib
 import json
 import threading
 
@@ -34,7 +35,16 @@ def processes(group: Group) -> set[int]:
 
 
 def is_tapped(group: Group) -> bool:
-    return TAP in (group.file.with_suffix("") / "muster/config/effective.yaml").read_text()
+    return has_tap(group.file.with_suffix(""))
+
+
+def has_tap(storage):
+    """The supervisor recreates the file's directory for each configuration."""
+    def read():
+        with contextlib.suppress(FileNotFoundError):
+            return (storage / "muster/config/effective.yaml").read_text()
+
+    return TAP in wait_for("the effective configuration", read)
 
 
 def statements(*lines: str) -> dict:
