@@ -76,4 +76,4 @@ def run(world: World, major: int, rounds: int) -> None:
 
 if __name__ == "__main__":
     with World("bench-continuous") as bench:
-        run(bench, 15 if "--postgres-15" in sys.argv else 18, 1 if "--quick" in sys.argv else 3)
+        run(bench, 15 if "--postgres-15" in sys.argv else 18, 1 if "--quick" in sys.argv else 5)
