@@ -125,6 +125,8 @@ async function saveKey(page, server, { directory, archive }) {
   const { public_key: key } = await server.waitFor('/package-key', (it) => it.public_key);
   execFileSync('minisign', ['-S', '-s', file, '-m', archive]);
   execFileSync('minisign', ['-V', '-P', key, '-m', archive]);
+  // The console would write its keys back once the save has ended.
+  await page.goto(`${server.url}/mark.svg`);
   await page.evaluate(() => localStorage.clear());
   await page.goto(`${server.url}/connect`);
   await page.getByText(`--package-key ${key}`).waitFor({ state: 'attached' });
