@@ -45,7 +45,7 @@ def load(folder):
     if folder != HERE:
         sys.path.insert(0, str(folder))
     modules = [module for path in sorted(folder.glob("test_*.py")) if able(module := importlib.import_module(path.stem))]
-    found = [f for module in modules for name, f in vars(module).items() if name.startswith("test_")]
+    found = [f for module in modules for name, f in vars(module).items() if name.startswith("test_") and callable(f)]
     found = [f for f in found if world.FULL or not getattr(f, "full_only", False)]
     tests = [variant for f in found for variant in getattr(f, "variants", [f])]
     return sorted(tests, key=lambda f: (not f.__name__.startswith("test_journey_"), not getattr(f, "long", False)))
