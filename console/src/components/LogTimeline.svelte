@@ -23,7 +23,7 @@
   const percent = (time: string): number => Math.min(100, (100 * (Date.parse(time) - Date.parse(first))) / length);
 </script>
 
-<Section title="Continuous backup of {volume.project}/{volume.name}" aside={volume.schedule?.continuous ? `${span(clock.now - Date.parse(last))} of writes would be lost now` : 'turned off'} picture>
+<Section title="Continuous backup of {volume.project}/{volume.name}" aside={volume.schedule?.continuous ? `any writes of the last ${span(clock.now - Date.parse(last))} would be lost now` : 'turned off'} picture>
   <div class="marks">
     {#each deployments.value?.filter(({ created_at }) => percent(created_at) >= 0) ?? [] as { id, created_at } (id)}
       <a href="/deployments/{encodeURIComponent(id)}" style:left="{percent(created_at)}%" aria-label="Deployment {id}" title="Deployment {id} at {absolute(created_at)}">▼</a>

@@ -17,5 +17,5 @@ test('periods, gaps and the deployments since the first base are in their places
   expect((await findAllByRole('link')).map(({ style }) => place(style.left))).toEqual([75]);
   expect([...getByRole('img').querySelectorAll('i')].map(({ style }) => [place(style.left), place(style.width)])).toEqual([[0, 40], [50, 49]]);
   expect(getAllByText(/^Gap from/)).toHaveLength(1);
-  expect(container.textContent).toContain('1 h of writes would be lost now');
+  expect(container.textContent).toContain('any writes of the last 1 h would be lost now');
 });
