@@ -149,6 +149,11 @@ impl State {
     }
 }
 
+async fn reported_hashes(store: &Store) -> Result<HashMap<InstanceUid, u64>, StoreError> {
+    let hashes = store.reported_hashes().await?.into_iter();
+    Ok(hashes.filter_map(|(uid, hash)| Some((uid, fingerprint(&hash)?))).collect())
+}
+
 impl Ledger {
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         server_base::lock(&self.state)
@@ -157,9 +162,8 @@ impl Ledger {
     pub(crate) async fn start(store: &Store) -> Result<Self, StoreError> {
         let ledger = Self::default();
         ledger.load(store, None).await?;
-        let hashes = store.reported_hashes().await?.into_iter();
-        ledger.lock().hashes_at_start =
-            hashes.filter_map(|(uid, hash)| Some((uid, fingerprint(&hash)?))).collect();
+        let hashes = reported_hashes(store).await?;
+        ledger.lock().hashes_at_start = hashes;
         Ok(ledger)
     }
 
@@ -170,6 +174,7 @@ impl Ledger {
             let forgotten = Forgotten::read(store).await?.into_outlines();
             self.lock().forgotten = forgotten;
         }
+        self.drop_outdated_hashes(store, uids.as_deref()).await?;
         let (stored, confirmations) = (store.outlines(uids).await?, store.confirmations().await?);
         let parse =
             |(digest, json): (i64, String)| Some((digest, Arc::new(serde_json::from_str(&json).ok()?)));
@@ -178,7 +183,6 @@ impl Ledger {
         for agent in stored.agents.into_iter().filter(|agent| !state.dirty.contains(&agent.uid)) {
             let outline = outlines.get(&agent.digest).filter(|outline| !outline.is_empty());
             let queues = serde_json::from_str::<Vec<_>>(&agent.queues).ok().filter(|all| !all.is_empty());
-            state.hashes_at_start.remove(&agent.uid);
             state.outlines.remove(&agent.uid);
             state.outlines.extend(outline.map(|outline| (agent.uid, outline.clone())));
             state.open.remove(&agent.uid);
@@ -194,6 +198,24 @@ impl Ledger {
         }
         for (uid, effect) in &state.spent {
             state.confirmed.entry(Confirmed::Agent(*uid)).or_default().remove(&Some(effect.clone()));
+        }
+        Ok(())
+    }
+
+    /// Another server has heard from these agents, or else from any. A cluster reloads all of them just after its start.
+    async fn drop_outdated_hashes(
+        &self,
+        store: &Store,
+        uids: Option<&[InstanceUid]>,
+    ) -> Result<(), StoreError> {
+        if let Some(uids) = uids {
+            let mut state = self.lock();
+            for uid in uids {
+                state.hashes_at_start.remove(uid);
+            }
+        } else if !self.lock().hashes_at_start.is_empty() {
+            let stored = reported_hashes(store).await?;
+            self.lock().hashes_at_start.retain(|uid, hash| stored.get(uid) == Some(hash));
         }
         Ok(())
     }
