@@ -195,6 +195,15 @@ pub fn psql(url: &str, sql: &str) -> String {
     String::from_utf8(stdout).unwrap().trim().to_owned()
 }
 
+/// The rows of the schema at `url` as text. Printable bytes of binary columns stay readable.
+pub fn dump(url: &str) -> String {
+    psql(
+        url,
+        "SET bytea_output = escape;
+         SELECT format('TABLE %I', tablename) FROM pg_tables WHERE schemaname = current_schema() \\gexec",
+    )
+}
+
 /// The URL of a schema in the database at `url`, which is created if it is missing.
 pub fn schema_url(url: &str, schema: &str) -> String {
     psql(url, &format!("CREATE SCHEMA IF NOT EXISTS {schema}"));

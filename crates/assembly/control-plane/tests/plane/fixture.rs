@@ -17,7 +17,7 @@ use opamp_proto::wire::{
 use server_base::simulation::Simulation;
 use server_base::tasks::Supervisor;
 use testkit::raw::Connection;
-use testkit::{Operator, until_some, with_deadline};
+use testkit::{Operator, until_async, until_some, with_deadline};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -68,6 +68,20 @@ pub(crate) fn simulate() {
     }
 }
 
+/// What a stopped server's database holds, as text in which to search for secrets.
+pub(crate) fn stored_text(dir: &Path) -> String {
+    let text = match testkit::postgres::requested_url(dir) {
+        Some(url) => testkit::postgres::dump(&url),
+        None => {
+            let files =
+                ["muster.db", "muster.db-wal"].map(|it| std::fs::read(dir.join(it)).unwrap_or_default());
+            String::from_utf8_lossy(&files.concat()).into_owned()
+        }
+    };
+    assert!(text.contains("admin"), "the database was not read");
+    text
+}
+
 /// The OpAMP address, the console address and the server's task.
 type ServerHandles = (SocketAddr, SocketAddr, JoinHandle<()>);
 
@@ -110,6 +124,7 @@ impl TestServer {
     pub(crate) async fn start_with(raw: RawConfig) -> Self {
         // reqwest needs a default crypto provider.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        let is_plain = raw.insecure_http;
         let config = validated_config(raw);
         let listeners = Simulation::current().is_none().then(|| Listeners::open(&config, 2).unwrap());
         let app = App::build(config).await.unwrap();
@@ -122,6 +137,12 @@ impl TestServer {
             Some(listeners) => serve(app, listeners, stopped).await,
             None => serve_in_memory(app, stopped),
         };
+        if is_plain && std::env::var_os(testkit::postgres::POSTGRES_URL_ENV).is_some() {
+            until_async("a leader", async || {
+                Connection::to(console).await.request("GET /api/v1/holds", &[], b"").await.status != 503
+            })
+            .await;
+        }
         Self { opamp, console, first_start, ca_fingerprint, supervisor, store, stop: Some(stop), task }
     }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 pub(crate) use testkit::git::{Repository, TOKEN};
 use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
 
-use crate::fixture::TestServer;
+use crate::fixture::{TestServer, stored_text};
 use crate::hosting::hosts::{Api, start_host_with};
 
 pub(crate) const LFS_POINTER: &str = "version https://git-lfs.github.com/spec/v1\n\
@@ -103,7 +103,7 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
     assert_eq!(api.call("DELETE", "/sources/shop", None).await.0, StatusCode::NO_CONTENT);
     assert_eq!(api.service("web").await.ready, 1);
     server.stop().await;
-    let stored = String::from_utf8_lossy(&std::fs::read(dir.path().join("muster.db")).unwrap()).into_owned();
+    let stored = stored_text(dir.path());
     assert!(!stored.contains(TOKEN) && !stored.contains(&secret));
 }
 

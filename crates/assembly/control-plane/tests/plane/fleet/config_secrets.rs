@@ -8,7 +8,7 @@ use testkit::{Operator, SimAgent};
 
 use super::configs::{GOOD, agent_path, assign, config, file, fleet, revise, until_config_state};
 use super::rollout_status::{configurable, offer};
-use crate::fixture::{self, TestServer, attribute, simulate, uid};
+use crate::fixture::{self, TestServer, attribute, simulate, stored_text, uid};
 use crate::fleet::{first_admin, operator as log_in};
 
 /// No key here suggests a secret.
@@ -103,9 +103,7 @@ async fn a_secret_reaches_agents_when_set_or_rotated_and_is_never_shown_or_store
     assert!(agent.offers().is_empty());
     assert_hidden(&operator, &agent_path(1)).await;
     server.stop().await;
-    let wal = std::fs::read(dir.path().join("muster.db-wal")).unwrap_or_default();
-    let stored = [std::fs::read(dir.path().join("muster.db")).unwrap(), wal].concat();
-    assert!(!String::from_utf8_lossy(&stored).contains(MARKER));
+    assert!(!stored_text(dir.path()).contains(MARKER));
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use testkit::{
 };
 use tokio::task::JoinHandle;
 
-use crate::fixture::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate, stored_text};
 
 /// An API client logged in as the administrator.
 pub(crate) struct Api<'a> {
@@ -428,9 +428,8 @@ async fn secret_is_sealed_and_reaches_only_the_host_as_a_file() {
     let (_, audit) = api.call("GET", "/audit", None).await;
     assert!(!audit.to_string().contains("Y29ycm"));
     server.stop().await;
-    let database = std::fs::read(dir.path().join("muster.db")).unwrap();
-    let contains = |needle: &[u8]| database.windows(needle.len()).any(|window| window == needle);
-    assert!(!contains(b"correct horse battery") && !contains(b"Y29ycmVjdCBob3Jz"));
+    let stored = stored_text(dir.path());
+    assert!(!stored.contains("correct horse battery") && !stored.contains("Y29ycmVjdCBob3Jz"));
 }
 
 #[tokio::test]
