@@ -104,7 +104,12 @@ fn changed_values_that_lose_or_expose_something_are_effects() {
         }))
     };
     let mask: Edit = |it| it.body = it.body.replace("@example.com", "***");
-    let cases: [(Edit, Edit, &[&str]); 5] = [
+    let cases: [(Edit, Edit, &[&str]); 6] = [
+        (
+            |it| it.attributes = map(&[("level", &it.severity)]),
+            |it| it.attributes = map(&[("level", "info")]),
+            &["overwrites the attribute level of logs for otlp"],
+        ),
         (mask, |_| {}, &["exposes e-mail addresses in 100 % of logs for otlp"]),
         (|_| {}, mask, &[]),
         (

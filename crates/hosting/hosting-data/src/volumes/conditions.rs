@@ -183,3 +183,35 @@ impl Protection {
         )
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use hosting_model::hosting::copy::CopyState;
+
+    use super::*;
+
+    #[test]
+    fn a_restore_test_counts_only_for_the_backup_that_it_read() {
+        let test = |backup: &str| TestRecord {
+            id: String::new(),
+            project: String::new(),
+            volume: "data".to_owned(),
+            backup: backup.to_owned(),
+            copy: None,
+            state: CopyState::Failed,
+            error: None,
+            output: None,
+            created_by: String::new(),
+            created_at: UnixMillis(0),
+            finished_at: None,
+        };
+        let (id, volume) = ("kept".to_owned(), "data".to_owned());
+        let protection = Protection {
+            schedules: Vec::new(),
+            backups: vec![BackupRecord { id, volume, state: BackupState::Succeeded, ..Default::default() }],
+            tests: vec![test("kept"), test("deleted")],
+        };
+        let found: Vec<_> = protection.tested("data").runs.iter().map(|it| it.has_backup).collect();
+        assert_eq!(found, [true, false]);
+    }
+}

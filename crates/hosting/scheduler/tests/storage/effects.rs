@@ -14,7 +14,12 @@ fn on_host(before: &ProjectSnapshot, fleet: &Fleet) -> Vec<Effect> {
 
 #[test]
 fn every_path_that_loses_its_data_is_named_by_the_plan_and_seen_by_the_guard() {
-    let cases: [(&str, &str, &[&str]); 9] = [
+    let cases: [(&str, &str, &[&str]); 10] = [
+        (
+            "db data:/d tmpfs=/t",
+            "db data:/d tmpfs=/t tmpfs=/d/wal",
+            &["db: a new mount hides the data of `data` at /d/wal"],
+        ),
         (
             "db data:/pg/data",
             "db data:/pg",
@@ -65,6 +70,7 @@ fn edits_that_keep_every_path_have_no_effect() {
         ("db data:/d", "db data:/d image=db:2"),
         ("db data:/d", "db data:/d data:/also"),
         ("db data:/d", "db data:/d:ro"),
+        ("db data:/d tmpfs=/d/tmp", "db data:/d tmpfs=/d/tmp image=db:2"),
         ("db data:/d", "db data:/d ./app.conf:/d/conf tmpfs=/data"),
         ("db data:/d", "db data:/d replicas=0"),
         ("db named:/d", "db external:/d"),

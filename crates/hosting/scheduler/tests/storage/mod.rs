@@ -1,5 +1,6 @@
 //! Tests of the volume rules, on a two-host project whose services are defined in a shorthand syntax.
 
+mod conditions;
 mod effects;
 mod plans;
 mod writers;

@@ -547,3 +547,25 @@ async fn a_blocked_queue_is_given_up_for_a_release_or_a_fix_of_its_exporter() {
     assert_eq!(details(&set_url(&fleet, "second-url").await), [QUEUE_LOST]);
     fleet.until_running(0, |it| it.contains("second-url")).await;
 }
+
+#[tokio::test]
+async fn an_unanswered_offer_adds_to_what_is_guarded_and_never_takes_from_it() {
+    let with_traces = BASE.replace("{logs:", "{traces: {receivers: [otlp], exporters: [otlp/a]}, logs:");
+    let mut fleet = Fleet::start(2).await;
+    for (number, body) in [(1, with_traces), (2, BASE.replace("logs", "traces"))] {
+        let (name, pin) = (format!("next-{number}"), format!("/agents/{}/config", uid(number)));
+        fleet.save(&name, &body).await;
+        fleet.operator.call_ok("PUT", &pin, json!({ "config": name })).await;
+    }
+    for collector in &mut fleet.collectors {
+        until_some("the offer", async || collector.agent.poll().await.remote_config).await;
+    }
+    let check = async |store: &Store| {
+        for (number, expected) in [(1, [true, true]), (2, [true, false])] {
+            let stored = store.outlines(Some(vec![uid(number)])).await.unwrap();
+            let outline = &stored.by_digest[&stored.agents[0].digest];
+            assert_eq!(["logs", "traces"].map(|it| outline.contains(it)), expected, "{outline}");
+        }
+    };
+    fleet.restart(check).await;
+}

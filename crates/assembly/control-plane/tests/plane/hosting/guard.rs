@@ -297,6 +297,68 @@ async fn discarding_a_hold_does_not_undo_what_an_offline_host_has_missed() {
 }
 
 #[tokio::test]
+async fn a_discard_takes_a_release_from_the_host_that_runs_it() {
+    simulate();
+    let web = "web: {image: web, working_dir: /first-folder, x-muster: {placement: {host: h1}}}";
+    let far = "far: {image: far, x-muster: {placement: {host: h2}}}";
+    let site = Site::start(&format!("services: {{{web}}}")).await;
+    let api = Api::admin(&site.server).await;
+    let (_, _, other) = api.live_host("h2").await;
+    deploy_ok(&api, &format!("services: {{{web}, {far}}}")).await;
+    api.disconnect("h2", other).await;
+    write_store(
+        site.dir.path(),
+        "UPDATE service_release SET spec = replace(spec, 'first-folder', 'later-folder')",
+    )
+    .await;
+    deploy_blog(&api, 1).await;
+    let runs_later = || shop(&site.state()).to_string().contains("later-folder");
+    assert!(runs_later());
+    write_store(site.dir.path(), "DELETE FROM service WHERE name = 'web'").await;
+    recompute_state(&api).await;
+    answer(&api, "project:shop", "discard").await;
+    deploy_blog(&api, 2).await;
+    assert!(runs_later());
+    site.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_host_keeps_its_routes_to_a_replica_that_is_held_on_another_host() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let meshed = async |name: &str| {
+        let machine = Machine::named(name);
+        let facts = Facts { wg: Some(Default::default()), ..machine.facts() };
+        let hello = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+        let token = api.join(&machine).await.host_token;
+        let host = SimHost::connect(server.console, token.expose(), &machine, hello).await;
+        RunningHost { observed: host.state.clone(), task: tokio::spawn(host.run()) }
+    };
+    let (near, _far) = (meshed("h1").await, meshed("h2").await);
+    let web = "web: {image: web, x-muster: {placement: {host: h1}}}";
+    let far = "far: {image: far, x-muster: {placement: {host: h2}}}";
+    deploy_ok(&api, &format!("services: {{{web}, {far}}}")).await;
+    let next_state = async |version| {
+        recompute_state(&api).await;
+        deploy_blog(&api, version).await;
+        shop(near.observed.lock().unwrap().last())
+    };
+    let running = next_state(1).await;
+    assert!(running.to_string().contains("far"), "{running}");
+    write_store(
+        dir.path(),
+        "DELETE FROM replica WHERE service_id IN (SELECT id FROM service WHERE name = 'far')",
+    )
+    .await;
+    api.call("PATCH", "/hosts/h2", Some(json!({ "labels": {} }))).await;
+    until_some("the hold", async || find_hold(&api, "project:shop").await).await;
+    assert_eq!(next_state(2).await, running);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn an_unreadable_record_does_not_stop_other_projects_after_a_clock_step() {
     simulate();
     let site = Site::start("services: {web: {image: 'web:1'}}").await;

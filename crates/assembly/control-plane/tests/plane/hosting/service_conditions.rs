@@ -163,6 +163,18 @@ async fn one_unhealthy_replica_degrades_its_service() {
 }
 
 #[tokio::test]
+async fn an_oom_kill_degrades_a_running_service_for_an_hour() {
+    let mut shop = Shop::deploy("services: {web: {image: 'web:1', mem_limit: 64m}}").await;
+    shop.host.edit(|script| script.oom_kills = vec!["2026-01-01T00:00:00Z".to_owned()]);
+    shop.until_condition("/services/shop/web", "warning out_of_memory").await;
+    let service = shop.get("/services/shop/web").await;
+    assert!(service["conditions"][0].to_string().contains("its limit is 64 MiB"), "{service}");
+    shop.skip(60).await;
+    shop.until_condition("/services/shop/web", "healthy").await;
+    shop.server.stop().await;
+}
+
+#[tokio::test]
 async fn a_rollback_is_a_condition_until_the_next_deployment_of_that_service_or_for_a_day() {
     let file =
         |web: u32, db: u32| format!("services: {{web: {{image: 'web:{web}'}}, db: {{image: 'db:{db}'}}}}");

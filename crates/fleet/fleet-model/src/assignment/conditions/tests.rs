@@ -133,3 +133,14 @@ fn a_rollback_needs_attention_for_as_long_as_an_agent_is_held() {
     assert_eq!((condition.health(), condition.reason), (Warning, "rollback_held"));
     assert_eq!(condition.next_step.as_deref(), Some("muster holds"));
 }
+
+#[test]
+fn a_failed_update_leads_back_to_the_settled_revision() {
+    let pause = Some(Fault { kind: FaultKind::Failed, agent: None, text: String::new() });
+    for state in [AssignmentState::RolledBack, AssignmentState::Aborted] {
+        let failed =
+            Assignment { state, pause: pause.clone(), settled: Some(RevisionId(1)), ..assignment(7) };
+        let condition = worst(&failed, &Reach::default(), None, UnixMillis(0));
+        assert_eq!(condition.next_step.as_deref(), Some("muster assignments rollback 7"));
+    }
+}

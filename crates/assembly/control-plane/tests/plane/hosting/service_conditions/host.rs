@@ -31,6 +31,8 @@ pub(crate) struct Script {
     pub(crate) exit_code: Option<i64>,
     /// The health of every replica.
     pub(crate) health: HealthState,
+    /// When the kernel killed a process of every replica.
+    pub(crate) oom_kills: Vec<String>,
     outbox: Vec<ToServer>,
     pub(crate) replicas: Vec<ReplicaSpec>,
 }
@@ -150,7 +152,12 @@ impl Script {
         let replicas = self
             .replicas
             .iter()
-            .map(|it| ReplicaReport { exit_code: self.exit_code, health: self.health, ..current(it) })
+            .map(|it| ReplicaReport {
+                exit_code: self.exit_code,
+                health: self.health,
+                oom_kills: self.oom_kills.clone(),
+                ..current(it)
+            })
             .collect();
         self.outbox.push(ToServer::ReplicaStatus(ReplicaStatus { replicas }));
     }
