@@ -114,7 +114,7 @@ def test_r68_what_goes_back_stands_in_the_network_of_the_others_which_is_interna
     equal(len(ours), 1, "networks of the project")
 
     # A release whose network the files do not name any more.
-    ground.plane.deployed("x", "services: {web: {image: 'lab/busybox:1', command: [sleep, '7'], stop_grace_period: 0s}}")
+    ground.plane.deployed("x", "services: {web: {image: 'lab/busybox:1', command: [sleep, '7000'], stop_grace_period: 0s}}")
     wait_for("the world", lambda: ground.reaches_out("web"), 20)
     ground.plane.must("services", "rollback", "x/web", "--to", "1", "--yes")
     wait_for("a closed network", lambda: not ground.reaches_out("web"), 20)
