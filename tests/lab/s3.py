@@ -38,6 +38,8 @@ class Seaweed:
         self.child = world.start("seaweed", lab.client(
             "weed", "mini", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-webdav=false",
             "-admin.ui=false", f"-s3.config={folder}/s3.json", f"-s3.localSocket={folder}/s3.sock", f"-filer.localSocket={folder}/filer.sock",
+            # The default, 33646, can be a client's port. SeaweedFS exits if its admin server does not start.
+            "-admin.port.grpc=23647",
         ), cwd=folder)
         world.later(self.child.kill)
 
