@@ -32,7 +32,14 @@ class Machine:
         return {"name": self.host.name, "address": self.host.ip, "engine": self.host.engine.call("GET", "/version")["Version"]}
 
     def engine(self, runs):
-        self.host.start_engine() if runs else self.host.stop_engine()
+        if not runs:
+            self.host.stop_engine()
+            return
+        self.host.start_engine()
+        # The engine has restarted the other owner's container. Nothing else may.
+        foreign = self.ground.foreign
+        wait_for("somebody else's page", foreign.serves, 60)
+        foreign.before["started"] = foreign.look()["started"]
 
     def paste(self, command):
         planes.join_with(self.host, command)
