@@ -152,7 +152,8 @@ def test_preview_follows_connectors_and_flushes_timers(world: World) -> None:
 
 @full_only
 def test_capture_yields_to_an_outage_and_to_a_rollout(world: World) -> None:
-    group = sampled.start(world, Muster(world), "edge")
+    # A comparison would put its own tap into the revision.
+    group = sampled.start(world, Muster(world), "edge", settings={"allow": {"comparison": False}})
     load = Load(world, group.ports[0], 200)
     wait_for("records", lambda: group.backend.records)
     group.backend.is_down, before, sent = True, processes(group), load.sent
