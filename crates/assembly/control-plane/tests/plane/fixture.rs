@@ -62,10 +62,21 @@ pub(crate) fn validated_config(mut raw: RawConfig) -> Config {
 /// Pauses the test's clock, and makes its servers use that clock, seeded randomness and in-memory connections. Timers
 /// then take no real time. Only `testkit` peers can reach such a server. Does nothing with `MUSTER_TEST_POSTGRES`.
 pub(crate) fn simulate() {
-    if std::env::var_os(testkit::postgres::POSTGRES_URL_ENV).is_none() {
+    if !is_on_postgres() {
         tokio::time::pause();
         Simulation::install(server_base::clock::now_utc(), 1);
     }
+}
+
+pub(crate) fn is_on_postgres() -> bool {
+    std::env::var_os(testkit::postgres::POSTGRES_URL_ENV).is_some()
+}
+
+/// A cluster listens before it has a leader. A server that expects a proxy's header gives no answer at all.
+async fn until_leader(url: &str) {
+    let client = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).build().unwrap();
+    let request = || client.get(format!("{url}/api/v1/holds")).send();
+    until_async("a leader", async || !request().await.is_ok_and(|it| it.status() == 503)).await;
 }
 
 /// What a stopped server's database holds, as text in which to search for secrets.
@@ -124,7 +135,7 @@ impl TestServer {
     pub(crate) async fn start_with(raw: RawConfig) -> Self {
         // reqwest needs a default crypto provider.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let is_plain = raw.insecure_http;
+        let scheme = if raw.insecure_http { "http" } else { "https" };
         let config = validated_config(raw);
         let listeners = Simulation::current().is_none().then(|| Listeners::open(&config, 2).unwrap());
         let app = App::build(config).await.unwrap();
@@ -137,11 +148,8 @@ impl TestServer {
             Some(listeners) => serve(app, listeners, stopped).await,
             None => serve_in_memory(app, stopped),
         };
-        if is_plain && std::env::var_os(testkit::postgres::POSTGRES_URL_ENV).is_some() {
-            until_async("a leader", async || {
-                Connection::to(console).await.request("GET /api/v1/holds", &[], b"").await.status != 503
-            })
-            .await;
+        if is_on_postgres() {
+            until_leader(&format!("{scheme}://{console}")).await;
         }
         Self { opamp, console, first_start, ca_fingerprint, supervisor, store, stop: Some(stop), task }
     }

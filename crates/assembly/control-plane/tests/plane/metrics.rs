@@ -7,7 +7,7 @@ use opamp_proto::wire::AgentToServer;
 use testkit::raw::Connection;
 use testkit::{ImageBehavior, Machine, until_async};
 
-use crate::fixture::{TestServer, full_report, heartbeat, settings, wait_for_agent};
+use crate::fixture::{TestServer, full_report, heartbeat, is_on_postgres, settings, wait_for_agent};
 use crate::hosting::hosts::{Api, deploy_ok};
 
 async fn page(server: &TestServer, token: Option<&str>) -> (u16, String) {
@@ -68,7 +68,7 @@ async fn metrics_reflect_agent_and_login_activity() {
     }
     assert!(value(&page, "muster_opamp_received_bytes_total{transport=\"websocket\"}") > 100.0);
     assert!(value(&page, "process_resident_memory_bytes") > 1e6);
-    assert!(value(&page, "muster_database_bytes{file=\"log\"}") > 0.0);
+    assert_eq!(value(&page, "muster_database_bytes{file=\"log\"}") > 0.0, !is_on_postgres());
     drop(agent);
     until_async("the WebSocket's end", async || {
         value(&self::page(&server, None).await.1, "muster_opamp_websockets") <= 0.0

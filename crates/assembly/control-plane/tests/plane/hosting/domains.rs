@@ -15,7 +15,7 @@ use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 use tokio::sync::mpsc;
 
 use super::hosts::{Api, deploy_ok};
-use crate::fixture::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate, stored_text};
 
 const NAME: &str = "shop.test";
 
@@ -124,7 +124,8 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
     server.stop().await;
     let files =
         std::fs::read_dir(dir.path()).unwrap().filter_map(|it| std::fs::read(it.unwrap().path()).ok());
-    let stored = String::from_utf8_lossy(&files.collect::<Vec<_>>().concat()).into_owned();
+    let stored =
+        String::from_utf8_lossy(&files.collect::<Vec<_>>().concat()).into_owned() + &stored_text(dir.path());
     assert!(stored.contains(next.cert_id.as_str()) && !stored.contains(key.expose().lines().nth(2).unwrap()));
 }
 

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use testkit::{ImageBehavior, Operator};
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::fixture::{PASSWORD, TestServer, simulate};
+use crate::fixture::{PASSWORD, TestServer, simulate, stored_text};
 
 const SHOP: &str = "# comment-in-the-file
 services:
@@ -93,6 +93,7 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
     let files = std::fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().path()).filter(|it| it.is_file());
     let stored: String =
         files.map(|it| String::from_utf8_lossy(&std::fs::read(it).unwrap()).into_owned()).collect();
+    let stored = stored + &stored_text(dir.path());
     assert!(stored.contains("web:1"));
     for text in ["comment-in-the-file", "literal-value", "key-value", "token-value", "debug-value"] {
         assert!(!stored.contains(text), "{text}");
