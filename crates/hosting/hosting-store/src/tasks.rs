@@ -6,6 +6,7 @@ use host_proto::id::{HostId, ProjectId, ServiceId, TaskId};
 use host_proto::task::{BUILT_IN_REGISTRY, MAX_LOG, Outcome, TaskLog};
 use hosting_model::hosting::{Task, TaskKind};
 use model::UnixMillis;
+use rusqlite::types::Value;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -74,6 +75,34 @@ pub struct TaskFilter {
 /// The schedule and last evaluation time of each cron job, by service and job name.
 pub type ScheduleCursors = BTreeMap<(ServiceId, String), (String, UnixMillis)>;
 
+impl TaskFilter {
+    /// Times and IDs are parameters, because each different text stays in the cache of prepared statements.
+    fn query(self) -> (String, Vec<Value>) {
+        let kinds: Vec<_> = self.kinds.iter().map(|it| format!("'{}'", it.as_str())).collect();
+        let mut conditions = vec!["TRUE".to_owned()];
+        conditions.extend((!kinds.is_empty()).then(|| format!("kind IN ({})", kinds.join(", "))));
+        conditions.extend(self.without_copies.then(|| super::copies::is_original("project")));
+        conditions.extend(self.unfinished.then(|| "finished_at IS NULL".to_owned()));
+        conditions
+            .extend(self.scope.map(|it| store::sql::scopes::name_condition("project", "", &it.projects)));
+        let mut values = Vec::new();
+        for (comparison, value) in [
+            ("finished_at IS NULL OR finished_at >", self.active_since.map(|it| Value::Integer(it.0))),
+            ("project =", self.project.map(Value::Text)),
+            ("service =", self.service.map(Value::Text)),
+            ("name =", self.name.map(Value::Text)),
+            ("id <", self.before.map(Value::Text)),
+        ] {
+            if let Some(value) = value {
+                values.push(value);
+                conditions.push(format!("({comparison} ${})", values.len()));
+            }
+        }
+        let (conditions, limit) = (conditions.join(" AND "), self.limit.unwrap_or(u32::MAX));
+        (format!("SELECT {COLUMNS} FROM task WHERE {conditions} ORDER BY id DESC LIMIT {limit}"), values)
+    }
+}
+
 impl Store {
     /// Applies changes in one transaction. Durable.
     pub async fn write_tasks(
@@ -100,38 +129,7 @@ impl Store {
     /// Lists tasks, newest first.
     pub async fn tasks(&self, filter: TaskFilter) -> Result<Vec<Task>, StoreError> {
         self.read(move |reader| {
-            let TaskFilter {
-                kinds,
-                project,
-                scope,
-                service,
-                name,
-                before,
-                unfinished,
-                active_since,
-                limit,
-                ..
-            } = filter;
-            let kinds: Vec<_> = kinds.iter().map(|it| format!("'{}'", it.as_str())).collect();
-            let mut conditions = vec!["TRUE".to_owned()];
-            conditions.extend((!kinds.is_empty()).then(|| format!("kind IN ({})", kinds.join(", "))));
-            conditions.extend(filter.without_copies.then(|| super::copies::is_original("project")));
-            conditions.extend(unfinished.then(|| "finished_at IS NULL".to_owned()));
-            conditions
-                .extend(scope.map(|it| store::sql::scopes::name_condition("project", "", &it.projects)));
-            conditions
-                .extend(active_since.map(|it| format!("(finished_at IS NULL OR finished_at > {})", it.0)));
-            let mut values = Vec::new();
-            for (comparison, value) in
-                [("project =", project), ("service =", service), ("name =", name), ("id <", before)]
-            {
-                if let Some(value) = value {
-                    values.push(value);
-                    conditions.push(format!("{comparison} ${}", values.len()));
-                }
-            }
-            let (conditions, limit) = (conditions.join(" AND "), limit.unwrap_or(u32::MAX));
-            let sql = format!("SELECT {COLUMNS} FROM task WHERE {conditions} ORDER BY id DESC LIMIT {limit}");
+            let (sql, values) = filter.query();
             json::rows(&mut reader.conn.prepare_cached(&sql)?, store::sql::params_from_iter(values), task)
         })
         .await
@@ -310,4 +308,16 @@ fn task(row: &Row<'_>) -> Result<Task, StoreError> {
         outcome: json::read_optional(row, 12, "task")?,
         log_size: unsigned(row.get(13)?),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn polling_for_active_tasks_uses_one_statement() {
+        let query = |at| TaskFilter { active_since: Some(UnixMillis(at)), ..TaskFilter::default() }.query();
+        assert_eq!(query(1).0, query(2).0);
+        assert_eq!(query(2).1, [Value::Integer(2)]);
+    }
 }

@@ -67,16 +67,18 @@ impl Store {
         after: Option<InstanceUid>,
         limit: u32,
     ) -> Result<Vec<TrustRow>, StoreError> {
+        let mut values = vec![Value::Blob(after.map_or([0; 16], |uid| *uid.as_bytes()).to_vec())];
         let condition = match filter {
             TrustFilter::All => "TRUE".to_owned(),
             TrustFilter::State(Approval::Pending) => WAITING.to_owned(),
             TrustFilter::State(state) => format!("t.approval = '{}'", state.as_str()),
-            TrustFilter::Old(WallTime(now)) => format!(
+            TrustFilter::Old(WallTime(now)) => {
+                values.push(Value::Integer(now));
                 "EXISTS (SELECT 1 FROM agent_credential c
-                 WHERE c.uid = t.uid AND c.in_use = 1 AND c.is_old = 1 AND c.expires_at > {now})"
-            ),
+                 WHERE c.uid = t.uid AND c.in_use = 1 AND c.is_old = 1 AND c.expires_at > ?)"
+                    .to_owned()
+            }
         };
-        let mut values = vec![Value::Blob(after.map_or([0; 16], |uid| *uid.as_bytes()).to_vec())];
         let in_scope = scope.map_or_else(
             || "TRUE".to_owned(),
             |it| store::sql::scopes::label_condition("t.uid", it, &mut values),
