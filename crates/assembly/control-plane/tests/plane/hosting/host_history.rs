@@ -78,9 +78,13 @@ async fn a_database_that_falls_behind_a_connected_host_is_treated_as_restored() 
     write_store(site.dir.path(), &rewind()).await;
 
     let files = serde_json::json!({ "files": [{ "name": "compose.yaml", "text": "services: {app: {image: wiki}}" }] });
-    let (_, wiki) = api.call("POST", "/projects/wiki/deployments", Some(files)).await;
-    let hold = until_some("the hold", async || find_hold(&api, "host:h1").await).await;
-    assert!(hold["effects"].to_string().contains("2 containers"), "{hold} after {wiki}");
+    let (status, wiki) = api.call("POST", "/projects/wiki/deployments", Some(files)).await;
+    assert!(status.is_success(), "{wiki}");
+    // The hold counts the unknown containers once the host has reported them.
+    until_some("a hold for both containers", async || {
+        find_hold(&api, "host:h1").await.filter(|it| it["effects"].to_string().contains("2 containers"))
+    })
+    .await;
     assert!(find_hold(&api, "history:server").await.is_some());
     until("a new epoch", || site.state().epoch != before.epoch).await;
 
