@@ -177,6 +177,10 @@ impl AgentSession {
 
     /// Returns the next output. Execute outputs in order: the order is what guarantees "persist before send".
     pub fn poll_output(&mut self) -> Option<Output> {
+        // `Stopped` is the last output, even if the application finishes its work later.
+        if self.link == Link::Stopped && !self.outputs.contains(&Output::Stopped) {
+            self.outputs.clear();
+        }
         self.outputs.pop_front()
     }
 

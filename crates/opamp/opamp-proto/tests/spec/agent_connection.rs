@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use opamp_proto::agent::{Event, Failure, Input, Output, Restarting, Status, Transport};
+use opamp_proto::agent::{ConfigOutcome, Event, Failure, Input, Output, Restarting, Status, Transport};
 use opamp_proto::wire::{self, ServerErrorResponseType, ServerToAgent};
 
 use crate::agent_driver::*;
@@ -335,6 +335,15 @@ fn c4_a_stop_is_bounded_in_every_state() {
         assert_eq!(outputs.iter().filter(|output| **output == Output::Stopped).count(), 1, "state {index}");
         assert_eq!(agent.input(Input::Stop), []);
     }
+}
+
+#[test]
+fn a_configuration_that_is_applied_after_the_stop_gives_no_output() {
+    let mut agent = Agent::ws_online();
+    agent.receive(&offer(b"one", "a: 1"));
+    agent.input(Input::Stop);
+    assert_eq!(agent.advance(secs(10)).last(), Some(&Output::Stopped));
+    assert_eq!(agent.applied(b"one", ConfigOutcome::Applied), []);
 }
 
 #[test]
