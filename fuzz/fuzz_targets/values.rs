@@ -8,7 +8,7 @@ use std::str::FromStr;
 use fleet_model::assignment::strategy::{Budget, VolumeDrop};
 use hosting_model::schedule::Schedule;
 use libfuzzer_sys::fuzz_target;
-use model::UnixMillis;
+use model::RunningTime;
 use model::scope::{LabelSet, Pattern};
 
 fn round_trips<T: FromStr + Display + PartialEq + Debug>(text: &str) {
@@ -34,7 +34,7 @@ fuzz_target!(|text: &str| {
     hosting_model::dump::with_pipefail(text);
     hosting_model::dump::is_empty(text.as_bytes());
     let _ = hosting_model::service::domain::parse(text);
-    let now = UnixMillis(1_800_000_000_000);
+    let now = RunningTime(1_800_000_000_000);
     if let Ok(schedule) = Schedule::parse(text, Some("Europe/Berlin")) {
         assert!(schedule.next(now).is_none_or(|next| next > now));
     }

@@ -30,7 +30,7 @@ use hosting_api::services::git::SourceSettings;
 use hosting_model::hosting::Risk;
 use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::Owner;
 pub(crate) use routes::router;
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,7 @@ struct SyncActivity {
     requested: Option<SyncRequest>,
     /// Whether a requested sync is running.
     is_busy: bool,
-    checked_at: Option<UnixMillis>,
+    checked_at: Option<RunningTime>,
 }
 
 /// A user's request to sync. It applies the tip of the branch, and means more only if that is still `commit`.
@@ -115,7 +115,7 @@ struct Status {
     assignments: Vec<(String, u32)>,
     /// The relative bind mounts that had files when the project was last deployed.
     uploads: Vec<String>,
-    waiting_since: Option<UnixMillis>,
+    waiting_since: Option<RunningTime>,
     /// Whether only an operator without a scope can approve the commit.
     exceeds_scope: bool,
     /// `None` until a commit has been deployed or described.

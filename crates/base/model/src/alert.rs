@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::rule::Rule;
 use crate::scope::Scope;
-use crate::{Labels, UnixMillis};
+use crate::{Labels, RunningTime};
 
 stored_states! {
     /// How urgent an alert is, in ascending order.
@@ -141,7 +141,7 @@ pub struct Problem {
     /// Number of affected items.
     pub count: u64,
     /// When it began, if the source knows.
-    pub since: Option<UnixMillis>,
+    pub since: Option<RunningTime>,
     /// The rule and subject of an alert that explains this one and inhibits its notifications.
     pub cause: Option<(Rule, String)>,
     /// The command that fixes it or shows how to.
@@ -197,13 +197,13 @@ pub struct Alert {
     /// The condition as it was last seen.
     pub condition: Problem,
     /// When the condition began.
-    pub started_at: UnixMillis,
+    pub started_at: RunningTime,
     /// When it fired.
-    pub fired_at: Option<UnixMillis>,
+    pub fired_at: Option<RunningTime>,
     /// When the condition cleared.
-    pub clear_since: Option<UnixMillis>,
+    pub clear_since: Option<RunningTime>,
     /// When it resolved.
-    pub resolved_at: Option<UnixMillis>,
+    pub resolved_at: Option<RunningTime>,
 }
 
 impl Alert {
@@ -233,14 +233,14 @@ pub struct Silence {
     pub comment: String,
     pub created_by: String,
     /// When it began.
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When it ends.
-    pub until: UnixMillis,
+    pub until: RunningTime,
 }
 
 impl Silence {
     /// Whether it applies to a condition now.
-    pub fn matches(&self, condition: &Problem, now: UnixMillis) -> bool {
+    pub fn matches(&self, condition: &Problem, now: RunningTime) -> bool {
         now < self.until
             && self.rule.is_none_or(|it| it == condition.rule)
             && self.project.as_deref().is_none_or(|it| Some(it) == condition.owner.project())

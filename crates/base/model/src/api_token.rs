@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::credential::TokenHash;
 use crate::scope::Scope;
-use crate::time::{UnixMillis, WallTime};
+use crate::time::{RunningTime, WallTime};
 use crate::user::Role;
 
 /// The database ID of an API token.
@@ -61,13 +61,13 @@ pub struct ApiToken {
     pub scope: Option<Scope>,
     pub owner: String,
     /// When it was created.
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When it expires.
     pub expires_at: Option<WallTime>,
     /// When it was revoked.
-    pub revoked_at: Option<UnixMillis>,
+    pub revoked_at: Option<RunningTime>,
     /// When it was last used, to the minute.
-    pub last_used_at: Option<UnixMillis>,
+    pub last_used_at: Option<RunningTime>,
 }
 
 impl ApiToken {

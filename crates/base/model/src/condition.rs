@@ -4,7 +4,7 @@
 //! A condition is true when all is well. One that does not apply to an object is left out. Each type of condition is a
 //! [`Rule`], which raises an alert once the condition has been false for the rule's delay.
 
-use crate::UnixMillis;
+use crate::RunningTime;
 use crate::alert::{Owner, Problem, Rule, Severity};
 
 states! {
@@ -73,7 +73,7 @@ pub struct Condition {
     /// A `muster` command that fixes the problem or shows how to.
     pub next_step: Option<String>,
     /// When the status began, if the object's state says so.
-    pub since: Option<UnixMillis>,
+    pub since: Option<RunningTime>,
     /// Whether someone asked for this state, as with a stopped service or a deployment within its deadline.
     pub is_expected: bool,
     /// Whether the status lists it although it needs no attention.
@@ -124,7 +124,7 @@ impl Condition {
     }
 
     #[must_use]
-    pub fn since(self, since: impl Into<Option<UnixMillis>>) -> Self {
+    pub fn since(self, since: impl Into<Option<RunningTime>>) -> Self {
         Self { since: since.into(), ..self }
     }
 

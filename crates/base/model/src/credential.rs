@@ -7,7 +7,7 @@ use std::time::Duration;
 use opamp_proto::hash::sha256;
 
 use crate::label::Labels;
-use crate::time::{UnixMillis, WallTime};
+use crate::time::{RunningTime, WallTime};
 
 /// Database ID of a credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -78,13 +78,13 @@ impl fmt::Debug for EnrolmentToken {
 pub struct Credential {
     pub id: CredentialId,
     pub label: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When it stops enrolling new agents. Enrolled agents are unaffected.
     pub expires_at: Option<WallTime>,
     /// When it was revoked. A revoked token is rejected for all agents.
-    pub revoked_at: Option<UnixMillis>,
+    pub revoked_at: Option<RunningTime>,
     /// Time of last use, to the minute.
-    pub last_used_at: Option<UnixMillis>,
+    pub last_used_at: Option<RunningTime>,
     /// How many agents are bound to it.
     pub agents: u64,
     pub defaults: AgentDefaults,
@@ -116,7 +116,7 @@ impl Credential {
 }
 
 /// Returns the validity at `now` of a credential with these timestamps.
-pub fn validity(expires_at: Option<WallTime>, revoked_at: Option<UnixMillis>, now: WallTime) -> Validity {
+pub fn validity(expires_at: Option<WallTime>, revoked_at: Option<RunningTime>, now: WallTime) -> Validity {
     if revoked_at.is_some() {
         Validity::Revoked
     } else if expires_at.is_some_and(|end| end <= now) {
@@ -145,6 +145,6 @@ mod tests {
         assert_eq!(validity(None, None, now), Validity::Open);
         assert_eq!(validity(Some(later), None, now), Validity::Open);
         assert_eq!(validity(Some(now), None, now), Validity::KnownAgentsOnly);
-        assert_eq!(validity(Some(later), Some(UnixMillis(0)), now), Validity::Revoked);
+        assert_eq!(validity(Some(later), Some(RunningTime(0)), now), Validity::Revoked);
     }
 }

@@ -1,7 +1,7 @@
 //! Holds: changes that wait for a person, because no confirmed plan covers their effects. Each product derives its
 //! holds from its own state, and the server lists them together.
 
-use crate::UnixMillis;
+use crate::RunningTime;
 use crate::alert::Owner;
 
 states! {
@@ -40,7 +40,7 @@ pub struct Hold {
     pub summary: String,
     /// The effects that a release confirms, worded as in a plan.
     pub effects: Vec<String>,
-    pub since: Option<UnixMillis>,
+    pub since: Option<RunningTime>,
     /// What releasing it does.
     pub on_release: String,
     /// What discarding it does; `None` if it cannot be discarded.

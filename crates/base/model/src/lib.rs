@@ -32,5 +32,5 @@ pub use ids::{AssignmentId, ConfigId, RevisionId};
 pub use label::{LabelChange, Labels};
 pub use scope::Scope;
 pub use selector::Selector;
-pub use time::{Calendar, UnixMillis, WallTime};
+pub use time::{Calendar, RunningTime, WallTime};
 pub use user::{Role, Session, User, UserId};

@@ -1,4 +1,4 @@
-//! The two kinds of time. [`UnixMillis`] is running time, which every timer and record uses. [`WallTime`] is for cron,
+//! The two kinds of time. [`RunningTime`] is running time, which every timer and record uses. [`WallTime`] is for cron,
 //! certificates, credentials and what peers report. They cannot be compared; a [`Calendar`] converts between them.
 
 mod calendar;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Running time. It starts at the Unix time of an installation's first start, never steps, and stands still while no
 /// server runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
-pub struct UnixMillis(pub i64);
+pub struct RunningTime(pub i64);
 
 /// What a machine's clock shows, in milliseconds since 1970-01-01T00:00:00Z. It can step in both directions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -50,5 +50,5 @@ macro_rules! arithmetic {
     };
 }
 
-arithmetic!(UnixMillis);
+arithmetic!(RunningTime);
 arithmetic!(WallTime);

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::credential::TokenHash;
 use crate::scope::Scope;
-use crate::time::{UnixMillis, WallTime};
+use crate::time::{RunningTime, WallTime};
 
 /// Database ID of a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -56,9 +56,9 @@ pub struct User {
     pub scope: Option<Scope>,
     /// The password's hash in PHC form (argon2id).
     pub password_hash: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When the user was disabled.
-    pub disabled_at: Option<UnixMillis>,
+    pub disabled_at: Option<RunningTime>,
     /// Incremented on each change.
     pub version: u64,
 }
@@ -95,7 +95,7 @@ pub struct Session {
     pub lacks_totp: bool,
     /// SHA-256 of the session's CSRF token.
     pub csrf_hash: TokenHash,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     pub expires_at: WallTime,
 }
 

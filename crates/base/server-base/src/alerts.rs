@@ -7,7 +7,7 @@ pub(crate) mod routes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::machine::{self, Changes, Evaluation};
 use model::alert::{Problem, Rule, Rules};
 use model::condition::Subject;
@@ -92,7 +92,7 @@ async fn apply(
     context: &Context,
     source_rules: &[Rule],
     (conditions, rules): (&[Problem], &Rules),
-    watched_since: UnixMillis,
+    watched_since: RunningTime,
 ) -> Result<bool, StoreError> {
     let mut open = context.store.current_alerts().await?;
     open.retain(|it| it.resolved_at.is_none() && source_rules.contains(&it.condition.rule));

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::Stream;
-use model::{Role, UnixMillis};
+use model::{Role, RunningTime};
 use redact::{MASK, redact_message};
 use serde_json::Value;
 use store::{AuditOrder, AuditQuery, AuditRecord, Store, StoreError};
@@ -180,7 +180,7 @@ fn parse_query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
         other => Ok(other.map(str::to_owned)),
     };
     let timestamp = |name: &str| {
-        parameters.parse(name, "a timestamp such as 2026-11-30T03:04:05Z", |text| -> Option<UnixMillis> {
+        parameters.parse(name, "a timestamp such as 2026-11-30T03:04:05Z", |text| -> Option<RunningTime> {
             clock::parse(text).map(clock::from_wall)
         })
     };

@@ -5,7 +5,7 @@ pub(crate) mod running;
 
 use std::time::Duration;
 
-use model::{Calendar, UnixMillis, WallTime};
+use model::{Calendar, RunningTime, WallTime};
 pub use running::{catch_up, recall, start, subscribe};
 use time::OffsetDateTime;
 use time::macros::format_description;
@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use crate::simulation::Simulation;
 
 /// The running time.
-pub fn now() -> UnixMillis {
-    running::read(running::State::now).unwrap_or_else(|| UnixMillis(wall().0))
+pub fn now() -> RunningTime {
+    running::read(running::State::now).unwrap_or_else(|| RunningTime(wall().0))
 }
 
 /// What this machine's clock shows.
@@ -24,7 +24,7 @@ pub fn wall() -> WallTime {
 }
 
 /// When the server last started, or woke from a pause. Peers could not reach it before.
-pub fn resumed_at() -> UnixMillis {
+pub fn resumed_at() -> RunningTime {
     running::read(running::State::resumed_at).unwrap_or_default()
 }
 
@@ -37,12 +37,12 @@ pub fn calendar() -> Calendar {
     running::read(|it| it.calendar.clone()).unwrap_or_default()
 }
 
-pub fn to_wall(at: UnixMillis) -> WallTime {
+pub fn to_wall(at: RunningTime) -> WallTime {
     calendar().to_wall(at)
 }
 
 /// See [`Calendar::to_running`].
-pub fn from_wall(at: WallTime) -> UnixMillis {
+pub fn from_wall(at: WallTime) -> RunningTime {
     calendar().to_running(at, now())
 }
 
@@ -57,7 +57,7 @@ impl Timestamp for WallTime {
     }
 }
 
-impl Timestamp for UnixMillis {
+impl Timestamp for RunningTime {
     fn wall(self) -> WallTime {
         to_wall(self)
     }
@@ -80,7 +80,7 @@ pub fn from_system_time(at: std::time::SystemTime) -> WallTime {
 
 /// The time of an event that is `age` old. Its `recorded` time is the same at every call, so it is preferred unless the
 /// wall clock has stepped.
-pub fn ago(age: Duration, recorded: std::time::SystemTime) -> UnixMillis {
+pub fn ago(age: Duration, recorded: std::time::SystemTime) -> RunningTime {
     let measured = now().before(age);
     let recorded = from_wall(from_system_time(recorded));
     if measured.0.abs_diff(recorded.0) < 1000 { recorded } else { measured }

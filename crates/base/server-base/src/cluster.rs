@@ -14,7 +14,7 @@ use axum::http::{HeaderValue, Request, Response, StatusCode, header};
 pub use forward::{FORWARD_PREFIX, accept_forwarded};
 use http_body_util::BodyExt;
 pub use lease::EVICTED_PATH;
-use model::UnixMillis;
+use model::RunningTime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::Store;
@@ -36,7 +36,7 @@ pub struct Member {
     /// Its cluster address; empty while it starts, and on SQLite.
     pub address: String,
     /// When it started.
-    pub started_at: UnixMillis,
+    pub started_at: RunningTime,
 }
 
 /// This server's latest view of the cluster membership.
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn keys_spread_evenly_and_only_those_of_a_departed_server_move() {
-        let member = |epoch| Member { epoch, address: format!("s{epoch}"), started_at: UnixMillis(0) };
+        let member = |epoch| Member { epoch, address: format!("s{epoch}"), started_at: RunningTime(0) };
         let starting = Member { address: String::new(), ..member(4) };
         let all = [member(1), member(2), member(3), starting];
         let mut counts = [0; 5];

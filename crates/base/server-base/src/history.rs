@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use store::history::{HistoryEvent, HistoryState, Loss};
 use store::{Store, StoreError};
 use tokio::sync::watch;
@@ -22,7 +22,7 @@ pub struct History(Arc<Inner>);
 struct Inner {
     store: Store,
     cache: Mutex<Cache>,
-    frozen_since: watch::Sender<Option<UnixMillis>>,
+    frozen_since: watch::Sender<Option<RunningTime>>,
     /// Held while the cache is written to or read from the store.
     syncing: tokio::sync::Mutex<()>,
 }
@@ -49,12 +49,12 @@ impl History {
     }
 
     /// When the `history` hold began, if it is open.
-    pub fn frozen_since(&self) -> Option<UnixMillis> {
+    pub fn frozen_since(&self) -> Option<RunningTime> {
         *self.0.frozen_since.borrow()
     }
 
     /// Subscribes to [`Self::frozen_since`].
-    pub fn subscribe(&self) -> watch::Receiver<Option<UnixMillis>> {
+    pub fn subscribe(&self) -> watch::Receiver<Option<RunningTime>> {
         self.0.frozen_since.subscribe()
     }
 
@@ -64,7 +64,7 @@ impl History {
     }
 
     /// When the database was last found to have lost changes, even if a person has released the hold since.
-    pub fn lost_at(&self) -> Option<UnixMillis> {
+    pub fn lost_at(&self) -> Option<RunningTime> {
         lock(&self.0.cache).state.loss.as_ref().map(|loss| loss.at)
     }
 

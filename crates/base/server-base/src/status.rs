@@ -12,7 +12,7 @@ use axum::Json;
 use axum::extract::State;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt, TryFutureExt};
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::{Owner, Rule, Silence};
 use model::condition::{Condition, Health, Status, Subject};
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ pub(crate) struct Source {
     /// The last outcome, and until when it may be reused.
     latest: tokio::sync::Mutex<Option<(Outcome, Instant)>>,
     /// When each condition that is not true was first seen with its status.
-    first_seen: Mutex<BTreeMap<(Rule, String), (Status, UnixMillis)>>,
+    first_seen: Mutex<BTreeMap<(Rule, String), (Status, RunningTime)>>,
 }
 
 /// Registers the source of the conditions of `rules`, and raises their alerts. Call it on the leader, once for each set
@@ -138,7 +138,7 @@ impl StatusBoard {
         }
     }
 
-    fn first_seen(&self, subject: &str, condition: &Condition) -> Option<UnixMillis> {
+    fn first_seen(&self, subject: &str, condition: &Condition) -> Option<RunningTime> {
         if condition.status == Status::True {
             return None;
         }

@@ -3,7 +3,7 @@
 pub mod owners;
 pub mod sign_in;
 
-use model::{Role, Scope, TokenHash, UnixMillis, User, UserId};
+use model::{Role, RunningTime, Scope, TokenHash, User, UserId};
 use serde_json::{Value, json};
 
 use crate::audit::{self, AuditEntry};
@@ -24,7 +24,7 @@ pub struct NewUser {
     pub scope: Option<Scope>,
     /// The password's hash in PHC form.
     pub password_hash: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// A partial update of a user; `None` leaves a field unchanged.
@@ -138,7 +138,7 @@ impl Store {
     }
 }
 
-fn apply(db: &Db<'_>, before: &User, change: &UserChange, now: UnixMillis) -> Result<User, StoreError> {
+fn apply(db: &Db<'_>, before: &User, change: &UserChange, now: RunningTime) -> Result<User, StoreError> {
     let UserChange { role, scope, disabled, password_hash, keep_session: _ } = change;
     let disabled_at = match disabled {
         Some(true) => before.disabled_at.or(Some(now)),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::machine::Changes;
 use model::alert::{Alert, Rule, RuleSettings, Rules, Silence};
 use serde::Serialize;
@@ -34,7 +34,7 @@ impl Store {
     }
 
     /// Stores the outcome of an evaluation, and deletes old history. Durable.
-    pub async fn change_alerts(&self, changes: Changes, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn change_alerts(&self, changes: Changes, now: RunningTime) -> Result<(), StoreError> {
         self.write(Durability::Durable, changes.put.len().max(1), move |db| {
             for alert in &changes.put {
                 let (resolved, body) = (alert.resolved_at.map(|at| at.0), encode(alert)?);
@@ -91,7 +91,7 @@ impl Store {
     }
 
     /// The silences that have not ended, oldest first. One that its owner could not make any more is suspended.
-    pub async fn silences(&self, now: UnixMillis) -> Result<Vec<Silence>, StoreError> {
+    pub async fn silences(&self, now: RunningTime) -> Result<Vec<Silence>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT id, body FROM alert_silence WHERE ends_at > $1 ORDER BY id";
             let rows = json_rows(&reader.conn, sql, [now.0])?;

@@ -1,6 +1,6 @@
 //! API tokens. Only their hashes are stored.
 
-use model::{ApiToken, ApiTokenId, Role, Scope, TokenHash, UnixMillis, WallTime};
+use model::{ApiToken, ApiTokenId, Role, RunningTime, Scope, TokenHash, WallTime};
 use serde_json::{Value, json};
 
 use crate::accounts::{parse_role, parse_scope, scope_text};
@@ -22,7 +22,7 @@ pub struct NewApiToken {
     /// The user that it belongs to.
     pub owner: String,
     pub hash: TokenHash,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     pub expires_at: Option<WallTime>,
 }
 
@@ -134,7 +134,7 @@ impl Store {
     }
 
     /// Records a token's use, at most once a minute. Write-behind.
-    pub async fn touch_api_token(&self, id: ApiTokenId, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn touch_api_token(&self, id: ApiTokenId, now: RunningTime) -> Result<(), StoreError> {
         let a_minute_ago = now.before(std::time::Duration::from_secs(60));
         self.write(Durability::WriteBehind, 1, move |db| {
             db.conn
@@ -150,7 +150,7 @@ impl Store {
 }
 
 /// Revokes all active tokens of a user who is being deleted.
-pub(crate) fn revoke_all_for_owner(db: &Db<'_>, owner: &str, now: UnixMillis) -> Result<usize, StoreError> {
+pub(crate) fn revoke_all_for_owner(db: &Db<'_>, owner: &str, now: RunningTime) -> Result<usize, StoreError> {
     Ok(db.conn.execute(
         "UPDATE api_token SET revoked_at = ?2 WHERE created_by = ?1 AND revoked_at IS NULL",
         (owner, now.0),

@@ -2,7 +2,7 @@
 
 use model::alert::event::Event;
 pub use model::states::ActorKind;
-use model::{Scope, UnixMillis};
+use model::{RunningTime, Scope};
 use rusqlite::types::Value as Sql;
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ pub struct Actor {
 /// An audit entry to write.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AuditEntry {
-    pub at: UnixMillis,
+    pub at: RunningTime,
     pub actor: Actor,
     /// Client address; empty for the server itself.
     pub address: String,
@@ -45,7 +45,7 @@ pub struct AuditEntry {
 
 impl AuditEntry {
     /// Creates an entry with the server as its actor.
-    pub fn system(at: UnixMillis, action: &'static str, object: impl Into<String>) -> Self {
+    pub fn system(at: RunningTime, action: &'static str, object: impl Into<String>) -> Self {
         let actor = Actor { kind: ActorKind::System, name: SERVER.to_owned() };
         Self {
             at,
@@ -77,7 +77,7 @@ impl AuditEntry {
 pub struct AuditRecord {
     /// Increases with each entry.
     pub id: i64,
-    pub at: UnixMillis,
+    pub at: RunningTime,
     /// `user`, `token` or `system`.
     pub actor_kind: String,
     pub actor: String,
@@ -100,9 +100,9 @@ pub struct AuditQuery {
     /// The object, or its prefix before the slash.
     pub object: Option<String>,
     /// Inclusive lower time bound.
-    pub since: Option<UnixMillis>,
+    pub since: Option<RunningTime>,
     /// Exclusive upper time bound.
-    pub until: Option<UnixMillis>,
+    pub until: Option<RunningTime>,
     /// Only objects in this scope.
     pub scope: Option<Scope>,
     /// Words that must all occur, in any ASCII case. `word|a.b|c.d` also matches the actions `a.b` and `c.d`.

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use rusqlite::{Connection, OpenFlags, backup::Backup};
 
 use crate::error::StoreError;
@@ -40,7 +40,7 @@ pub(crate) fn before_upgrade(
     conn: &Connection,
     options: &OpenOptions,
     schema: u32,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<PathBuf, StoreError> {
     let directory = &options.backup_dir;
     std::fs::create_dir_all(directory).map_err(|source| StoreError::File {

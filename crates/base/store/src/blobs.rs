@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
@@ -29,7 +29,7 @@ impl Store {
         &self,
         sha256: String,
         chunks: Vec<Chunk>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "INSERT INTO content_blob (sha256, key_id, created_at, ciphertext) VALUES ($1, '', $2, $3)
@@ -91,7 +91,7 @@ impl Store {
 
     /// Deletes up to 16 unreferenced blobs that were stored before `before`, with the chunks that no other blob has.
     /// Returns the number of blobs.
-    pub async fn expire_content(&self, before: UnixMillis) -> Result<usize, StoreError> {
+    pub async fn expire_content(&self, before: RunningTime) -> Result<usize, StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             let mut unused = db.conn.prepare_cached(
                 "SELECT sha256 FROM content_blob c WHERE created_at < $1

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::{Calendar, UnixMillis, WallTime};
+use model::{Calendar, RunningTime, WallTime};
 
 use crate::error::StoreError;
 use crate::history::{read, save};
@@ -21,15 +21,15 @@ pub(crate) const MAX_GAP: Duration = Duration::from_secs(30);
 /// A running time, and the calendar up to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reading {
-    pub now: UnixMillis,
+    pub now: RunningTime,
     pub calendar: Calendar,
 }
 
 /// Continues the stored clock.
 pub(crate) fn resume(conn: &Connection, wall: WallTime) -> Result<Reading, StoreError> {
     let mut calendar = calendar(conn)?;
-    let Some(stored) = read::<UnixMillis>(conn, RUNNING_TIME)? else {
-        return Ok(Reading { now: UnixMillis(wall.0), calendar });
+    let Some(stored) = read::<RunningTime>(conn, RUNNING_TIME)? else {
+        return Ok(Reading { now: RunningTime(wall.0), calendar });
     };
     let stored_at = calendar.to_wall(stored);
     let gap = if (stored_at..=stored_at.after(MAX_GAP)).contains(&wall) {
@@ -46,8 +46,12 @@ pub(crate) fn resume(conn: &Connection, wall: WallTime) -> Result<Reading, Store
 }
 
 /// Stores a time, unless another server has stored a later one.
-pub(crate) fn put(conn: &Connection, now: UnixMillis, calendar: Option<&Calendar>) -> Result<(), StoreError> {
-    save(conn, RUNNING_TIME, &read::<UnixMillis>(conn, RUNNING_TIME)?.max(Some(now)))?;
+pub(crate) fn put(
+    conn: &Connection,
+    now: RunningTime,
+    calendar: Option<&Calendar>,
+) -> Result<(), StoreError> {
+    save(conn, RUNNING_TIME, &read::<RunningTime>(conn, RUNNING_TIME)?.max(Some(now)))?;
     calendar.map_or(Ok(()), |it| save(conn, CALENDAR, &it.changes()))
 }
 
@@ -58,12 +62,12 @@ pub fn calendar(conn: &Connection) -> Result<Calendar, StoreError> {
 
 impl Store {
     /// Stores the time, and the calendar if that has changed. Any later durable write makes it durable.
-    pub async fn save_clock(&self, now: UnixMillis, calendar: Option<Calendar>) -> Result<(), StoreError> {
+    pub async fn save_clock(&self, now: RunningTime, calendar: Option<Calendar>) -> Result<(), StoreError> {
         self.write_unnoticed(move |db| put(db.conn, now, calendar.as_ref())).await
     }
 
     /// The latest time that any server has stored.
-    pub async fn stored_time(&self) -> Result<Option<UnixMillis>, StoreError> {
+    pub async fn stored_time(&self) -> Result<Option<RunningTime>, StoreError> {
         self.read(|reader| read(&reader.conn, RUNNING_TIME)).await
     }
 }

@@ -6,7 +6,7 @@ mod notices;
 use std::fmt;
 use std::time::Duration;
 
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 pub use notices::Notices;
 pub(crate) use notices::listen;
 
@@ -28,7 +28,7 @@ pub struct Member {
     /// Where other servers reach it; empty until its first renewal.
     pub address: String,
     /// When it started.
-    pub started_at: UnixMillis,
+    pub started_at: RunningTime,
     /// Time since its last renewal by the database's clock, or since PostgreSQL started if that was later: no server
     /// could renew while it was down.
     pub lease_age: Duration,
@@ -100,7 +100,7 @@ impl Store {
 
 /// Allocates the next epoch within a write transaction. SQLite supports only one server, so on SQLite this also evicts
 /// all earlier epochs.
-pub(crate) fn join(conn: &Connection, started_at: UnixMillis) -> Result<u64, StoreError> {
+pub(crate) fn join(conn: &Connection, started_at: RunningTime) -> Result<u64, StoreError> {
     let epoch: i64 = conn.query_row(
         "INSERT INTO server_start (epoch, started_at, alive_at)
          SELECT coalesce(max(epoch), 0) + 1, ?1, ?1 FROM server_start RETURNING epoch",
@@ -163,8 +163,8 @@ fn evict(db: &mut Db<'_>, epoch: u64, age: i64) -> Result<bool, StoreError> {
     let Some(renewed) = renewed else { return Ok(false) };
     // The evicted server's agents count as disconnected since its last renewal.
     let sql = "UPDATE server_start SET alive_at = max(alive_at, ?2) WHERE epoch = ?1";
-    let latest = crate::history::read::<UnixMillis>(db.conn, crate::clock::RUNNING_TIME)?;
-    let latest = latest.map_or(UnixMillis(i64::MAX), |it| it.after(crate::clock::MAX_GAP));
+    let latest = crate::history::read::<RunningTime>(db.conn, crate::clock::RUNNING_TIME)?;
+    let latest = latest.map_or(RunningTime(i64::MAX), |it| it.after(crate::clock::MAX_GAP));
     let renewed = crate::clock::calendar(db.conn)?.to_running(WallTime(renewed), latest).min(latest);
     db.conn.execute(sql, (signed(epoch), renewed.0))?;
     db.live = LiveEpochs::load(db.conn)?;

@@ -1,7 +1,7 @@
 //! Whether the database has lost committed changes. The state is a setting, so that a restore can write it into a backup
 //! of any schema.
 
-use model::UnixMillis;
+use model::RunningTime;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ pub(crate) const REWIND_ACTION: &str = "database.rewind";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     /// When it was noticed.
-    pub at: UnixMillis,
+    pub at: RunningTime,
     /// How it was noticed, as a clause without secrets.
     pub evidence: String,
     /// Whether a person has answered its hold.
@@ -49,7 +49,7 @@ impl HistoryState {
         self.loss.as_ref().filter(|loss| !loss.is_released)
     }
 
-    pub fn frozen_since(&self) -> Option<UnixMillis> {
+    pub fn frozen_since(&self) -> Option<RunningTime> {
         self.held_loss().map(|loss| loss.at)
     }
 
@@ -103,7 +103,7 @@ impl Store {
 
 /// When the database was last found to have lost changes. A record that stores this value can tell a later loss by a
 /// difference.
-pub fn lost_at(conn: &Connection) -> Result<Option<UnixMillis>, StoreError> {
+pub fn lost_at(conn: &Connection) -> Result<Option<RunningTime>, StoreError> {
     Ok(read::<Loss>(conn, LOSS)?.map(|loss| loss.at))
 }
 
@@ -136,13 +136,14 @@ mod tests {
 
     #[test]
     fn only_a_person_ends_a_loss() {
-        let lost =
-            |at| HistoryEvent::Lost(Loss { at: UnixMillis(at), evidence: String::new(), is_released: false });
+        let lost = |at| {
+            HistoryEvent::Lost(Loss { at: RunningTime(at), evidence: String::new(), is_released: false })
+        };
         let events = [lost(1), lost(2)];
         let state = events.iter().fold(HistoryState::default(), HistoryState::after);
-        assert_eq!(state.frozen_since(), Some(UnixMillis(1)));
+        assert_eq!(state.frozen_since(), Some(RunningTime(1)));
         let state = state.after(&HistoryEvent::Released);
         assert!(state.allows_deletion());
-        assert_eq!(state.after(&lost(3)).frozen_since(), Some(UnixMillis(3)));
+        assert_eq!(state.after(&lost(3)).frozen_since(), Some(RunningTime(3)));
     }
 }

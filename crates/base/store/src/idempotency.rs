@@ -1,7 +1,7 @@
 //! Stored responses to requests with an `Idempotency-Key`, so that a retry gets the same response. A key is claimed
 //! before the work starts, so that concurrent duplicates do not both run.
 
-use model::{UnixMillis, UserId};
+use model::{RunningTime, UserId};
 
 use crate::error::StoreError;
 use crate::sql::{Connection, OptionalExtension};
@@ -50,9 +50,9 @@ impl Store {
     pub async fn claim_idempotency_key(
         &self,
         request: KeyedRequest,
-        now: UnixMillis,
-        expired_before: UnixMillis,
-        stale_before: UnixMillis,
+        now: RunningTime,
+        expired_before: RunningTime,
+        stale_before: RunningTime,
     ) -> Result<Claim, StoreError> {
         self.write(Durability::Durable, 1, move |db| claim(db, &request, now, expired_before, stale_before))
             .await
@@ -89,7 +89,7 @@ impl Store {
     }
 
     /// Deletes keys created up to `before` and returns the count.
-    pub async fn sweep_idempotency_keys(&self, before: UnixMillis) -> Result<usize, StoreError> {
+    pub async fn sweep_idempotency_keys(&self, before: RunningTime) -> Result<usize, StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             Ok(db.conn.execute("DELETE FROM idempotency WHERE created_at <= ?1", [before.0])?)
         })
@@ -100,9 +100,9 @@ impl Store {
 fn claim(
     db: &mut Db<'_>,
     request: &KeyedRequest,
-    now: UnixMillis,
-    expired_before: UnixMillis,
-    stale_before: UnixMillis,
+    now: RunningTime,
+    expired_before: RunningTime,
+    stale_before: RunningTime,
 ) -> Result<Claim, StoreError> {
     let found = db
         .conn

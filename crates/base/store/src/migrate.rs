@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use model::UnixMillis;
+use model::RunningTime;
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::backup;
@@ -98,7 +98,7 @@ pub(crate) fn check_application_id(conn: &Connection, path: &Path) -> Result<(),
     Err(invalid("it belongs to another application".to_owned()))
 }
 
-pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> Result<(), StoreError> {
+pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: RunningTime) -> Result<(), StoreError> {
     let found = schema_version(conn, &options.path)?;
     if found == supported_version() {
         return Ok(());
@@ -152,7 +152,7 @@ pub(crate) fn upgrade(
     conn: &Connection,
     path: &Path,
     build: &str,
-    now: UnixMillis,
+    now: RunningTime,
     backup: &str,
 ) -> Result<(), StoreError> {
     // Read again inside the transaction: another process may have migrated it.

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 use rusqlite::OpenFlags;
 use rusqlite::config::DbConfig;
 
@@ -27,7 +27,7 @@ pub(crate) struct OpenedDatabase {
 pub(crate) fn sqlite(options: &OpenOptions, now: WallTime) -> Result<OpenedDatabase, StoreError> {
     let lock = (options.purpose == Purpose::Serve).then(|| lock(&options.path)).transpose()?;
     let conn = open_writer(options)?;
-    migrate::run(&conn, options, UnixMillis(now.0))?;
+    migrate::run(&conn, options, RunningTime(now.0))?;
     let writer = Connection::Sqlite(conn);
     let clock = clock::resume(&writer, now)?;
     let epoch = match options.purpose {
@@ -52,7 +52,7 @@ pub(crate) fn postgres(
     let conn = Session::connection(target, SessionRole::Maintenance)?;
     conn.begin_write()?;
     conn.execute_batch("SET LOCAL idle_in_transaction_session_timeout = '4s'")?;
-    schema::upgrade(&conn, &target.location, &options.build, UnixMillis(now.0))?;
+    schema::upgrade(&conn, &target.location, &options.build, RunningTime(now.0))?;
     let clock = clock::resume(&conn, now)?;
     let (epoch, role) = match options.purpose {
         Purpose::Serve => cluster::join(&conn, clock.now).map(|epoch| (epoch, SessionRole::Write(epoch)))?,

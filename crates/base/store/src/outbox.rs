@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::channel::Namespace;
 use model::alert::event::Event;
 use model::alert::notify::{Message, SentNotification};
@@ -43,13 +43,13 @@ pub struct Delivery {
     pub text: String,
     /// For a webhook, the event's data. For an alert channel, a [`Message`].
     pub data: Value,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// Time of the next attempt; `None` once delivered or given up.
-    pub due_at: Option<UnixMillis>,
+    pub due_at: Option<RunningTime>,
     /// Attempts so far.
     pub attempts: u32,
     /// Time of the last attempt.
-    pub attempted_at: Option<UnixMillis>,
+    pub attempted_at: Option<RunningTime>,
     /// HTTP status or SMTP reply code of the last attempt.
     pub status: Option<u16>,
     /// Error of the last attempt.
@@ -60,7 +60,7 @@ pub struct Delivery {
 
 impl Delivery {
     /// A delivery of `message` to an alert channel. It is not due.
-    pub fn of_message(channel: String, message: &Message, now: UnixMillis) -> Self {
+    pub fn of_message(channel: String, message: &Message, now: RunningTime) -> Self {
         let event = match (message.event, message.rule) {
             (Some(kind), _) => kind.as_str(),
             (None, None) => "alert.test",
@@ -87,7 +87,7 @@ pub struct Backlog {
 }
 
 /// Queues an event for every channel and webhook that receives it.
-pub fn enqueue_event(db: &Db<'_>, event: &Event, now: UnixMillis) -> Result<(), StoreError> {
+pub fn enqueue_event(db: &Db<'_>, event: &Event, now: RunningTime) -> Result<(), StoreError> {
     for channel in channels::all(db.conn)?.iter().filter(|channel| channel.receives(event)) {
         let new = match channel.namespace {
             Namespace::Channel => Delivery::of_message(channel.key(), &Message::of_event(event), now),
@@ -107,7 +107,7 @@ pub fn enqueue_event(db: &Db<'_>, event: &Event, now: UnixMillis) -> Result<(), 
 
 impl Store {
     /// Queues an event for every channel and webhook that receives it. Durable.
-    pub async fn raise_event(&self, event: Event, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn raise_event(&self, event: Event, now: RunningTime) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| enqueue_event(db, &event, now)).await
     }
 
@@ -117,7 +117,7 @@ impl Store {
         &self,
         key: String,
         (message, sent): (Message, BTreeMap<i64, SentNotification>),
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<bool, StoreError> {
         let sql = "SELECT count(*) FROM webhook_delivery
                    WHERE webhook = $1 AND due_at IS NOT NULL AND event LIKE 'alert.%'";
@@ -168,7 +168,7 @@ impl Store {
     }
 
     /// The keys of the channels that have a due message and are not paused.
-    pub async fn due_channels(&self, now: UnixMillis) -> Result<Vec<String>, StoreError> {
+    pub async fn due_channels(&self, now: RunningTime) -> Result<Vec<String>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT name FROM webhook WHERE (paused_until IS NULL OR paused_until <= $1)
                        AND name IN (SELECT webhook FROM webhook_delivery WHERE due_at <= $1)";
@@ -187,7 +187,7 @@ impl Store {
 
     /// The messages to attempt now, oldest first. If one about alerts is due, all of those are, so that none overtakes an
     /// older one that the destination would accept.
-    pub async fn due_deliveries(&self, key: String, now: UnixMillis) -> Result<Vec<Delivery>, StoreError> {
+    pub async fn due_deliveries(&self, key: String, now: RunningTime) -> Result<Vec<Delivery>, StoreError> {
         self.read(move |reader| {
             let mut due = waiting_alerts(&reader.conn, &key)?;
             if !due.iter().filter_map(|it| it.due_at).any(|at| at <= now) {
@@ -206,7 +206,7 @@ impl Store {
     pub async fn record_attempt(
         &self,
         attempted: Delivery,
-        paused_until: Option<UnixMillis>,
+        paused_until: Option<RunningTime>,
     ) -> Result<bool, StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             let sql =
@@ -237,7 +237,7 @@ impl Store {
     }
 
     /// Notes that a channel has accepted a message: its other messages need not wait out their backoff.
-    pub async fn record_success(&self, key: String, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn record_success(&self, key: String, now: RunningTime) -> Result<(), StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             retry_now(db, &key, now)?;
             clear_failure(db, &key)
@@ -246,7 +246,7 @@ impl Store {
     }
 }
 
-pub(crate) fn retry_now(db: &Db<'_>, key: &str, now: UnixMillis) -> Result<(), StoreError> {
+pub(crate) fn retry_now(db: &Db<'_>, key: &str, now: RunningTime) -> Result<(), StoreError> {
     db.conn.execute(
         "UPDATE webhook_delivery SET due_at = $1 WHERE webhook = $2 AND due_at > $1",
         (now.0, key),

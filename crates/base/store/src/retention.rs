@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::error::StoreError;
 use crate::store::Store;
@@ -111,7 +111,7 @@ const PRUNE_REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
 
 impl Store {
     /// Deletes history that is older than its retention period.
-    pub async fn prune_history(&self, retention: Retention, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn prune_history(&self, retention: Retention, now: RunningTime) -> Result<(), StoreError> {
         let Retention { audit, releases, deployments, revisions } = retention;
         let assignment_audit = audit.and(audit.max(revisions));
         let all = [

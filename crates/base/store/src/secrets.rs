@@ -1,6 +1,6 @@
 //! Named secrets and settings. The control plane seals and opens secrets with a key that the database never sees.
 
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::error::StoreError;
 use crate::sql::OptionalExtension;
@@ -22,7 +22,7 @@ impl Store {
         &self,
         name: impl Into<String>,
         secret: SealedSecret,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         let name = name.into();
         self.write(Durability::Durable, 1, move |db| {
@@ -94,7 +94,7 @@ impl Store {
         name: &'static str,
         expected: Option<String>,
         value: String,
-        secret: Option<(&'static str, SealedSecret, UnixMillis)>,
+        secret: Option<(&'static str, SealedSecret, RunningTime)>,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let changed = match &expected {

@@ -1,6 +1,6 @@
 //! User login sessions.
 
-use model::{Session, TokenHash, UnixMillis, UserId, WallTime};
+use model::{RunningTime, Session, TokenHash, UserId, WallTime};
 
 use crate::accounts::sign_in::TOTP_REQUIRED;
 use crate::accounts::{parse_role, parse_scope};
@@ -22,7 +22,7 @@ pub struct NewSession {
     pub user: UserId,
     /// SHA-256 of the session's CSRF token.
     pub csrf_hash: TokenHash,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     pub expires_at: WallTime,
 }
 

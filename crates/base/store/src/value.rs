@@ -1,6 +1,6 @@
 //! Conversions between columns and numbers, timestamps and IDs.
 
-use model::{CredentialId, TokenHash, UnixMillis, WallTime};
+use model::{CredentialId, RunningTime, TokenHash, WallTime};
 use opamp_proto::InstanceUid;
 
 use crate::error::StoreError;
@@ -16,12 +16,12 @@ pub const fn unsigned(number: i64) -> u64 {
     number.cast_unsigned()
 }
 
-pub fn millis(row: &Row<'_>, column: usize) -> sql::Result<UnixMillis> {
-    row.get(column).map(UnixMillis)
+pub fn millis(row: &Row<'_>, column: usize) -> sql::Result<RunningTime> {
+    row.get(column).map(RunningTime)
 }
 
-pub fn optional_millis(row: &Row<'_>, column: usize) -> sql::Result<Option<UnixMillis>> {
-    Ok(row.get::<_, Option<i64>>(column)?.map(UnixMillis))
+pub fn optional_millis(row: &Row<'_>, column: usize) -> sql::Result<Option<RunningTime>> {
+    Ok(row.get::<_, Option<i64>>(column)?.map(RunningTime))
 }
 
 pub fn wall_time(row: &Row<'_>, column: usize) -> sql::Result<WallTime> {

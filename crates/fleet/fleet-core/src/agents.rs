@@ -18,7 +18,7 @@ use agent_config::scrub;
 use bytes::Bytes;
 use fleet_api::agents::{AgentSummary, Drift, Offered};
 use fleet_store::{AgentQuery, ForgetOutcome, Store};
-use model::{RevisionId, UnixMillis};
+use model::{RevisionId, RunningTime};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use store::{AuditEntry, StoreError};
@@ -143,7 +143,7 @@ impl Fleet {
     pub async fn forget_all(
         &self,
         uids: &[InstanceUid],
-        before: UnixMillis,
+        before: RunningTime,
         entry: Option<AuditEntry>,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.flush().await;

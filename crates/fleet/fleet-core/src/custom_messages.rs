@@ -11,7 +11,7 @@ use agent_config::sampling;
 use bytes::Bytes;
 use fleet_api::commands::MAX_CUSTOM_DATA_BYTES;
 use fleet_model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::server::SendError;
 use opamp_proto::wire::Message as _;
 use opamp_proto::{InstanceUid, Part, wire};
@@ -30,7 +30,7 @@ const MAX_TOTAL_BYTES: usize = 32 * 1024 * 1024;
 #[derive(Debug, Clone)]
 pub struct LogEntry {
     pub sequence: u64,
-    pub at: UnixMillis,
+    pub at: RunningTime,
     pub direction: Direction,
     pub capability: String,
     pub kind: String,

@@ -11,7 +11,7 @@ use fleet_model::assignment::{ApprovalState, DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_plan::Plan;
 use fleet_store::{MatchCounts, Preview, PreviewQuery};
-use model::{AssignmentId, ConfigId, RevisionId, Selector, UnixMillis};
+use model::{AssignmentId, ConfigId, RevisionId, RunningTime, Selector};
 use store::StoreError;
 
 use crate::configs::Configs;
@@ -55,12 +55,12 @@ impl Proposal<'_> {
             batches: 0,
             strategy: Strategy::default(),
             rollout_strategy: Strategy::default(),
-            rollout_started: UnixMillis(0),
+            rollout_started: RunningTime(0),
             approval: ApprovalState::NotRequested,
             pause: None,
             created_by: String::new(),
-            created_at: UnixMillis(0),
-            updated_at: UnixMillis(0),
+            created_at: RunningTime(0),
+            updated_at: RunningTime(0),
             version: 0,
         }
     }

@@ -30,7 +30,7 @@ use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slo
 use fleet_plan::Plan;
 use fleet_store::assignments::RolloutSample;
 use fleet_store::{AssignmentChange, Store};
-use model::{AssignmentId, RevisionId, UnixMillis};
+use model::{AssignmentId, RevisionId, RunningTime};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 pub(crate) use release::{Prepare, Prepared};
@@ -68,7 +68,7 @@ pub(crate) struct Rollouts {
     pub(crate) store: Store,
     pub(crate) hub: Arc<Hub>,
     /// The state machine of each active rollout, with the target and start time that it was created for.
-    running: HashMap<AssignmentId, ((RevisionId, UnixMillis), Rollout)>,
+    running: HashMap<AssignmentId, ((RevisionId, RunningTime), Rollout)>,
     /// For each state machine that is in step with the plan, the agents that have a grant but are not in it.
     former: HashMap<AssignmentId, HashSet<InstanceUid>>,
     departures: HashMap<AssignmentId, departures::Departures>,
@@ -86,7 +86,7 @@ pub(crate) struct Rollouts {
     drift_queue: VecDeque<InstanceUid>,
     /// When this server became leader or the membership last changed. Agents may have been unable to respond before
     /// then.
-    started: UnixMillis,
+    started: RunningTime,
     /// The state of the history that the state machines were created in.
     recovery: Recovery,
     /// Time of the last presence check.
@@ -378,7 +378,7 @@ impl Rollouts {
         &mut self,
         plan: &Plan,
         (assignment, target): (&Assignment, RevisionId),
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(Option<AssignmentChange>, bool), StoreError> {
         let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok((None, false)) };
         match rollout.step(now, 1) {

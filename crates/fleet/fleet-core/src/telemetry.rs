@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent_config::effects::Backlog;
 use fleet_model::assignment::delivery::{Baseline, Delivery, Notes, Reading, Report, Window};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use server_base::charts::Chart;
 use server_base::{clock, lock};
@@ -19,7 +19,7 @@ const RETENTION: Duration = Duration::from_secs(600);
 type Entry = Mutex<Window>;
 
 /// Passes a window with the present time.
-fn read_entry<R>(entry: &Entry, read: impl FnOnce(&Window, UnixMillis) -> R) -> R {
+fn read_entry<R>(entry: &Entry, read: impl FnOnce(&Window, RunningTime) -> R) -> R {
     read(&lock(entry), clock::now())
 }
 
@@ -47,13 +47,13 @@ pub(crate) fn total(rates: impl Iterator<Item = Rates>) -> Option<Rates> {
     rates.reduce(|sum, next| std::array::from_fn(|index| sum[index] + next[index]))
 }
 
-fn backlogs(window: &Window, now: UnixMillis) -> Option<Vec<Backlog>> {
+fn backlogs(window: &Window, now: RunningTime) -> Option<Vec<Backlog>> {
     let backlog = |(exporter, is_stuck): (&str, bool)| Backlog { exporter: exporter.to_owned(), is_stuck };
     Some(window.backlogs(now)?.into_iter().map(backlog).collect())
 }
 
 impl Telemetry {
-    pub(crate) fn record(&self, uid: InstanceUid, report: Report, now: UnixMillis) {
+    pub(crate) fn record(&self, uid: InstanceUid, report: Report, now: RunningTime) {
         let (is_first, entry) = {
             let mut all = lock(&self.windows);
             (all.is_empty(), all.entry(uid).or_default().clone())
@@ -71,7 +71,7 @@ impl Telemetry {
         }
     }
 
-    pub fn read<R>(&self, uid: InstanceUid, read: impl FnOnce(&Window, UnixMillis) -> R) -> Option<R> {
+    pub fn read<R>(&self, uid: InstanceUid, read: impl FnOnce(&Window, RunningTime) -> R) -> Option<R> {
         let entry = lock(&self.windows).get(&uid).cloned()?;
         Some(read_entry(&entry, read))
     }
@@ -82,7 +82,7 @@ impl Telemetry {
     }
 
     /// Reads every window, without blocking the reports of other agents meanwhile.
-    fn read_all<R>(&self, read: impl Fn(&Window, UnixMillis) -> Option<R>) -> Vec<(InstanceUid, R)> {
+    fn read_all<R>(&self, read: impl Fn(&Window, RunningTime) -> Option<R>) -> Vec<(InstanceUid, R)> {
         let all: Vec<_> = lock(&self.windows).iter().map(|(uid, entry)| (*uid, entry.clone())).collect();
         all.iter().filter_map(|(uid, entry)| Some((*uid, read_entry(entry, &read)?))).collect()
     }
@@ -92,7 +92,7 @@ impl Telemetry {
         total(self.read_all(Window::rates).into_iter().map(|(_, rates)| rates))
     }
 
-    pub(crate) fn baseline(&self, uid: InstanceUid, now: UnixMillis) -> Option<Baseline> {
+    pub(crate) fn baseline(&self, uid: InstanceUid, now: RunningTime) -> Option<Baseline> {
         self.read(uid, |window, _| Baseline::of(window, now))?
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use model::attribute::Attributes;
 use model::credential::CredentialId;
 use model::label::Labels;
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 
 use crate::remote_config::RemoteConfigState;
@@ -65,12 +65,12 @@ pub struct AgentSummary {
     /// Its current or last `address:port`, or empty if unknown.
     pub peer_address: String,
     /// Start of the session, or `None` if disconnected.
-    pub connected_since: Option<UnixMillis>,
+    pub connected_since: Option<RunningTime>,
     /// Time of its last message. For a connected agent this is the last stored write. Heartbeats are not stored, so
     /// only its server has the exact time.
-    pub last_seen: UnixMillis,
+    pub last_seen: RunningTime,
     /// When the session ended; `None` when it is connected.
-    pub disconnected_at: Option<UnixMillis>,
+    pub disconnected_at: Option<RunningTime>,
     /// `None` when it reported no health.
     pub healthy: Option<bool>,
     /// The status text of its health.
@@ -95,9 +95,9 @@ pub struct AgentDetail {
     /// The last sequence number (SEQ-1).
     pub sequence_num: u64,
     /// When its row was created.
-    pub first_seen: UnixMillis,
+    pub first_seen: RunningTime,
     /// When it was bound to its current credential.
-    pub enrolled_at: UnixMillis,
+    pub enrolled_at: RunningTime,
     /// The credential that it is bound to.
     pub credential: CredentialRef,
     /// What it reported, encoded.

@@ -9,7 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use model::selector::Selector;
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use model::{AssignmentId, ConfigId, RevisionId};
 
 pub mod apply_status;
@@ -106,16 +106,16 @@ pub struct Assignment {
     /// The strategy of the current or last rollout.
     pub rollout_strategy: Strategy,
     /// When that rollout started.
-    pub rollout_started: UnixMillis,
+    pub rollout_started: RunningTime,
     /// Whether an operator has approved its next stage.
     pub approval: ApprovalState,
     /// Why it is paused or was rolled back.
     pub pause: Option<Fault>,
     /// The user who created it.
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When an operator or the rollout last changed it.
-    pub updated_at: UnixMillis,
+    pub updated_at: RunningTime,
     /// Incremented on every change.
     pub version: u64,
 }
@@ -129,7 +129,7 @@ impl Assignment {
 
     /// This assignment, paused because no agent matches its canary selector.
     #[must_use]
-    pub fn paused_for_canary(&self, now: UnixMillis) -> Self {
+    pub fn paused_for_canary(&self, now: RunningTime) -> Self {
         let selector = self.rollout_strategy.canary().unwrap_or_default();
         let text = format!(
             "no connected agent matches the canary selector {selector}; connect one or change it, then resume"
@@ -185,7 +185,7 @@ impl Assignment {
 
     /// The assignment after its rollout ran out of agents before it proved the target.
     #[must_use]
-    pub fn suspended(&self, now: UnixMillis) -> Self {
+    pub fn suspended(&self, now: RunningTime) -> Self {
         let mut next = Self { state: AssignmentState::Done, pause: None, updated_at: now, ..self.clone() };
         next.record_mut().closed_stage = self.batches;
         next
@@ -194,7 +194,7 @@ impl Assignment {
     /// The assignment after agents arrived that need stages. A suspended rollout continues; otherwise a new one
     /// catches them up with the settled revision.
     #[must_use]
-    pub fn reopened(&self, now: UnixMillis) -> Self {
+    pub fn reopened(&self, now: RunningTime) -> Self {
         let mut next = Self { state: AssignmentState::Rolling, updated_at: now, ..self.clone() };
         if self.target.is_none() {
             let RolloutRecord { answer, unfrozen, .. } = RolloutRecord::of(self).unwrap_or_default();
@@ -255,7 +255,7 @@ pub struct Grant {
     pub was_healthy: bool,
     /// Whether an operator resumed the rollout despite this agent's fault.
     pub forgiven: bool,
-    pub at: UnixMillis,
+    pub at: RunningTime,
     /// What a rollback returns it to.
     pub previous: SlotContent,
     /// Whether it was rolled back, so that it should run `previous`.
@@ -268,7 +268,7 @@ pub struct Grant {
 
 impl Grant {
     /// Creates a grant with no previous state or baseline.
-    pub const fn new(revision: RevisionId, batch: u32, was_healthy: bool, at: UnixMillis) -> Self {
+    pub const fn new(revision: RevisionId, batch: u32, was_healthy: bool, at: RunningTime) -> Self {
         let (previous, forgiven, reverted) = (SlotContent::Unknown, false, false);
         Self { revision, batch, was_healthy, forgiven, at, previous, reverted, failure: None, baseline: None }
     }
@@ -305,12 +305,12 @@ pub(crate) mod tests {
             batches: 0,
             strategy: Strategy::default(),
             rollout_strategy: Strategy::default(),
-            rollout_started: UnixMillis(0),
+            rollout_started: RunningTime(0),
             approval: ApprovalState::NotRequested,
             pause: None,
             created_by: "admin".to_owned(),
-            created_at: UnixMillis(0),
-            updated_at: UnixMillis(0),
+            created_at: RunningTime(0),
+            updated_at: RunningTime(0),
             version: 1,
         }
     }

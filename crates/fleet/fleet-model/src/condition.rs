@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use model::alert::Rule;
 use model::alert::notify::sanitize_line;
 use model::condition::{Condition, Health, Status};
-use model::{Labels, UnixMillis};
+use model::{Labels, RunningTime};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_proto::{AgentCapabilities, InstanceUid};
 
@@ -51,7 +51,7 @@ pub struct Agent {
     pub labels: Labels,
     pub state: ConnectionState,
     /// When it fell silent or disconnected.
-    pub absent_since: Option<UnixMillis>,
+    pub absent_since: Option<RunningTime>,
     /// Whether it sent a disconnect message.
     pub has_departed: bool,
     pub is_replaced: bool,
@@ -59,14 +59,14 @@ pub struct Agent {
     pub is_ephemeral: bool,
     pub is_token_revoked: bool,
     pub approval: Approval,
-    pub approval_since: Option<UnixMillis>,
+    pub approval_since: Option<RunningTime>,
     pub capabilities: AgentCapabilities,
     /// As last reported.
     pub healthy: Option<bool>,
     /// Whether its health status is [`IDLE_STATUS`].
     pub is_idle: bool,
     /// When its reported health last changed.
-    pub health_since: Option<UnixMillis>,
+    pub health_since: Option<RunningTime>,
     /// The error with which it became unhealthy.
     pub health_error: String,
     pub config: ConfigPlacement,

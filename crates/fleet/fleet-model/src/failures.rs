@@ -6,7 +6,7 @@ use std::collections::hash_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 
 use crate::{ConfigPlacement, ConfigState};
@@ -18,7 +18,7 @@ const MAX_TRACKED: usize = 200_000;
 
 /// Failing agents and the time each failure began.
 #[derive(Debug, Default)]
-pub struct Failures(Mutex<HashMap<InstanceUid, (UnixMillis, ConfigPlacement)>>);
+pub struct Failures(Mutex<HashMap<InstanceUid, (RunningTime, ConfigPlacement)>>);
 
 /// Agents that failed for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct FailureGroup {
 }
 
 impl Failures {
-    fn all(&self) -> MutexGuard<'_, HashMap<InstanceUid, (UnixMillis, ConfigPlacement)>> {
+    fn all(&self) -> MutexGuard<'_, HashMap<InstanceUid, (RunningTime, ConfigPlacement)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -40,7 +40,7 @@ impl Failures {
         uid: InstanceUid,
         placement: &ConfigPlacement,
         stored: Option<&ConfigPlacement>,
-        now: UnixMillis,
+        now: RunningTime,
     ) {
         let mut all = self.all();
         if placement.state != ConfigState::Failed {
@@ -63,7 +63,7 @@ impl Failures {
     }
 
     /// Returns up to `limit` of the most frequent reasons among recent, unresolved failures.
-    pub fn groups(&self, now: UnixMillis, limit: usize) -> Vec<FailureGroup> {
+    pub fn groups(&self, now: RunningTime, limit: usize) -> Vec<FailureGroup> {
         let mut groups: HashMap<String, (u64, InstanceUid)> = HashMap::new();
         let mut all = self.all();
         all.retain(|_, (at, _)| now.since(*at) < RECENT_WINDOW);
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn failures_are_grouped_by_their_reason_for_an_hour_or_until_they_are_repaired() {
-        let (failures, now) = (Failures::default(), UnixMillis(0));
+        let (failures, now) = (Failures::default(), RunningTime(0));
         for (number, reason) in [(2, "a"), (1, "a"), (3, "b"), (4, "c")] {
             failures.record(uid(number), &failed(reason), None, now);
         }
@@ -122,10 +122,10 @@ mod tests {
     #[test]
     fn failures_from_before_startup_are_not_recent() {
         let failures = Failures::default();
-        failures.record(uid(1), &failed("a"), Some(&failed("a")), UnixMillis(0));
-        failures.record(uid(2), &failed("b"), Some(&failed("a")), UnixMillis(0));
+        failures.record(uid(1), &failed("a"), Some(&failed("a")), RunningTime(0));
+        failures.record(uid(2), &failed("b"), Some(&failed("a")), RunningTime(0));
         let reasons: Vec<_> =
-            failures.groups(UnixMillis(0), 10).into_iter().map(|group| group.reason).collect();
+            failures.groups(RunningTime(0), 10).into_iter().map(|group| group.reason).collect();
         assert_eq!(reasons, ["b"]);
     }
 }

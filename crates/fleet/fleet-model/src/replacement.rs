@@ -1,7 +1,7 @@
 //! Detects whether a new agent is an old one that restarted with another `instance_uid`. `fleet-store` finds the
 //! candidates.
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 use crate::agent::AgentFacts;
 
@@ -33,14 +33,14 @@ pub enum Replacement {
 #[derive(Debug, Clone, Copy)]
 pub struct NewAgent<'a> {
     pub identity: &'a Identity,
-    pub first_seen: UnixMillis,
+    pub first_seen: RunningTime,
 }
 
 /// An old agent that is disconnected.
 #[derive(Debug, Clone, Copy)]
 pub struct DisconnectedAgent<'a> {
     pub identity: &'a Identity,
-    pub last_seen: UnixMillis,
+    pub last_seen: RunningTime,
 }
 
 impl NewAgent<'_> {
@@ -122,8 +122,8 @@ mod tests {
     fn agent_seen_after_the_new_one_appeared_is_not_replaced() {
         let (old, new) = (agent("i1", "collector", "h1", "a"), agent("i2", "collector", "h1", "a"));
         let replaces = |first_seen, last_seen| {
-            let old = DisconnectedAgent { identity: &old, last_seen: UnixMillis(last_seen) };
-            NewAgent { identity: &new, first_seen: UnixMillis(first_seen) }.replaces(&old)
+            let old = DisconnectedAgent { identity: &old, last_seen: RunningTime(last_seen) };
+            NewAgent { identity: &new, first_seen: RunningTime(first_seen) }.replaces(&old)
         };
         assert_eq!(replaces(10, 10), Some(Replacement::SameHostAndService));
         assert_eq!(replaces(10, 11), None);

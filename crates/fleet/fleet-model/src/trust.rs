@@ -5,7 +5,7 @@ mod policy;
 
 use std::time::Duration;
 
-use model::{Attributes, TokenHash, UnixMillis, WallTime};
+use model::{Attributes, RunningTime, TokenHash, WallTime};
 use opamp_proto::InstanceUid;
 pub use policy::{Approval, Kind, Origin, Policy, Rule};
 
@@ -77,7 +77,7 @@ pub struct TrustRecord {
     /// How it enrolled.
     pub origin: Origin,
     /// When `approval` was last set.
-    pub since: UnixMillis,
+    pub since: RunningTime,
     /// The user or rule that set it.
     pub decided_by: Option<String>,
     /// Its previous instance_uid, whose credential it may use until it has its own (CSR-23).
@@ -138,7 +138,7 @@ pub struct CredentialRequest {
 
 impl TrustRecord {
     /// An agent without credentials.
-    pub const fn new(uid: InstanceUid, origin: Origin, approval: Approval, now: UnixMillis) -> Self {
+    pub const fn new(uid: InstanceUid, origin: Origin, approval: Approval, now: RunningTime) -> Self {
         let credentials = Vec::new();
         Self {
             uid,
@@ -201,7 +201,7 @@ impl TrustRecord {
     }
 
     /// Admits a new session. An agent that falls back to a shared credential, because its own expired, needs approval again.
-    pub fn admit(&mut self, presented: Presented, now: UnixMillis, wall: WallTime) -> Result<(), Denied> {
+    pub fn admit(&mut self, presented: Presented, now: RunningTime, wall: WallTime) -> Result<(), Denied> {
         self.check(presented, wall)?;
         if self.in_use().is_some() && self.presented(presented).is_none() {
             self.reset_to(Approval::Pending, now);
@@ -210,12 +210,12 @@ impl TrustRecord {
     }
 
     /// Discards credentials and decisions.
-    pub fn reset_to(&mut self, approval: Approval, now: UnixMillis) {
+    pub fn reset_to(&mut self, approval: Approval, now: RunningTime) {
         *self = Self { serial: self.serial, ..Self::new(self.uid, self.origin, approval, now) };
     }
 
     /// Applies a decision. Returns whether it was applicable.
-    pub fn decide(&mut self, action: Action, actor: &str, now: UnixMillis) -> bool {
+    pub fn decide(&mut self, action: Action, actor: &str, now: RunningTime) -> bool {
         match action {
             Action::Approve if self.is_waiting() => {
                 self.approval = Approval::Approved;
@@ -263,7 +263,7 @@ impl TrustRecord {
     }
 
     /// Approves a pending agent if a rule matches. Returns whether one did.
-    pub fn apply_rules(&mut self, policy: &Policy, attributes: &Attributes, now: UnixMillis) -> bool {
+    pub fn apply_rules(&mut self, policy: &Policy, attributes: &Attributes, now: RunningTime) -> bool {
         let rule = policy.rules.iter().find(|rule| rule.matches(self.origin, attributes));
         rule.is_some_and(|rule| self.decide(Action::Approve, &format!("rule {}", rule.name), now))
     }

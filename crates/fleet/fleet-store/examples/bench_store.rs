@@ -12,7 +12,7 @@ use fleet_model::Transport;
 use fleet_store::{
     AgentQuery, AgentSort, AgentWrite, Enrolment, NewCredential, PresenceChange, SessionStart, Store,
 };
-use model::{Attribute, CredentialId, Selector, SessionEpoch, TokenHash, UnixMillis, WallTime};
+use model::{Attribute, CredentialId, RunningTime, Selector, SessionEpoch, TokenHash, WallTime};
 use opamp_proto::wire::{
     AgentConfigFile, AgentConfigMap, AgentDescription, ComponentHealth, EffectiveConfig, KeyValue,
     Message as _,
@@ -20,7 +20,7 @@ use opamp_proto::wire::{
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 use store::{AuditEntry, OpenOptions};
 
-const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
+const NOW: RunningTime = RunningTime(1_700_000_000_000);
 const BATCH: usize = 500;
 
 #[tokio::main(flavor = "current_thread")]
@@ -343,7 +343,7 @@ fn full_report(n: u32, epoch: SessionEpoch) -> AgentWrite {
         peer_address: format!("10.0.{}.1:4000", n % 256),
         since: NOW,
     };
-    let mut write = AgentWrite::new(uid(n), epoch, UnixMillis(NOW.0 + i64::from(n)));
+    let mut write = AgentWrite::new(uid(n), epoch, RunningTime(NOW.0 + i64::from(n)));
     write.session = Some(start);
     write.capabilities = Some(AgentCapabilities::from_bits(0x3807));
     write.parts.set(Part::Description, Some(description(n).into()));

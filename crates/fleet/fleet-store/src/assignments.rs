@@ -9,7 +9,7 @@ pub use baselines::AgentBaseline;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
 use fleet_model::{Assignment, Grant, Slot};
 use model::alert::event::Event;
-use model::{AssignmentId, ConfigId, RevisionId, Selector, UnixMillis};
+use model::{AssignmentId, ConfigId, RevisionId, RunningTime, Selector};
 use opamp_proto::InstanceUid;
 pub use reasons::ReasonGroup;
 use store::audit::AuditEntry;
@@ -64,7 +64,7 @@ pub struct Override {
     pub uid: InstanceUid,
     pub revision: RevisionId,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 const COLUMNS: &str =

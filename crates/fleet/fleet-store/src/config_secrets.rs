@@ -1,6 +1,6 @@
 //! Versions of the secrets that configurations reference. The sealed values are rows of [`store::secrets`].
 
-use model::UnixMillis;
+use model::RunningTime;
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::secrets::SealedSecret;
@@ -19,7 +19,7 @@ pub struct ConfigSecret {
     /// The value, sealed under [`Self::sealed_as`].
     pub sealed: SealedSecret,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// False once it is replaced or removed.
     pub is_current: bool,
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::credential::AgentDefaults;
-use model::{Credential, CredentialId, Labels, TokenHash, UnixMillis, WallTime};
+use model::{Credential, CredentialId, Labels, RunningTime, TokenHash, WallTime};
 use serde_json::json;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -18,7 +18,7 @@ use crate::Store;
 pub struct NewCredential {
     pub label: String,
     pub hash: TokenHash,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When it stops enrolling new agents.
     pub expires_at: Option<WallTime>,
 }
@@ -138,7 +138,7 @@ impl Store {
     }
 
     /// Records the last use of credentials; older times are ignored. Write-behind.
-    pub async fn touch_credentials(&self, used: Vec<(CredentialId, UnixMillis)>) -> Result<(), StoreError> {
+    pub async fn touch_credentials(&self, used: Vec<(CredentialId, RunningTime)>) -> Result<(), StoreError> {
         self.write(Durability::WriteBehind, used.len(), move |db| {
             let mut statement = db.conn.prepare_cached(
                 "UPDATE credential SET last_used_at = ?2

@@ -1,7 +1,7 @@
 //! The package catalogue. A package is a resource like a configuration, each version is a revision, and each platform
 //! has one file in the blob store.
 
-use model::{ConfigId, RevisionId, UnixMillis};
+use model::{ConfigId, RevisionId, RunningTime};
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension};
@@ -42,7 +42,7 @@ pub struct PackageRow {
     /// Who created the version.
     pub author: String,
     /// When the version was created.
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 impl Store {

@@ -1,7 +1,7 @@
 //! Restart commands and their observed outcomes.
 
 use fleet_model::restart::{Observation, REQUESTED};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{ComponentHealth, Message};
 use store::audit::AuditEntry;
@@ -32,7 +32,7 @@ impl Store {
     pub async fn begin_restart(
         &self,
         agents: Vec<(InstanceUid, &'static str)>,
-        deadline: UnixMillis,
+        deadline: RunningTime,
         entry: AuditEntry,
     ) -> Result<i64, StoreError> {
         self.write(Durability::Durable, agents.len(), move |db| {
@@ -57,7 +57,7 @@ impl Store {
     }
 
     /// Records the outcomes that agents' stored reports show. Returns how many agents are still pending.
-    pub async fn settle_restarts(&self, now: UnixMillis) -> Result<usize, StoreError> {
+    pub async fn settle_restarts(&self, now: RunningTime) -> Result<usize, StoreError> {
         let observed = self.read_snapshot(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT r.id, a.uid, r.requested_at, a.started_before, r.deadline <= ?1

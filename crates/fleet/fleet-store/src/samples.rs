@@ -1,6 +1,6 @@
 //! Sealed samples of telemetry. One that has expired is never returned, even before it is deleted.
 
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -27,9 +27,9 @@ pub struct Sample {
     pub bytes: u64,
     pub duration_ms: u64,
     pub taken_by: String,
-    pub taken_at: UnixMillis,
+    pub taken_at: RunningTime,
     /// `None` if it is saved.
-    pub expires_at: Option<UnixMillis>,
+    pub expires_at: Option<RunningTime>,
 }
 
 fn row(row: &Row<'_>) -> sql::Result<Sample> {
@@ -86,7 +86,7 @@ impl Store {
     }
 
     /// An agent's samples, newest first.
-    pub async fn samples(&self, uid: InstanceUid, now: UnixMillis) -> Result<Vec<Sample>, StoreError> {
+    pub async fn samples(&self, uid: InstanceUid, now: RunningTime) -> Result<Vec<Sample>, StoreError> {
         self.read(move |reader| {
             let sql = format!(
                 "SELECT {COLUMNS} FROM sample WHERE {OF_AGENT} AND {IS_LIVE} ORDER BY taken_at DESC, pipeline"
@@ -103,7 +103,7 @@ impl Store {
         &self,
         uid: InstanceUid,
         id: String,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Option<(Sample, Vec<u8>)>, StoreError> {
         self.read(move |reader| {
             let sql =
@@ -133,7 +133,7 @@ impl Store {
         &self,
         uid: InstanceUid,
         id: String,
-        expires_at: Option<UnixMillis>,
+        expires_at: Option<RunningTime>,
         entry: AuditEntry,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
@@ -161,7 +161,7 @@ impl Store {
     }
 
     /// Deletes the expired samples. It writes nothing if there are none.
-    pub async fn expire_samples(&self, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn expire_samples(&self, now: RunningTime) -> Result<(), StoreError> {
         let count = "SELECT count(*) FROM sample WHERE expires_at <= ?1";
         let expired: i64 =
             self.read(move |reader| Ok(reader.conn.query_row(count, [now.0], |row| row.get(0))?)).await?;

@@ -1,6 +1,6 @@
 //! Rotations of enrolment tokens. While one runs, an agent may use either token and is bound to the one it used last.
 
-use model::{CredentialId, TokenHash, UnixMillis};
+use model::{CredentialId, RunningTime, TokenHash};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use store::audit::AuditEntry;
 use store::cluster::LIVE_EPOCHS_SQL;
@@ -25,7 +25,7 @@ pub struct TokenRotation {
     /// The label of both.
     pub label: String,
     /// When the rotation started.
-    pub started_at: UnixMillis,
+    pub started_at: RunningTime,
     /// The new token's text, until either token is revoked.
     pub sealed: Option<SealedSecret>,
     /// Whether the new token was revoked first.

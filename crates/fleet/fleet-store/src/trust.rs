@@ -9,7 +9,7 @@ pub use admit::{Admitted, Applicant, NO_TOKEN};
 pub use authorities::ClientCa;
 use fleet_model::trust::{Approval, Csr, Issued, Origin, Policy, TrustRecord};
 pub use list::{TrustCounts, TrustFilter, TrustRow};
-use model::{TokenHash, UnixMillis, WallTime};
+use model::{RunningTime, TokenHash, WallTime};
 use opamp_proto::InstanceUid;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -40,7 +40,7 @@ pub struct CredentialOwner {
 
 impl Store {
     /// The agents whose approval changed at or after `at`.
-    pub async fn trust_changed_since(&self, at: UnixMillis) -> Result<Vec<InstanceUid>, StoreError> {
+    pub async fn trust_changed_since(&self, at: RunningTime) -> Result<Vec<InstanceUid>, StoreError> {
         self.read(move |reader| {
             let mut statement =
                 reader.conn.prepare_cached("SELECT uid FROM agent_trust WHERE since >= ?1")?;

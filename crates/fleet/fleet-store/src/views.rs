@@ -1,6 +1,6 @@
 //! Saved views: named agent list queries. The query is opaque API text.
 
-use model::UnixMillis;
+use model::RunningTime;
 use serde_json::Value;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -18,7 +18,7 @@ pub struct NewView {
     /// The query, as JSON.
     pub query: String,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// A saved view.

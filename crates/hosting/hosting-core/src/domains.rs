@@ -21,7 +21,7 @@ use host_proto::message::{CertFailed, CertIssued, IngressStatus};
 use hosting_model::hosting::{Phase, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::{IngressRows, IngressWrite};
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 use scheduler::Step;
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
@@ -234,7 +234,7 @@ impl Ingress {
         &self,
         step: &mut Step,
         project: &ProjectSnapshot,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         if !project.replicas.iter().any(|it| it.phase == Phase::Draining) {
             return Ok(());

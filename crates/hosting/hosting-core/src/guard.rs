@@ -13,7 +13,7 @@ use hosting_model::hosting::{Effect, MeshHost, Phase, ProjectSnapshot, Replica, 
 use hosting_store::Store;
 use hosting_store::project_records::Import;
 use hosting_store::sent::SentProject;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::restore::users;
 use scheduler::storage::{Effects, effects};
 use server_base::{clock, error_chain, lock};
@@ -32,7 +32,7 @@ pub struct Guard {
     store: Store,
     live: Arc<LiveHosts>,
     sent: Mutex<Sent>,
-    held: Mutex<BTreeMap<ProjectId, UnixMillis>>,
+    held: Mutex<BTreeMap<ProjectId, RunningTime>>,
     /// False if no host is ahead of the database, which saves the controller a query.
     any_host_ahead: AtomicBool,
     /// Read while a state is computed and recorded, and written while an import replaces what hosts are known to have.
@@ -94,7 +94,7 @@ pub struct Held {
     pub running: ProjectSnapshot,
     /// The effects that nobody has confirmed.
     pub effects: Effects,
-    pub since: UnixMillis,
+    pub since: RunningTime,
 }
 
 /// The projects that a host may be sent.

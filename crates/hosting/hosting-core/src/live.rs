@@ -20,7 +20,7 @@ use host_proto::server::{Admission, HostRateLimiter};
 use host_proto::stream::{Reset, Stream};
 use host_proto::{Frame, Moment, ToServer};
 use hosting_model::hosting::{Host, Replica, Subnet};
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::conditions::replica::{HostPresence, Hosts};
 use scheduler::failover::{Monitor, Timers};
 use scheduler::{Drained, IsolatedNetworks, OccupiedSubnet, Presence, Routes};
@@ -47,7 +47,7 @@ pub struct LiveHosts {
     far_ends: Mutex<mesh::FarEnds>,
     started: Instant,
     /// [`clock::resumed_at`] at the last tick of the monitor.
-    resumed_at: Mutex<Option<UnixMillis>>,
+    resumed_at: Mutex<Option<RunningTime>>,
     pub timers: Timers,
     monitor: Mutex<Monitor>,
     pub usage: Mutex<usage::Rates>,
@@ -87,7 +87,7 @@ pub struct Link {
     pub commands: mpsc::Sender<LinkCommand>,
     /// Notified when the host's desired state may have changed.
     pub(crate) changed: Arc<Notify>,
-    pub(crate) connected_at: UnixMillis,
+    pub(crate) connected_at: RunningTime,
     pub(crate) last_seen: LastSeen,
     pub(crate) address: IpAddr,
 }
@@ -98,16 +98,16 @@ pub struct Link {
 pub struct LastSeen(Arc<AtomicI64>);
 
 impl LastSeen {
-    pub fn new(at: UnixMillis) -> Self {
+    pub fn new(at: RunningTime) -> Self {
         Self(Arc::new(AtomicI64::new(at.0)))
     }
 
-    pub fn record(&self, at: UnixMillis) {
+    pub fn record(&self, at: RunningTime) {
         self.0.store(at.0, Ordering::Relaxed);
     }
 
-    pub fn at(&self) -> UnixMillis {
-        UnixMillis(self.0.load(Ordering::Relaxed))
+    pub fn at(&self) -> RunningTime {
+        RunningTime(self.0.load(Ordering::Relaxed))
     }
 }
 
@@ -133,9 +133,9 @@ pub enum LinkCommand {
 pub struct LiveHostStatus {
     /// Whether the host is connected or disconnected only recently.
     pub online: bool,
-    pub connected_at: Option<UnixMillis>,
+    pub connected_at: Option<RunningTime>,
     /// Time of the connection's last activity.
-    pub last_seen: Option<UnixMillis>,
+    pub last_seen: Option<RunningTime>,
     pub address: Option<IpAddr>,
     pub items: Vec<ItemResult>,
     /// The applied generation.
@@ -492,7 +492,7 @@ pub struct LinkReceivers {
 #[derive(Debug, Clone)]
 pub struct LinkStart {
     pub number: u64,
-    pub connected_at: UnixMillis,
+    pub connected_at: RunningTime,
     pub last_seen: LastSeen,
     pub address: IpAddr,
     /// The engine reported in the hello.

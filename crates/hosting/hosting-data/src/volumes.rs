@@ -37,7 +37,7 @@ use host_proto::task::{JOBS, Job, JobKind, Outcome};
 use hosting_model::hosting::{ProjectSnapshot, Task};
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
-use model::UnixMillis;
+use model::RunningTime;
 use records::{BackupRecord, BackupState, RestoreRecord};
 pub(crate) use routes::{find_for, router};
 use scheduler::Presence;
@@ -148,7 +148,7 @@ impl Transfers {
     fn ensure(&mut self, context: &Context, backup: BackupRecord) {
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, (_, task)| !task.is_finished());
-        let is_due = UnixMillis(backup.retry_at) <= clock::now();
+        let is_due = RunningTime(backup.retry_at) <= clock::now();
         match self.running.get(&backup.id) {
             Some((BackupState::Uploading | BackupState::Verifying, task))
                 if backup.state == BackupState::Deleting =>

@@ -6,7 +6,7 @@ use croner::Cron;
 use croner::parser::CronParser;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
-use model::{Calendar, UnixMillis, WallTime};
+use model::{Calendar, RunningTime, WallTime};
 
 /// Maximum expression length, in bytes.
 const MAX_EXPRESSION_LEN: usize = 200;
@@ -46,7 +46,7 @@ impl Schedule {
         };
         let schedule =
             Self { cron, zone: zone.map_or(Ok(TimeZone::UTC), named)?, calendar: Calendar::default() };
-        match schedule.next(UnixMillis(0)) {
+        match schedule.next(RunningTime(0)) {
             Some(_) => Ok(schedule),
             None => Err(InvalidSchedule::Expression("it matches no date".to_owned())),
         }
@@ -59,19 +59,19 @@ impl Schedule {
     }
 
     /// The first occurrence after a time. One that fell into downtime is due at its end.
-    pub fn next(&self, after: UnixMillis) -> Option<UnixMillis> {
+    pub fn next(&self, after: RunningTime) -> Option<RunningTime> {
         self.occurrence(after).map(|(at, _)| at)
     }
 
     /// If there are occurrences after `last` and up to `now`, how late the latest one is.
-    pub fn lateness(&self, last: UnixMillis, now: UnixMillis) -> Option<Duration> {
+    pub fn lateness(&self, last: RunningTime, now: RunningTime) -> Option<Duration> {
         let (_, first) = self.occurrence(last).filter(|(at, _)| *at <= now)?;
         let now = self.calendar.to_wall(now);
         let latest = self.cron.find_previous_occurrence(&self.local(now)?, true).ok().map(|it| millis(&it));
         Some(now.since(latest.filter(|it| *it <= now).map_or(first, |it| it.max(first))))
     }
 
-    fn occurrence(&self, after: UnixMillis) -> Option<(UnixMillis, WallTime)> {
+    fn occurrence(&self, after: RunningTime) -> Option<(RunningTime, WallTime)> {
         let mut last = self.calendar.to_wall(after);
         self.calendar.periods_from(after).find_map(|period| {
             let start = period.to_wall(period.start.max(after));
@@ -107,14 +107,14 @@ fn millis(at: &ZonedDateTime) -> WallTime {
 mod tests {
     use super::*;
 
-    fn at(text: &str) -> UnixMillis {
-        UnixMillis(text.parse::<Timestamp>().unwrap().as_millisecond())
+    fn at(text: &str) -> RunningTime {
+        RunningTime(text.parse::<Timestamp>().unwrap().as_millisecond())
     }
 
     /// The runs of a scheduler that wakes up every minute.
-    fn runs(schedule: &Schedule, from: &str, hours: i64) -> Vec<UnixMillis> {
+    fn runs(schedule: &Schedule, from: &str, hours: i64) -> Vec<RunningTime> {
         let (mut last, mut runs) = (at(from), Vec::new());
-        for now in (1..=hours * 60).map(|minute| UnixMillis(at(from).0 + minute * 60_000)) {
+        for now in (1..=hours * 60).map(|minute| RunningTime(at(from).0 + minute * 60_000)) {
             if let Some(lateness) = schedule.lateness(last, now) {
                 runs.push(now.before(lateness));
                 last = now;

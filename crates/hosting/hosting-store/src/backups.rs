@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::UnixMillis;
+use model::RunningTime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::audit;
@@ -128,7 +128,7 @@ impl Store {
         record: R,
         writes: Vec<TaskWrite>,
         entry: Option<AuditEntry>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             put(db.conn, &record)?;

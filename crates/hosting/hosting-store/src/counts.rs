@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use host_proto::id::{HostId, ProjectId, ServiceId};
 use hosting_model::hosting::{Deployment, DeploymentId, ProjectSnapshot};
-use model::UnixMillis;
+use model::RunningTime;
 use store::error::StoreError;
 use store::sql::{Connection, Row};
 use store::writer::Durability;
@@ -64,7 +64,7 @@ impl Store {
     pub async fn latest_deployments(
         &self,
         projects: Vec<ProjectId>,
-        since: UnixMillis,
+        since: RunningTime,
     ) -> Result<Vec<Vec<Deployment>>, StoreError> {
         self.read_cached(move |view| {
             let mut found = Vec::new();

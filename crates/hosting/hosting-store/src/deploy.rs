@@ -6,7 +6,7 @@ use hosting_model::hosting::{
     DataSteps, Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Project, Release,
     Service,
 };
-use model::UnixMillis;
+use model::RunningTime;
 use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
@@ -40,7 +40,7 @@ pub struct NewDeployment {
     pub data: DataSteps,
     pub created_by: String,
     pub message: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 impl Store {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use host_proto::id::{FileId, ProjectId};
 use hosting_model::hosting::{FileKind, FileVersion, RegistryCredential};
-use model::UnixMillis;
+use model::RunningTime;
 use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
@@ -35,7 +35,7 @@ pub struct NewFile {
     /// The sealed content.
     pub sealed: SealedSecret,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 impl Store {
@@ -111,7 +111,7 @@ impl Store {
         project: ProjectId,
         kind: FileKind,
         name: String,
-        now: UnixMillis,
+        now: RunningTime,
         entry: AuditEntry,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
@@ -208,7 +208,7 @@ impl Store {
         &self,
         id: ProjectId,
         name: String,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<ProjectId, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute(

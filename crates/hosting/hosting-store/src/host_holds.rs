@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use host_proto::id::{HostId, ReplicaId};
-use model::UnixMillis;
+use model::RunningTime;
 use store::error::StoreError;
 use store::sql::Row;
 use store::value::optional_millis;
@@ -17,7 +17,7 @@ use crate::Store;
 pub struct HostHold {
     pub host_id: HostId,
     /// `None` if an operator made it adopt.
-    pub since: Option<UnixMillis>,
+    pub since: Option<RunningTime>,
     /// Whether a person has decided that it keeps what it runs.
     pub discarded: bool,
     /// The replicas that the database had on the host when it fell behind.
@@ -47,7 +47,7 @@ impl Store {
     }
 
     /// Records what the database has on one or all hosts, before they begin to adopt. Durable.
-    pub async fn hold_hosts(&self, host: Option<HostId>, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn hold_hosts(&self, host: Option<HostId>, now: RunningTime) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let text = |row: &Row<'_>| Ok(row.get::<_, String>(0)?);
             let mut select = db.conn.prepare_cached("SELECT id FROM host WHERE id = ?1 OR ?1 IS NULL")?;
@@ -73,7 +73,7 @@ impl Store {
     }
 
     /// Records that an adopting host keeps what it runs. Durable.
-    pub async fn discard_host_hold(&self, host: HostId, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn discard_host_hold(&self, host: HostId, now: RunningTime) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute(
                 "INSERT INTO host_hold (host_id, since, discarded, replicas, deployments) VALUES (?1, ?2, 1, '[]', '[]')

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::{Host, HostMode};
 use model::scope::ScopedLabels;
-use model::{Labels, Scope, UnixMillis};
+use model::{Labels, RunningTime, Scope};
 use serde_json::{Value, json};
 use store::audit;
 use store::audit::AuditEntry;
@@ -203,7 +203,7 @@ impl Store {
     }
 
     /// Records hosts' last contact times. May be lost in a crash.
-    pub async fn set_hosts_last_seen(&self, last_seen: Vec<(HostId, UnixMillis)>) -> Result<(), StoreError> {
+    pub async fn set_hosts_last_seen(&self, last_seen: Vec<(HostId, RunningTime)>) -> Result<(), StoreError> {
         self.write(Durability::WriteBehind, last_seen.len(), move |db| {
             let mut update = db.conn.prepare_cached("UPDATE host SET last_seen = ?2 WHERE id = ?1")?;
             for (id, at) in &last_seen {

@@ -2,7 +2,7 @@
 
 use host_proto::id::ProjectId;
 use hosting_model::service::image_update::Check;
-use model::UnixMillis;
+use model::RunningTime;
 use store::error::StoreError;
 use store::writer::Durability;
 
@@ -19,7 +19,7 @@ impl Store {
                 Ok(Check {
                     image: row.get(0)?,
                     result: digest.ok_or(error.unwrap_or_default()),
-                    at: UnixMillis(row.get(3)?),
+                    at: RunningTime(row.get(3)?),
                 })
             })
         })

@@ -7,7 +7,7 @@ use host_proto::desired::Domain;
 use host_proto::id::{CertificateId, ProjectId, ServiceId};
 use hosting_model::hosting::Service;
 use hosting_model::hosting::ingress::{Certificate, DnsProvider, Domains, Order, Rules, Settings, TxtRecord};
-use model::UnixMillis;
+use model::RunningTime;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -73,7 +73,7 @@ pub enum IngressWrite {
     /// Replaces the rules of a name and path. Empty ones are not stored.
     Rules(Rules),
     /// Replaces or removes the DNS provider's secret.
-    DnsSecret(Option<SealedSecret>, UnixMillis),
+    DnsSecret(Option<SealedSecret>, RunningTime),
     /// Adds a TXT record, unless it is known.
     AddTxtRecord(TxtRecord),
     /// Removes a TXT record.

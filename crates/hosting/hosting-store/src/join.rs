@@ -8,7 +8,7 @@ use host_proto::join::JoinError;
 use host_proto::message::Facts;
 use host_proto::server::join::{JoinCandidate, JoinDecision, Machine, TokenRecord, decide};
 use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Subnet};
-use model::{Labels, TokenHash, UnixMillis, WallTime};
+use model::{Labels, RunningTime, TokenHash, WallTime};
 use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
@@ -32,7 +32,7 @@ pub struct NewJoinToken {
     /// The host that the machine replaces (R3).
     pub for_host: Option<HostId>,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     pub expires_at: WallTime,
 }
 
@@ -57,7 +57,7 @@ pub struct JoinAttempt {
     pub host_token: TokenHash,
     /// The subnet for mesh addresses.
     pub mesh: Subnet,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// The result of a join.
@@ -115,7 +115,7 @@ impl Store {
     pub async fn revoke_join_token(
         &self,
         id: JoinTokenId,
-        now: UnixMillis,
+        now: RunningTime,
         entry: AuditEntry,
     ) -> Result<Option<JoinToken>, StoreError> {
         self.write(Durability::Durable, 1, move |db| {

@@ -4,7 +4,7 @@ use host_proto::id::HostId;
 use host_proto::message::{DockerFacts, Facts};
 use host_proto::server::Ratchet;
 use hosting_model::hosting::Host;
-use model::{TokenHash, UnixMillis};
+use model::{RunningTime, TokenHash};
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension};
 use store::value::{millis, signed};
@@ -18,7 +18,7 @@ use crate::Store;
 pub struct HostLink {
     pub host: Host,
     /// When its token was created; tokens are rotated by age (TOKEN-1).
-    pub token_created_at: UnixMillis,
+    pub token_created_at: RunningTime,
     /// Boot ID of its last session; empty if it never connected.
     pub boot_id: String,
     /// Hashes of its session secrets (R12).
@@ -35,7 +35,7 @@ pub struct HostSession {
     /// The facts that it reported.
     pub facts: Facts,
     pub agent_version: String,
-    pub at: UnixMillis,
+    pub at: RunningTime,
 }
 
 impl Store {
@@ -43,7 +43,7 @@ impl Store {
     pub async fn host_of_token(
         &self,
         token: TokenHash,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Option<HostLink>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT t.host_id, t.created_at, h.boot_id, h.ratchet FROM host_token t
@@ -69,7 +69,7 @@ impl Store {
         &self,
         id: HostId,
         token: TokenHash,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             // Drop earlier offers that were never confirmed.
@@ -92,8 +92,8 @@ impl Store {
         &self,
         id: HostId,
         token: TokenHash,
-        now: UnixMillis,
-        old_until: UnixMillis,
+        now: RunningTime,
+        old_until: RunningTime,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let confirmed = db.conn.execute(

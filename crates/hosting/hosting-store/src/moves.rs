@@ -2,7 +2,7 @@
 
 use host_proto::id::ProjectId;
 use hosting_model::states::RestoreState;
-use model::UnixMillis;
+use model::RunningTime;
 use serde::Deserialize;
 use store::audit::{self, AuditEntry};
 use store::error::StoreError;
@@ -59,7 +59,7 @@ impl Store {
         expected: Expected,
         writes: Vec<ProjectWrite>,
         entry: Option<AuditEntry>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, writes.len() + 1, move |db| {
             steps::apply_all(db, &project, &expected, &writes, now)?;

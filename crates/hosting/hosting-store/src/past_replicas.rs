@@ -2,7 +2,7 @@
 //! later project of the same name has none of them.
 
 use host_proto::id::{HostId, ProjectId, ReleaseId, ReplicaId};
-use model::UnixMillis;
+use model::RunningTime;
 use store::error::StoreError;
 use store::sql::{Connection, Row};
 use store::value::millis;
@@ -22,7 +22,7 @@ pub struct PastReplica {
     pub release_id: ReleaseId,
     pub release_number: u32,
     /// When it was removed, or passed to another release.
-    pub ended_at: UnixMillis,
+    pub ended_at: RunningTime,
 }
 
 impl Store {
@@ -52,7 +52,7 @@ impl Store {
 }
 
 /// Records a replica before it loses its release. The output of a job run is stored with its task instead.
-pub(super) fn record(conn: &Connection, replica: &ReplicaId, now: UnixMillis) -> Result<(), StoreError> {
+pub(super) fn record(conn: &Connection, replica: &ReplicaId, now: RunningTime) -> Result<(), StoreError> {
     let sql = "INSERT INTO past_replica (id, release_id, project_id, host_id, service, number, release_number, ended_at)
                SELECT r.id, r.release_id, r.project_id, r.host_id, s.name, r.number, l.number, CAST(?2 AS BIGINT)
                FROM replica r JOIN service s ON s.id = r.service_id JOIN service_release l ON l.id = r.release_id

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use host_proto::id::{HostId, ProjectId, ReplicaId};
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::lineage::Lineage;
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 use serde::{Deserialize, Serialize};
 use store::audit::{self, AuditEntry};
 use store::error::StoreError;
@@ -46,7 +46,7 @@ pub struct ProjectRecord {
     pub lineage: Lineage,
     /// Both clocks when it was written.
     #[serde(default)]
-    pub written_at: (UnixMillis, WallTime),
+    pub written_at: (RunningTime, WallTime),
     pub content: Content,
 }
 
@@ -59,7 +59,7 @@ pub struct Import {
     pub expected: Content,
     /// The hosts that follow the database. The import fails if it would change their containers.
     pub following: BTreeSet<HostId>,
-    pub at: UnixMillis,
+    pub at: RunningTime,
 }
 
 impl Store {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use host_proto::id::ProjectId;
 use hosting_model::hosting::DeploymentId;
-use model::UnixMillis;
+use model::RunningTime;
 use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
@@ -52,7 +52,7 @@ pub struct Variable {
     pub name: String,
     pub value: String,
     pub updated_by: String,
-    pub updated_at: UnixMillis,
+    pub updated_at: RunningTime,
 }
 
 /// Selects the current source: those that took effect first, then the newest.

@@ -9,7 +9,7 @@ use hosting_model::hosting::{
     NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service, VolumePlacement, Watch,
 };
 use hosting_model::service::{NetworkSpec, ServiceSpec, SharedResources};
-use model::UnixMillis;
+use model::RunningTime;
 use store::error::StoreError;
 use store::sql::{Connection, Row};
 use store::value::{millis, optional_millis, unsigned};
@@ -204,7 +204,7 @@ impl Store {
     pub async fn watched_deployments(
         &self,
         project: ProjectId,
-        after: UnixMillis,
+        after: RunningTime,
     ) -> Result<(Vec<Deployment>, Vec<Release>), StoreError> {
         let vault = self.vault();
         self.read_snapshot(move |reader| {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use catalog::{Catalog, CatalogManifest, Garbage, ImageUse, ManifestKey, RetentionPolicy};
 use hosting_model::service::image::DEFAULT_REGISTRY;
-use model::UnixMillis;
+use model::RunningTime;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -56,7 +56,7 @@ const RESOLVE: &str = "SELECT digest, media_type, content FROM registry_manifest
 
 impl Store {
     /// Records a file of the blob store as a layer. Durable.
-    pub async fn put_layer(&self, digest: String, size: u64, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn put_layer(&self, digest: String, size: u64, now: RunningTime) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "INSERT INTO registry_blob VALUES (?1, ?2, ?3) ON CONFLICT (digest) DO UPDATE SET touched_at = ?3";
             Ok(db.conn.execute(sql, (&digest, signed(size), now.0)).map(drop)?)
@@ -77,7 +77,7 @@ impl Store {
 
     /// Like `has_layer`, but also marks the layer as just uploaded, so that it survives garbage collection during a
     /// push that skips it.
-    pub async fn touch_layer(&self, digest: String, now: UnixMillis) -> Result<bool, StoreError> {
+    pub async fn touch_layer(&self, digest: String, now: RunningTime) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             Ok(db
                 .conn
@@ -92,7 +92,7 @@ impl Store {
         &self,
         repository: String,
         digest: String,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "UPDATE registry_manifest SET touched_at = ?3 WHERE repository = ?1 AND digest = ?2";

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use host_proto::desired::Domain;
 use host_proto::id::{FileId, HostId, ProjectId, ServiceId};
 use hosting_model::hosting::{Effect, FileKind, ProjectSnapshot, Release};
-use model::UnixMillis;
+use model::RunningTime;
 use store::error::StoreError;
 use store::secrets::SealedSecret;
 use store::sql::{Connection, Row};
@@ -104,7 +104,7 @@ impl Store {
         &self,
         project: ProjectId,
         effects: Vec<Effect>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute("UPDATE project SET version = version + 1 WHERE id = ?1", [project.as_str()])?;
@@ -141,7 +141,7 @@ impl Store {
         &self,
         sent: ProjectSnapshot,
         domains: Vec<(ServiceId, Domain)>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         let vault = self.vault();
         self.write(Durability::Durable, 4, move |db| {
@@ -278,7 +278,7 @@ pub(super) fn keep_uploads(conn: &Connection, release: &Release) -> Result<(), S
     Ok(())
 }
 
-fn revert_placements(db: &mut Db<'_>, sent: &ProjectSnapshot, now: UnixMillis) -> Result<(), StoreError> {
+fn revert_placements(db: &mut Db<'_>, sent: &ProjectSnapshot, now: RunningTime) -> Result<(), StoreError> {
     let id = &sent.project.id;
     db.conn.execute("UPDATE volume_place SET doomed = 0 WHERE project_id = ?1", [id.as_str()])?;
     db.conn.execute("DELETE FROM replica WHERE project_id = ?1", [id.as_str()])?;

@@ -10,7 +10,7 @@ use hosting_model::hosting::{
     DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, Replica, ReplicaHistory,
     VolumePlacement, Watch,
 };
-use model::UnixMillis;
+use model::RunningTime;
 use store::audit::{AuditEntry, record};
 use store::error::StoreError;
 use store::version::Expected;
@@ -103,7 +103,7 @@ impl ProjectWrite {
 pub struct TimedReport {
     pub report: ReplicaReport,
     /// When the state and health last changed.
-    pub since: UnixMillis,
+    pub since: RunningTime,
 }
 
 impl Store {
@@ -114,7 +114,7 @@ impl Store {
         expected: Expected,
         writes: Vec<ProjectWrite>,
         entries: Vec<AuditEntry>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, writes.len(), move |db| {
             apply_all(db, &project, &expected, &writes, now)?;
@@ -166,7 +166,7 @@ impl Store {
         &self,
         host: HostId,
         ids: Vec<ReplicaId>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<BTreeSet<ProjectId>, StoreError> {
         self.write(Durability::Durable, ids.len(), move |db| {
             let mut delete = db.conn.prepare_cached(
@@ -243,7 +243,7 @@ pub(super) fn apply_all(
     project: &ProjectId,
     expected: &Expected,
     writes: &[ProjectWrite],
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     let sql = "UPDATE project SET version = version + 1 WHERE id = ?1 RETURNING version - 1";
     let mut update = db.conn.prepare_cached(sql)?;
@@ -256,7 +256,7 @@ pub(super) fn apply(
     db: &mut Db<'_>,
     project: &ProjectId,
     write: &ProjectWrite,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     match write {
         ProjectWrite::PutNetwork(placement) => insert_network(db, placement)?,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use host_proto::id::{HostId, ProjectId, ServiceId, TaskId};
 use host_proto::task::{BUILT_IN_REGISTRY, MAX_LOG, Outcome, TaskLog};
 use hosting_model::hosting::{Task, TaskKind};
-use model::UnixMillis;
+use model::RunningTime;
 use rusqlite::types::Value;
 use store::audit;
 use store::audit::AuditEntry;
@@ -67,13 +67,13 @@ pub struct TaskFilter {
     /// Only those that have not ended.
     pub unfinished: bool,
     /// Only those that had not ended by this time.
-    pub active_since: Option<UnixMillis>,
+    pub active_since: Option<RunningTime>,
     /// At most this many.
     pub limit: Option<u32>,
 }
 
 /// The schedule and last evaluation time of each cron job, by service and job name.
-pub type ScheduleCursors = BTreeMap<(ServiceId, String), (String, UnixMillis)>;
+pub type ScheduleCursors = BTreeMap<(ServiceId, String), (String, RunningTime)>;
 
 impl TaskFilter {
     /// Times and IDs are parameters, because each different text stays in the cache of prepared statements.
@@ -109,7 +109,7 @@ impl Store {
         &self,
         writes: Vec<TaskWrite>,
         entries: Vec<AuditEntry>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, writes.len(), move |db| {
             writes.iter().try_for_each(|write| apply(db, write, now))?;
@@ -207,14 +207,14 @@ impl Store {
     }
 
     /// Deletes tasks that ended before a time.
-    pub async fn expire_tasks(&self, before: UnixMillis) -> Result<usize, StoreError> {
+    pub async fn expire_tasks(&self, before: RunningTime) -> Result<usize, StoreError> {
         let sql = "DELETE FROM task WHERE finished_at < $1";
         self.write(Durability::WriteBehind, 1, move |db| Ok(db.conn.execute(sql, [before.0])?)).await
     }
 }
 
 /// Applies one change inside a transaction.
-pub(crate) fn apply(db: &Db<'_>, write: &TaskWrite, now: UnixMillis) -> Result<(), StoreError> {
+pub(crate) fn apply(db: &Db<'_>, write: &TaskWrite, now: RunningTime) -> Result<(), StoreError> {
     let conn = db.conn;
     match write {
         TaskWrite::Create(task) => insert(db, task)?,
@@ -276,7 +276,7 @@ fn insert(db: &Db<'_>, task: &Task) -> Result<(), StoreError> {
 }
 
 /// Skipped runs have a separate history, so that they do not evict the run that they overlapped.
-fn finish(db: &Db<'_>, id: &TaskId, outcome: &Outcome, now: UnixMillis) -> Result<(), StoreError> {
+fn finish(db: &Db<'_>, id: &TaskId, outcome: &Outcome, now: RunningTime) -> Result<(), StoreError> {
     let sql =
         "UPDATE task SET finished_at = $1, outcome = $2, cancelling = FALSE, key_id = NULL, request = NULL
                WHERE id = $3 AND finished_at IS NULL";
@@ -316,7 +316,7 @@ mod tests {
 
     #[test]
     fn polling_for_active_tasks_uses_one_statement() {
-        let query = |at| TaskFilter { active_since: Some(UnixMillis(at)), ..TaskFilter::default() }.query();
+        let query = |at| TaskFilter { active_since: Some(RunningTime(at)), ..TaskFilter::default() }.query();
         assert_eq!(query(1).0, query(2).0);
         assert_eq!(query(2).1, [Value::Integer(2)]);
     }

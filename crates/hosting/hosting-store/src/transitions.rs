@@ -4,7 +4,7 @@ use host_proto::id::ServiceId;
 use hosting_model::hosting::copy::is_copy;
 use hosting_model::hosting::{DeploymentId, DeploymentState, WATCH_PERIOD};
 use hosting_model::service::canary::{Stage, StageState};
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::event::Event;
 use store::error::StoreError;
 use store::outbox::enqueue_event;
@@ -18,7 +18,7 @@ pub(super) fn advance(
     id: DeploymentId,
     state: DeploymentState,
     reason: Option<&str>,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     use DeploymentState::{Done, Failed, RollingBack, Running};
     let sql = "SELECT d.state, d.reason, d.finished_at, p.name FROM deployment d
@@ -91,7 +91,7 @@ pub(super) fn raise_approval_request(
     id: DeploymentId,
     service: &ServiceId,
     stages: &[Stage],
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     let waiting = |stages: &[Stage]| stages.iter().position(|it| it.state == StageState::AwaitingApproval);
     let Some(index) = waiting(stages) else { return Ok(()) };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use host_proto::id::{HostId, ProjectId, VolumeId};
 use hosting_model::hosting::VolumePlacement;
 use hosting_model::service::VolumeSpec;
-use model::UnixMillis;
+use model::RunningTime;
 pub use projects::TrashedProject;
 pub(super) use projects::{LIVE, drop_if_running, is_hidden, remove_project, restore_project, trash_project};
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ pub struct TrashedBackup {
     pub size: Option<u64>,
     /// Whether its file is on the server's disk.
     pub is_local: bool,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// What an entry holds.
@@ -82,10 +82,10 @@ pub struct Entry {
     pub project_id: Option<ProjectId>,
     pub item: Item,
     pub deletion: Deletion,
-    pub deleted_at: UnixMillis,
+    pub deleted_at: RunningTime,
     /// [`store::history::lost_at`] when it was stored.
     #[serde(default)]
-    pub lost_at: Option<UnixMillis>,
+    pub lost_at: Option<RunningTime>,
     /// How long it has been in the trash while a server was running.
     #[serde(skip)]
     pub age: Duration,
@@ -95,7 +95,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub fn new(id: &str, project: &str, item: Item, deletion: Deletion, now: UnixMillis) -> Self {
+    pub fn new(id: &str, project: &str, item: Item, deletion: Deletion, now: RunningTime) -> Self {
         Self {
             id: id.to_owned(),
             project: project.to_owned(),
@@ -225,7 +225,7 @@ pub(super) fn trash_volume(
     conn: &Connection,
     id: &VolumeId,
     deletion: &Deletion,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     let sql = "SELECT v.id, v.project_id, v.host_id, v.spec, v.doomed, v.created_at, p.name
                FROM volume_place v JOIN project p ON p.id = v.project_id WHERE v.id = ?1";
@@ -245,7 +245,7 @@ pub(super) fn release_volume(
     conn: &Connection,
     id: &VolumeId,
     is_scratch: bool,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     trash_volume(conn, id, &Deletion::default(), now)?;
     conn.execute("DELETE FROM volume_place WHERE id = ?1", [id.as_str()])?;

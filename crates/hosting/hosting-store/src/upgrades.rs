@@ -2,7 +2,7 @@
 
 use host_proto::id::HostId;
 use host_proto::upgrade::UpgradePhase;
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 use store::audit;
 use store::audit::AuditEntry;
@@ -24,9 +24,9 @@ pub struct Upgrade {
     /// Whether it was cancelled, so that no further host is upgraded.
     pub cancelled: bool,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When its last host finished.
-    pub finished_at: Option<UnixMillis>,
+    pub finished_at: Option<RunningTime>,
 }
 
 /// An upgrade's settings and progress.
@@ -121,7 +121,7 @@ impl Store {
     }
 
     /// Deletes the records of older binaries, unless an upgrade is running. Returns the count.
-    pub async fn expire_agent_binaries(&self, before: UnixMillis) -> Result<usize, StoreError> {
+    pub async fn expire_agent_binaries(&self, before: RunningTime) -> Result<usize, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "DELETE FROM agent_binary WHERE uploaded_at < $1
                        AND NOT EXISTS (SELECT 1 FROM host_upgrade WHERE finished_at IS NULL)";
@@ -195,7 +195,7 @@ fn upgrade(row: &Row<'_>) -> Result<Upgrade, StoreError> {
         plan: json::read(row, 1, "upgrade")?,
         cancelled: row.get(2)?,
         created_by: row.get(3)?,
-        created_at: UnixMillis(row.get(4)?),
-        finished_at: row.get::<_, Option<i64>>(5)?.map(UnixMillis),
+        created_at: RunningTime(row.get(4)?),
+        finished_at: row.get::<_, Option<i64>>(5)?.map(RunningTime),
     })
 }

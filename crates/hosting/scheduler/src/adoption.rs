@@ -10,7 +10,7 @@ use host_proto::desired::Takeover;
 use host_proto::report::{ItemState, ReplicaState};
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, VolumePlacement};
 use hosting_model::service::{MountSource, bind};
-use model::UnixMillis;
+use model::RunningTime;
 pub use plan::{AdoptionPlan, Request, plan};
 
 use crate::desired::engine_volume_name;
@@ -73,7 +73,7 @@ fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
 }
 
 /// Whether the original containers have stopped, so that replicas can start.
-pub(crate) fn stopped(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Progress {
+pub(crate) fn stopped(snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) -> Progress {
     let Some((takeover, view)) = pending(snapshot).zip(adopted_host_view(snapshot, hosts)) else {
         return Progress::Done;
     };

@@ -11,7 +11,7 @@ use hosting_model::hosting::{
     DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Release, Replica,
 };
 use hosting_model::service::canary::{CanarySpec, LowTraffic, Stage, StageState};
-use model::UnixMillis;
+use model::RunningTime;
 use model::stages::Approval;
 
 use self::gate::Finding;
@@ -73,7 +73,7 @@ impl<'a> Canary<'a> {
     }
 
     /// Returns the state that the current stage should have, or the reason why it fails.
-    fn decide(&self, traffic: &Comparison, now: UnixMillis) -> Result<StageState, String> {
+    fn decide(&self, traffic: &Comparison, now: RunningTime) -> Result<StageState, String> {
         let (stage, spec) = (self.stage(), self.spec);
         let Some(started) = stage.started_at else {
             let is_ready = |it| evaluate(it, self.release, now) == Verdict::Ready;
@@ -120,7 +120,7 @@ impl<'a> Canary<'a> {
     }
 
     /// Records a new state. The next stage starts as this one passes, so that no gap moves sticky clients back.
-    fn change(&self, state: StageState, traffic: Comparison, now: UnixMillis) -> Change {
+    fn change(&self, state: StageState, traffic: Comparison, now: RunningTime) -> Change {
         let mut stages = self.item.canary.clone();
         let stage = &mut stages[self.index];
         stage.state = state;
@@ -141,7 +141,7 @@ impl<'a> Canary<'a> {
 pub fn advance(
     step: &mut Step,
     snapshot: &ProjectSnapshot,
-    now: UnixMillis,
+    now: RunningTime,
     traffic: impl Fn(&str) -> (Comparison, bool),
 ) {
     if step.changes.iter().any(|it| matches!(it, Change::Deployment { .. })) {

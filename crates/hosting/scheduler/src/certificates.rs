@@ -7,7 +7,7 @@ use host_proto::desired::Domain;
 use host_proto::id::{CertificateId, HostId};
 use host_proto::message::CertFailure;
 use hosting_model::hosting::ingress::{Certificate, DnsProvider, LETS_ENCRYPT, Order};
-use model::{Calendar, UnixMillis, WallTime};
+use model::{Calendar, RunningTime, WallTime};
 
 /// Maximum number of concurrent attempts.
 const MAX_CONCURRENT_ATTEMPTS: usize = 8;
@@ -123,7 +123,7 @@ pub fn failed(
     code: CertFailure,
     error: &str,
     retry_after: Duration,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Order {
     let mut order = Order { attempt: None, error: Some(error.to_owned()), ..order.clone() };
     if matches!(code, CertFailure::DnsMismatch | CertFailure::Unreachable) {
@@ -144,7 +144,7 @@ pub fn failed(
 
 impl CertificateInputs<'_> {
     /// Returns the changes to store.
-    pub fn decide(&self, now: UnixMillis) -> Vec<Decision> {
+    pub fn decide(&self, now: RunningTime) -> Vec<Decision> {
         let mut decisions: Vec<_> = self.orders.iter().filter_map(|order| self.review(order, now)).collect();
         let served = |it: &Certificate| self.names.iter().any(|name| it.covers(name));
         let expired = self.certificates.iter().filter(|it| {
@@ -169,20 +169,20 @@ impl CertificateInputs<'_> {
     }
 
     /// The next moment at which time alone changes a decision.
-    pub fn next_deadline(&self, now: UnixMillis) -> Option<UnixMillis> {
+    pub fn next_deadline(&self, now: RunningTime) -> Option<RunningTime> {
         let renewals = self.certificates.iter().flat_map(|it| [renew_at(it, self.directory), it.not_after]);
         let renewals = renewals.map(|at| now.after(at.since(self.calendar.to_wall(now))));
         renewals.chain(self.orders.iter().map(|it| it.due_at)).filter(|at| *at > now).min()
     }
 
-    fn needs_order(&self, name: &str, now: UnixMillis) -> bool {
+    fn needs_order(&self, name: &str, now: RunningTime) -> bool {
         let now = self.calendar.to_wall(now);
         self.names.contains(name)
             && unobtainable(name, self.directory, self.dns).is_none()
             && best(self.certificates, name, now).is_none_or(|it| renew_at(it, self.directory) <= now)
     }
 
-    fn review(&self, order: &Order, now: UnixMillis) -> Option<Decision> {
+    fn review(&self, order: &Order, now: RunningTime) -> Option<Decision> {
         match &order.attempt {
             Some((_, host)) if !self.hosts.contains(host) => {
                 Some(Decision::Update(Order { attempt: None, due_at: now, ..order.clone() }))

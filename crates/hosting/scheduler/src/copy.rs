@@ -231,7 +231,7 @@ impl Blueprint {
 }
 
 /// Describes a service of a copy that should work and does not.
-pub fn trouble(snapshot: &ProjectSnapshot, since: model::UnixMillis) -> Option<String> {
+pub fn trouble(snapshot: &ProjectSnapshot, since: model::RunningTime) -> Option<String> {
     let is_steady = |it: &Replica| snapshot.is_working(it) && it.last_restart().is_none_or(|at| at < since);
     let mut services = snapshot.services.iter().filter(|it| snapshot.desired(it).count > 0);
     let service = services.find(|it| !snapshot.replicas_of(&it.id).any(is_steady))?;

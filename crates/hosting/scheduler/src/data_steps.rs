@@ -11,7 +11,7 @@ use host_proto::report::ReplicaState;
 use hosting_model::hosting::{
     DataStage, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica,
 };
-use model::UnixMillis;
+use model::RunningTime;
 pub use plan::{DataInputs, DataPlan, plan, reload_of};
 
 use crate::mobility::uses;
@@ -39,7 +39,7 @@ pub fn isolated_replica<'a>(
     snapshot: &'a ProjectSnapshot,
     service: &str,
     host: &HostId,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<Option<&'a Replica>, String> {
     let mut replicas = snapshot.service(service).into_iter().flat_map(|it| snapshot.replicas_of(&it.id));
     let replica = replicas.find(|it| it.host_id == *host && it.is_active());
@@ -120,7 +120,7 @@ pub fn revertible_items(snapshot: &ProjectSnapshot) -> Vec<DeploymentItem> {
 /// Runs `decide` for a project, and withholds the changes that its deployment's data steps do not allow.
 pub(crate) fn restrain(
     snapshot: &ProjectSnapshot,
-    now: UnixMillis,
+    now: RunningTime,
     decide: impl Fn(&ProjectSnapshot) -> Step,
 ) -> Step {
     let Some(deployment) = &snapshot.deployment else { return decide(snapshot) };

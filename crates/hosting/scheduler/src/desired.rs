@@ -23,7 +23,7 @@ use hosting_model::hosting::{
     VolumePlacement,
 };
 use hosting_model::service::bind;
-use model::UnixMillis;
+use model::RunningTime;
 pub use routes::{route_of, routes_of};
 
 use self::part::Part;
@@ -182,9 +182,9 @@ pub(crate) fn probe(
         host_id: host.id.clone(),
         number: hosting_model::service::MAX_REPLICAS,
         phase: Phase::Preparing,
-        phase_since: UnixMillis(0),
+        phase_since: RunningTime(0),
         addresses: release.spec.shared.networks.iter().map(|_| address()).collect(),
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
         report: None,
         reported_since: None,
         history: Default::default(),

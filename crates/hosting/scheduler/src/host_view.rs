@@ -8,7 +8,7 @@ use host_proto::inventory::Inventory;
 use host_proto::message::OrphanedVolume;
 use host_proto::report::ItemResult;
 use hosting_model::hosting::{Host, Replica};
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::blocks::HostSubnets;
 
@@ -41,7 +41,7 @@ impl Presence {
 pub type Routes = BTreeMap<RouteId, BTreeSet<ReplicaId>>;
 
 /// Replicas that a host's DNS and routes no longer point to, with the time at which the host confirmed it.
-pub type Drained = BTreeMap<ReplicaId, UnixMillis>;
+pub type Drained = BTreeMap<ReplicaId, RunningTime>;
 
 /// A host's networks that have no external access.
 pub type IsolatedNetworks = BTreeSet<NetworkId>;
@@ -92,6 +92,6 @@ pub(crate) fn offline_host<'a>(hosts: &'a [HostView], replica: &Replica) -> Opti
 }
 
 /// Returns the milliseconds elapsed since `then`, or 0 if it is in the future.
-pub(crate) fn age_ms(now: UnixMillis, then: UnixMillis) -> u64 {
+pub(crate) fn age_ms(now: RunningTime, then: RunningTime) -> u64 {
     u64::try_from(now.0.saturating_sub(then.0)).unwrap_or(0)
 }

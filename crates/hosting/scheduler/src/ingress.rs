@@ -11,7 +11,7 @@ use host_proto::desired::{
 };
 use hosting_model::hosting::ingress::{Claim, Domains};
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Replica};
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::canary::Canary;
 use crate::step::{Change, Step};
@@ -111,7 +111,7 @@ pub fn hairpin_rule(network: &Network, ingress: &Ingress) -> Option<FirewallRule
 pub fn hold_stops(
     step: &mut Step,
     snapshot: &ProjectSnapshot,
-    now: UnixMillis,
+    now: RunningTime,
     used_by: impl Fn(&Replica) -> Option<String>,
 ) {
     for replica in snapshot.replicas.iter().filter(|it| it.phase == Phase::Draining) {

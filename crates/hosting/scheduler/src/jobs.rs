@@ -11,7 +11,7 @@ use hosting_model::hosting::{
     TaskKind,
 };
 use hosting_model::service::{JobSpec, Overlap, Scale};
-use model::{Calendar, UnixMillis};
+use model::{Calendar, RunningTime};
 
 use crate::host_view::{HostView, offline_host};
 use crate::readiness::{Verdict, evaluate_prepared};
@@ -29,7 +29,7 @@ pub struct JobInputs<'a> {
     /// The project's unfinished runs, and the pre-deploy runs of its deployment's releases.
     pub runs: &'a [Task],
     /// For each service and cron job: the schedule, and until when it has been evaluated.
-    pub cursors: &'a BTreeMap<(ServiceId, String), (String, UnixMillis)>,
+    pub cursors: &'a BTreeMap<(ServiceId, String), (String, RunningTime)>,
     /// Releases that were deployed successfully before. A rollback to one runs no pre-deploy job.
     pub deployed: &'a BTreeSet<ReleaseId>,
     /// The hosts that can run jobs. Needed only while a run is queued.
@@ -37,7 +37,7 @@ pub struct JobInputs<'a> {
     /// Whether the database has lost changes, so that a cron job may have run already, or been removed.
     pub is_frozen: bool,
     pub calendar: &'a Calendar,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// A change to a project's jobs.
@@ -82,11 +82,11 @@ pub struct JobStep {
     /// Why the deployment may not begin. It rolls back.
     pub refusal: Option<String>,
     /// Latest time at which to reconcile again.
-    pub requeue_at: Option<UnixMillis>,
+    pub requeue_at: Option<RunningTime>,
 }
 
 impl JobStep {
-    fn requeue_by(&mut self, at: UnixMillis) {
+    fn requeue_by(&mut self, at: RunningTime) {
         self.requeue_at = Some(self.requeue_at.map_or(at, |it| it.min(at)));
     }
 }
@@ -381,11 +381,11 @@ pub(crate) fn dependencies<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> BTr
 }
 
 /// [`crate::step`] for a project whose deployment waits for data steps or pre-deploy jobs, or fails with a job.
-pub fn gated_step(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: UnixMillis) -> Step {
+pub fn gated_step(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: RunningTime) -> Step {
     crate::data_steps::restrain(snapshot, now, |it| step_with_jobs(it, hosts, jobs, now))
 }
 
-fn step_with_jobs(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: UnixMillis) -> Step {
+fn step_with_jobs(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: RunningTime) -> Step {
     let mut step = Step::default();
     if let Some(reason) = jobs.refusal.clone() {
         step.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason: Some(reason) });

@@ -13,7 +13,7 @@ use host_proto::report::ItemState;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, VolumePlacement};
 use hosting_model::service::project::Moving;
 use hosting_model::service::{MountSource, Scale, VolumeSpec, bind};
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::desired::{engine_volume_name, route_of};
 use crate::place::foreign_port;
@@ -31,8 +31,8 @@ pub fn moving<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Option<&'a Mo
 }
 
 /// When a move stopped a service, unless that move has ended.
-pub(crate) fn stopped_at(snapshot: &ProjectSnapshot, service: &str) -> Option<UnixMillis> {
-    moving(snapshot, service)?.stopped_at_ms.map(UnixMillis)
+pub(crate) fn stopped_at(snapshot: &ProjectSnapshot, service: &str) -> Option<RunningTime> {
+    moving(snapshot, service)?.stopped_at_ms.map(RunningTime)
 }
 
 /// The name under which containers mount a volume. A move creates its containers before it switches to their volumes.
@@ -52,7 +52,7 @@ pub fn staged(
     old: &VolumePlacement,
     id: VolumeId,
     host: &HostId,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> VolumePlacement {
     let mut new = restore::staged(snapshot, &old.spec.name, id, host.clone(), now);
     new.spec.options.clone_from(&old.spec.options);
@@ -272,7 +272,7 @@ pub fn evaluate_target(
     snapshot: &ProjectSnapshot,
     replica: &Replica,
     target: &HostView,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Verdict {
     let Some((service, release)) = snapshot.service_of(replica).zip(snapshot.release_of(replica)) else {
         return Verdict::Failed("its release is no longer deployed".to_owned());

@@ -3,7 +3,7 @@
 
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use hosting_model::hosting::{Phase, Release, Replica};
-use model::UnixMillis;
+use model::RunningTime;
 
 /// A replica without a health check is ready after running this long, which excludes one that exits immediately.
 pub const SETTLE_MS: u64 = 3_000;
@@ -27,7 +27,7 @@ pub enum Verdict {
     /// Not known yet.
     Pending {
         /// Latest time at which to check again.
-        recheck_at: UnixMillis,
+        recheck_at: RunningTime,
     },
     /// The replica is ready.
     Ready,
@@ -53,7 +53,7 @@ pub fn deadline_ms(release: &Release) -> u64 {
 }
 
 /// Evaluates a replica that is starting.
-pub fn evaluate(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
+pub fn evaluate(replica: &Replica, release: &Release, now: RunningTime) -> Verdict {
     evaluate_with_uptime(replica, release, if replica.has_health_check() { 0 } else { SETTLE_MS }, now)
 }
 
@@ -62,7 +62,7 @@ pub fn evaluate_with_uptime(
     replica: &Replica,
     release: &Release,
     uptime_ms: u64,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Verdict {
     let deadline = add_ms(replica.phase_since, deadline_ms(release));
     let Some(report) = &replica.report else {
@@ -133,7 +133,7 @@ pub fn evaluate_with_uptime(
 
 /// Evaluates a replica in the preparing phase. It is ready once its container is created, and then waits for as long as
 /// its predecessor needs.
-pub fn evaluate_prepared(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
+pub fn evaluate_prepared(replica: &Replica, release: &Release, now: RunningTime) -> Verdict {
     let is_created = replica.has_container() && replica.state() != ReplicaState::Failed;
     if is_created { Verdict::Ready } else { evaluate(replica, release, now) }
 }
@@ -143,12 +143,12 @@ pub fn takes_traffic(replica: &Replica) -> bool {
     replica.phase == Phase::Serving && replica.is_ready()
 }
 
-fn pending_until(deadline: UnixMillis, now: UnixMillis, reason: impl FnOnce() -> String) -> Verdict {
+fn pending_until(deadline: RunningTime, now: RunningTime, reason: impl FnOnce() -> String) -> Verdict {
     if now >= deadline { Verdict::Failed(reason()) } else { Verdict::Pending { recheck_at: deadline } }
 }
 
-fn add_ms(then: UnixMillis, by_ms: u64) -> UnixMillis {
-    UnixMillis(then.0.saturating_add(i64::try_from(by_ms).unwrap_or(i64::MAX)))
+fn add_ms(then: RunningTime, by_ms: u64) -> RunningTime {
+    RunningTime(then.0.saturating_add(i64::try_from(by_ms).unwrap_or(i64::MAX)))
 }
 
 fn timeout_reason(report: &ReplicaReport) -> String {

@@ -8,7 +8,7 @@ use host_proto::desired::{VolumeKind, VolumeOrigin};
 use host_proto::id::{HostId, ReplicaId, VolumeId};
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
 use hosting_model::service::{HostAccess, Scale, VolumeSpec, bind};
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::desired::{engine_volume_name, volume_name};
 use crate::mobility::uses;
@@ -101,7 +101,7 @@ pub fn staged(
     name: &str,
     id: VolumeId,
     host_id: HostId,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> VolumePlacement {
     let engine_name = match is_anonymous(name) {
         // Agents pass a volume on to the next replica only if its name looks like one that the engine generated.

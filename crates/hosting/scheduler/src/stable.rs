@@ -9,7 +9,7 @@ use host_proto::id::HostId;
 use hosting_model::hosting::{Address, NetworkPlacement, ProjectSnapshot, Release, Replica, Subnet};
 use hosting_model::service::Order;
 use hosting_model::service::project::StableAddresses;
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::desired::names::dns_targets;
 
@@ -55,7 +55,7 @@ pub fn assign(
     snapshot: &ProjectSnapshot,
     placement: &NetworkPlacement,
     used: &BTreeSet<Ipv4Addr>,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> StableAddresses {
     let mut stable = placement.spec.stable.clone();
     stable.services.values_mut().for_each(|slots| slots.retain(|_, ip| !used.contains(ip)));

@@ -18,7 +18,7 @@ use hosting_model::hosting::{
 };
 use hosting_model::service::{ANY_HOST, Order, Scale, VolumeSpec};
 pub use min_ready::unconfirmed;
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::blocks::{can_move, subnet_conflict};
 use crate::global::{Slots, slots};
@@ -108,7 +108,7 @@ pub struct Step {
     /// Human-readable description of what each service is waiting for.
     pub pending_reasons: BTreeMap<ServiceId, String>,
     /// When to reconcile again, unless an event occurs earlier.
-    pub requeue_at: Option<UnixMillis>,
+    pub requeue_at: Option<RunningTime>,
     /// None of the project's current hosts can take a new replica, so the decision is valid only if all hosts were
     /// considered.
     pub needs_all_hosts: bool,
@@ -118,7 +118,7 @@ pub struct Step {
 }
 
 impl Step {
-    fn requeue_by(&mut self, when: UnixMillis) {
+    fn requeue_by(&mut self, when: RunningTime) {
         self.requeue_at = Some(self.requeue_at.map_or(when, |current| current.min(when)));
     }
 
@@ -140,7 +140,7 @@ impl Step {
 
 /// Computes a project's next changes. `hosts` must include the hosts that it uses; if those are not enough, the step
 /// sets `Step::needs_all_hosts`.
-pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Step {
+pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) -> Step {
     let mut step = Step::default();
     let mut failed = finalize::failures(snapshot, hosts, now);
     for service in &snapshot.services {
@@ -211,7 +211,7 @@ pub(crate) type Failures = BTreeMap<ServiceId, String>;
 struct ServiceContext<'a> {
     snapshot: &'a ProjectSnapshot,
     hosts: &'a [HostView],
-    now: UnixMillis,
+    now: RunningTime,
     service: &'a Service,
     desired: DesiredReplicas<'a>,
     slots: Slots,

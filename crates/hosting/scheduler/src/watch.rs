@@ -12,7 +12,7 @@ use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, HostMode, ItemOutcome, Phase, ProjectSnapshot, Release,
     Replica, Service, WATCH_PERIOD, Watch,
 };
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::canary::Canary;
 use crate::host_view::{HostView, Presence};
@@ -41,7 +41,7 @@ pub struct WatchInputs<'a> {
     pub hosts: &'a [HostView],
     /// Whether a backup or restore of the project is running. These stop containers on purpose.
     pub is_transferring: bool,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// The result of watching a deployment.
@@ -50,7 +50,7 @@ pub enum Finding<'a> {
     /// No replica shows any trouble.
     Quiet,
     /// Undecided until this time, or until the next report.
-    Recheck(UnixMillis),
+    Recheck(RunningTime),
     /// The watch has changed, or a failed deployment has recovered.
     Changed(Vec<Change>),
     /// A service has failed, for this reason. See [`WatchInputs::fail`].
@@ -61,7 +61,7 @@ impl<'a> WatchInputs<'a> {
     /// Judges the deployment.
     pub fn judge(&self) -> Finding<'a> {
         let until = match (self.deployment.state, self.deployment.watch.until) {
-            (DeploymentState::Running, _) => UnixMillis(i64::MAX),
+            (DeploymentState::Running, _) => RunningTime(i64::MAX),
             (DeploymentState::Done, Some(until)) if self.now < until.after(OVERTIME) => until,
             (DeploymentState::Failed, Some(_)) => return self.recovery(),
             _ => return Finding::Quiet,
@@ -73,7 +73,7 @@ impl<'a> WatchInputs<'a> {
                 continue;
             }
             rechecks.push(self.now.after(EXCUSE_INTERVAL));
-            let excused_until = watch.excused.get(&item.service_id).copied().unwrap_or(UnixMillis(0));
+            let excused_until = watch.excused.get(&item.service_id).copied().unwrap_or(RunningTime(0));
             if self.is_transferring || self.has_failing_dependency(item) || self.has_outage(item) {
                 let renewed = self.now.after(RECOVERY_GRACE);
                 if excused_until.after(EXCUSE_INTERVAL) <= renewed {
@@ -128,7 +128,7 @@ impl<'a> WatchInputs<'a> {
                 None => Finding::Changed(vec![Change::Watch(Watch::default())]),
             };
         };
-        let mut due = UnixMillis(0);
+        let mut due = RunningTime(0);
         for replica in items.iter().flat_map(|it| self.watched(it)) {
             if !self.is_up(replica) || replica.crash_loop_since(self.now).is_some() {
                 return Finding::Recheck(self.now.after(WATCH_PERIOD));
@@ -160,11 +160,11 @@ impl<'a> WatchInputs<'a> {
     }
 
     /// When a service's canary began to get requests, if it is still running.
-    fn canary_start(&self, item: &DeploymentItem) -> Option<UnixMillis> {
+    fn canary_start(&self, item: &DeploymentItem) -> Option<RunningTime> {
         Canary::of(self.snapshot, &item.service_id).and(item.canary.first()?.started_at)
     }
 
-    fn ready_at(&self, item: &DeploymentItem, replica: &Replica) -> UnixMillis {
+    fn ready_at(&self, item: &DeploymentItem, replica: &Replica) -> RunningTime {
         self.canary_start(item).map_or(replica.phase_since, |it| it.max(replica.phase_since))
     }
 
@@ -194,7 +194,7 @@ impl<'a> WatchInputs<'a> {
     }
 
     /// Returns when a replica's current failure began and when it counts. Anything before `from` is ignored.
-    fn failure(&self, replica: &Replica, from: UnixMillis) -> Option<(UnixMillis, UnixMillis)> {
+    fn failure(&self, replica: &Replica, from: RunningTime) -> Option<(RunningTime, RunningTime)> {
         if let Some(began_at) = replica.crash_loop_after(from, self.now) {
             // A burst of restarts, as after a reboot or a brief outage elsewhere, is over by then.
             let due = began_at.after(RECOVERY_GRACE);

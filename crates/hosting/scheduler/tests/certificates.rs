@@ -7,15 +7,15 @@ use std::time::Duration;
 use host_proto::id::HostId;
 use host_proto::message::CertFailure;
 use hosting_model::hosting::ingress::{Certificate, LETS_ENCRYPT, Order};
-use model::{Calendar, UnixMillis, WallTime};
+use model::{Calendar, RunningTime, WallTime};
 use scheduler::certificates::{CertificateInputs, Decision, best, failed, renew_at, unobtainable};
 
 const NAME: &str = "shop.test";
 const CA: &str = "https://ca.invalid";
 const DAY: i64 = 24 * 60;
 
-fn minute(count: i64) -> UnixMillis {
-    UnixMillis(count * 60_000)
+fn minute(count: i64) -> RunningTime {
+    RunningTime(count * 60_000)
 }
 
 fn date(minutes: i64) -> WallTime {

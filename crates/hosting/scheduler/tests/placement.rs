@@ -17,7 +17,7 @@ use hosting_model::service::{
     ContainerSpec, DEFAULT_NETWORK, FORMAT, Mount, MountSource, NetworkSpec, Order, Placement, Scale,
     ServiceSpec, SharedResources, Spread, Update, VolumeSpec,
 };
-use model::UnixMillis;
+use model::RunningTime;
 use proptest::prelude::*;
 use scheduler::leftover::{Leftover, find_leftover};
 use scheduler::{Change, HostSubnets, HostView, Presence, place, step};
@@ -40,7 +40,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         generation: 0,
         epoch: None,
         maintenance_since: None,
-        joined_at: UnixMillis(0),
+        joined_at: RunningTime(0),
         last_seen: None,
         version: 1,
     };
@@ -81,7 +81,7 @@ impl Fleet {
             name: "shop".to_owned(),
             networks: Vec::new(),
             volumes: Vec::new(),
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
             version: 1,
         };
         let release = release(&service_id, 1, spread, count);
@@ -90,7 +90,7 @@ impl Fleet {
             project_id,
             name: "web".to_owned(),
             current: Some(release.id.clone()),
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
         };
         let snapshot = ProjectSnapshot {
             project,
@@ -120,9 +120,9 @@ impl Fleet {
             host_id: self.hosts[host].host.id.clone(),
             number,
             phase: Phase::Serving,
-            phase_since: UnixMillis(0),
+            phase_since: RunningTime(0),
             addresses: Vec::new(),
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
             report: None,
             reported_since: None,
             history: Default::default(),
@@ -132,7 +132,7 @@ impl Fleet {
     /// Returns the names of the hosts on which one step adds replicas.
     fn added(&self) -> Vec<String> {
         let name = |id: &HostId| self.hosts.iter().find(|it| it.host.id == *id).unwrap().host.name.clone();
-        let adds = step(&self.snapshot, &self.hosts, UnixMillis(1_000)).changes.into_iter();
+        let adds = step(&self.snapshot, &self.hosts, RunningTime(1_000)).changes.into_iter();
         adds.filter_map(|it| match it {
             Change::Add { host_id, .. } => Some(name(&host_id)),
             _ => None,
@@ -183,7 +183,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         files: BTreeMap::new(),
         author: String::new(),
         message: String::new(),
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
     }
 }
 
@@ -367,7 +367,7 @@ fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
 #[test]
 fn r26_waits_for_volume_report_without_failing() {
     let fleet = with_volume(vec![with_leftovers(host(1, None), &[]), adopting(host(2, None))]);
-    let step = step(&fleet.snapshot, &fleet.hosts, UnixMillis(1_000));
+    let step = step(&fleet.snapshot, &fleet.hosts, RunningTime(1_000));
     assert!(step.changes.is_empty() && step.requeue_at.is_some() && step.needs_all_hosts, "{step:?}");
     let reasons: Vec<_> = step.pending_reasons.into_values().collect();
     assert!(reasons[0].starts_with("h2 has not reported its volumes"), "{reasons:?}");
@@ -489,8 +489,8 @@ fn only_an_idle_replica_stops_before_its_drain_delay() {
     let id = fleet.snapshot.replicas[0].id.clone();
     let stop = Change::Phase { replica_id: id.clone(), phase: Phase::Removing };
     let stops =
-        |fleet: &Fleet, at| step(&fleet.snapshot, &fleet.hosts, UnixMillis(at)).changes.contains(&stop);
-    fleet.hosts[0].drained.insert(id.clone(), UnixMillis(100));
+        |fleet: &Fleet, at| step(&fleet.snapshot, &fleet.hosts, RunningTime(at)).changes.contains(&stop);
+    fleet.hosts[0].drained.insert(id.clone(), RunningTime(100));
     assert!(!stops(&fleet, 2_099) && stops(&fleet, 2_100));
     fleet.hosts[0].idle.insert(id);
     assert!(stops(&fleet, 100));

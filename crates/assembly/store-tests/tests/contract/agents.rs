@@ -2,7 +2,7 @@
 
 use fleet_model::{ConnectionState, RemoteConfigState, RemoteConfigStatus, Transport};
 use fleet_store::{AgentCounts, AgentWrite, ForgetOutcome, PresenceChange, WriteReport};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::wire::{self, Message as _};
 use opamp_proto::{AgentCapabilities, Part};
 
@@ -67,7 +67,8 @@ async fn s2_omitted_parts_are_unchanged() {
 async fn a_heartbeat_writes_nothing() {
     let fixture = open().await;
     fixture.enrol(1, &[]).await;
-    let heartbeat = AgentWrite { sequence_num: 7, last_seen: UnixMillis(NOW.0 + 30_000), ..fixture.write(1) };
+    let heartbeat =
+        AgentWrite { sequence_num: 7, last_seen: RunningTime(NOW.0 + 30_000), ..fixture.write(1) };
     assert!(heartbeat.is_empty());
     let before = fixture.store.get_agent(uid(1)).await.unwrap();
     assert_eq!(apply(&fixture, heartbeat).await, UNCHANGED);
@@ -84,7 +85,7 @@ async fn comp_3_unchanged_report_writes_only_its_session() {
     };
     assert_eq!(apply(&fixture, full(fixture.write(1))).await, WRITTEN);
     assert_eq!(apply(&fixture, full(fixture.write(1))).await, UNCHANGED);
-    let later = UnixMillis(NOW.0 + 5);
+    let later = RunningTime(NOW.0 + 5);
     assert_eq!(apply(&fixture, full(fixture.session(1, 2, later))).await, WRITTEN);
     let agent = fixture.store.get_agent(uid(1)).await.unwrap().unwrap();
     assert_eq!(agent.summary.connected_since, Some(later));
@@ -95,11 +96,11 @@ async fn comp_3_unchanged_report_writes_only_its_session() {
 async fn a_write_of_an_older_session_does_not_overwrite_a_newer_one() {
     let fixture = open().await;
     fixture.enrol(1, &[]).await;
-    assert_eq!(apply(&fixture, fixture.session(1, 5, UnixMillis(NOW.0 + 1))).await, WRITTEN);
+    assert_eq!(apply(&fixture, fixture.session(1, 5, RunningTime(NOW.0 + 1))).await, WRITTEN);
     let late = AgentWrite { mark: Some(PresenceChange::Disconnected(NOW)), ..fixture.session(1, 4, NOW) };
     assert_eq!(apply(&fixture, late).await, STALE);
-    let fixture = fixture.restart(UnixMillis(NOW.0 + 10));
-    assert_eq!(apply(&fixture, fixture.session(1, 1, UnixMillis(NOW.0 + 11))).await, WRITTEN);
+    let fixture = fixture.restart(RunningTime(NOW.0 + 10));
+    assert_eq!(apply(&fixture, fixture.session(1, 1, RunningTime(NOW.0 + 11))).await, WRITTEN);
     let mut stale_write = with_part(fixture.write(1), Part::Health, &health(false, "ghost"));
     stale_write.epoch.server.0 -= 1;
     stale_write.epoch.session = 99;
@@ -116,15 +117,15 @@ async fn session_marks_set_the_state_and_end_with_the_session() {
     let state = async |fixture: &Fixture| fixture.store.get_agent(uid(1)).await.unwrap().unwrap().summary;
     let mark = |mark| AgentWrite { mark: Some(mark), ..fixture.write(1) };
     assert_eq!(state(&fixture).await.state, ConnectionState::Connected);
-    apply(&fixture, mark(PresenceChange::Silent(UnixMillis(5)))).await;
+    apply(&fixture, mark(PresenceChange::Silent(RunningTime(5)))).await;
     assert_eq!(state(&fixture).await.state, ConnectionState::Silent);
     apply(&fixture, mark(PresenceChange::Resumed)).await;
     assert_eq!(state(&fixture).await.state, ConnectionState::Connected);
-    apply(&fixture, mark(PresenceChange::Disconnected(UnixMillis(NOW.0 + 9)))).await;
+    apply(&fixture, mark(PresenceChange::Disconnected(RunningTime(NOW.0 + 9)))).await;
     let disconnected = state(&fixture).await;
     assert_eq!((disconnected.state, disconnected.connected_since), (ConnectionState::Disconnected, None));
-    assert_eq!(disconnected.disconnected_at, Some(UnixMillis(NOW.0 + 9)));
-    apply(&fixture, fixture.session(1, 2, UnixMillis(NOW.0 + 20))).await;
+    assert_eq!(disconnected.disconnected_at, Some(RunningTime(NOW.0 + 9)));
+    apply(&fixture, fixture.session(1, 2, RunningTime(NOW.0 + 20))).await;
     assert_eq!(state(&fixture).await.state, ConnectionState::Connected);
 }
 
@@ -132,11 +133,11 @@ async fn session_marks_set_the_state_and_end_with_the_session() {
 async fn after_a_crash_agents_read_as_disconnected_since_the_server_was_last_alive() {
     let fixture = open().await;
     fixture.enrol(1, &[]).await;
-    fixture.store.mark_alive(UnixMillis(NOW.0 + 60_000)).await.unwrap();
-    let fixture = fixture.restart(UnixMillis(NOW.0 + 500_000));
+    fixture.store.mark_alive(RunningTime(NOW.0 + 60_000)).await.unwrap();
+    let fixture = fixture.restart(RunningTime(NOW.0 + 500_000));
     let agent = fixture.store.get_agent(uid(1)).await.unwrap().unwrap().summary;
     assert_eq!(agent.state, ConnectionState::Disconnected);
-    assert_eq!(agent.disconnected_at, Some(UnixMillis(NOW.0 + 60_000)));
+    assert_eq!(agent.disconnected_at, Some(RunningTime(NOW.0 + 60_000)));
     let counts = fixture.store.agent_counts().await.unwrap();
     assert_eq!(counts, AgentCounts { disconnected: 1, total: 1, ..AgentCounts::default() });
 }
@@ -209,13 +210,13 @@ async fn s2_status_only_fast_path_matches_the_general_path() {
         assert_eq!(Some(&described[&uid(1)][1]), agent.parts.get(Part::RemoteConfigStatus));
         (agent.summary.last_seen, agent.parts.get(Part::RemoteConfigStatus).map(|bytes| bytes.to_vec()))
     };
-    let later = AgentWrite { last_seen: UnixMillis(NOW.0 + 5), sequence_num: 7, ..status_only(1, 1, "") };
+    let later = AgentWrite { last_seen: RunningTime(NOW.0 + 5), sequence_num: 7, ..status_only(1, 1, "") };
     let written = WriteReport { written: 1, ..WriteReport::default() };
     assert_eq!(fixture.store.write_agents(vec![later.clone()]).await.unwrap(), written);
-    assert_eq!(stored().await, (UnixMillis(NOW.0 + 5), Some(status(1, ""))));
+    assert_eq!(stored().await, (RunningTime(NOW.0 + 5), Some(status(1, ""))));
 
     // A repeated status, an unknown agent and a superseded session.
-    apply(&fixture, fixture.session(1, 2, UnixMillis(NOW.0 + 6))).await;
+    apply(&fixture, fixture.session(1, 2, RunningTime(NOW.0 + 6))).await;
     let current = AgentWrite { epoch: fixture.epoch(2), ..status_only(1, 1, "") };
     let batch = vec![current.clone(), status_only(9, 1, ""), status_only(1, 2, "late")];
     let report = fixture.store.write_agents(batch).await.unwrap();
@@ -255,18 +256,18 @@ async fn disconnected_agents_expire_oldest_first() {
             apply(
                 &fixture,
                 AgentWrite {
-                    mark: Some(PresenceChange::Disconnected(UnixMillis(disconnected))),
+                    mark: Some(PresenceChange::Disconnected(RunningTime(disconnected))),
                     ..fixture.write(n)
                 },
             )
             .await;
         }
     }
-    assert_eq!(fixture.store.expire_agents(UnixMillis(30), 1).await.unwrap(), [uid(2)]);
-    assert_eq!(fixture.store.expire_agents(UnixMillis(30), 10).await.unwrap(), [uid(3)]);
-    assert_eq!(fixture.store.expire_agents(UnixMillis(30), 10).await.unwrap(), []);
-    let fixture = fixture.restart(UnixMillis(NOW.0 + 1));
-    assert_eq!(fixture.store.expire_agents(UnixMillis(NOW.0 + 1), 10).await.unwrap(), [uid(1), uid(4)]);
+    assert_eq!(fixture.store.expire_agents(RunningTime(30), 1).await.unwrap(), [uid(2)]);
+    assert_eq!(fixture.store.expire_agents(RunningTime(30), 10).await.unwrap(), [uid(3)]);
+    assert_eq!(fixture.store.expire_agents(RunningTime(30), 10).await.unwrap(), []);
+    let fixture = fixture.restart(RunningTime(NOW.0 + 1));
+    assert_eq!(fixture.store.expire_agents(RunningTime(NOW.0 + 1), 10).await.unwrap(), [uid(1), uid(4)]);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! API token permissions and invalidation.
 
 use fleet_store::Store;
-use model::{ApiToken, Role, TokenHash, UnixMillis, WallTime};
+use model::{ApiToken, Role, RunningTime, TokenHash, WallTime};
 use store::{Expected, NewApiToken, StoreError, UserChange};
 
 use super::accounts::user;
@@ -62,9 +62,9 @@ async fn token_is_invalid_when_revoked_expired_or_its_owner_is_disabled_or_delet
 
     let token = create_token(store, "a", Role::Viewer, "bob").await;
     let revoked = store.revoke_api_token(token.id, entry_at(7)).await.unwrap().unwrap();
-    assert_eq!(revoked.revoked_at, Some(UnixMillis(7)));
+    assert_eq!(revoked.revoked_at, Some(RunningTime(7)));
     let again = store.revoke_api_token(token.id, entry_at(8)).await.unwrap().unwrap();
-    assert_eq!(again.revoked_at, Some(UnixMillis(7)));
+    assert_eq!(again.revoked_at, Some(RunningTime(7)));
     assert_eq!(effective_role(store, "a").await, None);
 
     create_token(store, "b", Role::Viewer, "bob").await;
@@ -89,8 +89,8 @@ async fn use_is_recorded_at_most_once_a_minute() {
     user(store, "admin", Role::Admin).await;
     let id = create_token(store, "a", Role::Viewer, "admin").await.id;
     for (at, recorded) in [(1_000_000, 1_000_000), (1_059_999, 1_000_000), (1_060_000, 1_060_000)] {
-        store.touch_api_token(id, UnixMillis(at)).await.unwrap();
+        store.touch_api_token(id, RunningTime(at)).await.unwrap();
         let token = store.api_token(id).await.unwrap().unwrap();
-        assert_eq!(token.last_used_at, Some(UnixMillis(recorded)));
+        assert_eq!(token.last_used_at, Some(RunningTime(recorded)));
     }
 }

@@ -7,7 +7,7 @@ use fleet_store::{
     AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Override, PresenceChange, PreviewQuery,
     RevisionBase,
 };
-use model::{AssignmentId, ConfigId, RevisionId, Selector, UnixMillis};
+use model::{AssignmentId, ConfigId, RevisionId, RunningTime, Selector};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::wire::AgentCapabilities as Bit;
 use store::{Expected, StoreError};
@@ -142,7 +142,7 @@ async fn fleet() -> Fixture {
         let mut write = fixture.write(n);
         write.capabilities = (n != 3).then_some(capabilities);
         write.mark = (n == 4).then_some(PresenceChange::Disconnected(NOW));
-        write.last_seen = UnixMillis(NOW.0 + 1);
+        write.last_seen = RunningTime(NOW.0 + 1);
         fixture.store.write_agents(vec![write]).await.unwrap();
     }
     fixture
@@ -175,7 +175,7 @@ async fn agents_that_keep_what_they_run_are_found_once_and_a_comparison_covers_o
     assert_eq!(store.kept_agents(Some(id)).await.unwrap(), [(uid(4), None)]);
     assert!(store.connected_placements().await.unwrap().contains(&kept(Some(id))));
 
-    let later = UnixMillis(NOW.0 + 1);
+    let later = RunningTime(NOW.0 + 1);
     for (since, offline) in [(NOW, 1), (later, 0)] {
         let all = vec![(Slot::Config, vec![(id, Selector::everything())])];
         assert_eq!(store.match_counts(all, Some(since)).await.unwrap()[&id].offline, offline);

@@ -70,8 +70,8 @@ async fn log_is_filtered_by_actor_action_object_and_time_in_both_orders() {
         (AuditQuery { action: some("user.create"), ..all() }, vec![2, 1]),
         (AuditQuery { object: some("user"), ..all() }, vec![4, 2, 1]),
         (AuditQuery { object: some("user/u2"), ..all() }, vec![2]),
-        (AuditQuery { until: Some(model::UnixMillis(4)), ..all() }, vec![3, 2, 1]),
-        (AuditQuery { since: Some(model::UnixMillis(3)), actor: some("ann"), ..all() }, vec![4, 3]),
+        (AuditQuery { until: Some(model::RunningTime(4)), ..all() }, vec![3, 2, 1]),
+        (AuditQuery { since: Some(model::RunningTime(3)), actor: some("ann"), ..all() }, vec![4, 3]),
     ] {
         let found = newest(store, query.clone()).await;
         let found: Vec<_> = found.iter().map(|record| record.at.0).filter(|at| *at < 9).collect();

@@ -1,6 +1,6 @@
 //! Blobs: shared chunks, their expiry, and blobs from before chunks.
 
-use model::UnixMillis;
+use model::RunningTime;
 use store::SealedSecret;
 use store::blobs::Chunk;
 use store::writer::Durability;
@@ -25,13 +25,13 @@ async fn a_chunk_is_stored_once_and_deleted_with_its_last_blob() {
     };
     let (old, new) = (chunks(&["b", "a", "b"]), chunks(&["c", "b"]));
     for (sha256, chunks, at) in [("old", &old, 1), ("new", &new, 2), ("new", &new, 3)] {
-        store.put_content(sha256.to_owned(), chunks.clone(), UnixMillis(at)).await.unwrap();
+        store.put_content(sha256.to_owned(), chunks.clone(), RunningTime(at)).await.unwrap();
     }
     assert_eq!((store.content("old".to_owned()).await.unwrap(), stored().await), (Some(old), 3));
-    assert_eq!(store.expire_content(UnixMillis(2)).await.unwrap(), 1);
+    assert_eq!(store.expire_content(RunningTime(2)).await.unwrap(), 1);
     assert_eq!(store.content("old".to_owned()).await.unwrap(), None);
     assert_eq!((store.content("new".to_owned()).await.unwrap(), stored().await), (Some(new), 2));
-    assert_eq!((store.expire_content(UnixMillis(9)).await.unwrap(), stored().await), (1, 0));
+    assert_eq!((store.expire_content(RunningTime(9)).await.unwrap(), stored().await), (1, 0));
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn a_blob_from_before_schema_48_is_one_chunk_with_its_released_seal_name()
         .write(Durability::Durable, 1, move |db| Ok(db.conn.execute(sql, [b"blob/abc".to_vec()])?))
         .await
         .unwrap();
-    store.put_content("abc".to_owned(), chunks(&["a"]), UnixMillis(2)).await.unwrap();
+    store.put_content("abc".to_owned(), chunks(&["a"]), RunningTime(2)).await.unwrap();
     assert_eq!(store.content("abc".to_owned()).await.unwrap(), Some(chunks(&["blob/abc"])));
-    assert_eq!(store.expire_content(UnixMillis(2)).await.unwrap(), 1);
+    assert_eq!(store.expire_content(RunningTime(2)).await.unwrap(), 1);
 }

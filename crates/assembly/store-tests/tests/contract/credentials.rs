@@ -2,7 +2,7 @@
 
 use fleet_store::NewCredential;
 use model::credential::Validity;
-use model::{CredentialId, EnrolmentToken, TokenHash, UnixMillis, WallTime};
+use model::{CredentialId, EnrolmentToken, RunningTime, TokenHash, WallTime};
 use store::StoreError;
 
 use super::fixture::{NOW, entry, entry_at, open};
@@ -30,10 +30,10 @@ async fn a_credential_is_found_by_the_hash_of_its_text_and_only_by_that() {
 async fn revocation_keeps_its_first_time_and_last_use_only_advances() {
     let fixture = open().await;
     let (id, store) = (fixture.credential, &fixture.store);
-    store.touch_credentials(vec![(id, UnixMillis(5)), (id, UnixMillis(3))]).await.unwrap();
-    assert_eq!(store.credential(id).await.unwrap().unwrap().last_used_at, Some(UnixMillis(5)));
+    store.touch_credentials(vec![(id, RunningTime(5)), (id, RunningTime(3))]).await.unwrap();
+    assert_eq!(store.credential(id).await.unwrap().unwrap().last_used_at, Some(RunningTime(5)));
     store.revoke_credential(id, entry_at(10)).await.unwrap();
     let revoked_again = store.revoke_credential(id, entry_at(20)).await.unwrap().unwrap();
-    assert_eq!(revoked_again.revoked_at, Some(UnixMillis(10)));
+    assert_eq!(revoked_again.revoked_at, Some(RunningTime(10)));
     assert_eq!(store.revoke_credential(CredentialId(99), entry()).await.unwrap(), None);
 }

@@ -1,7 +1,7 @@
 //! Enrolment and credential binding.
 
 use fleet_store::{EnrolOutcome, Enrolment, NewCredential, PresenceChange};
-use model::{TokenHash, UnixMillis, WallTime};
+use model::{RunningTime, TokenHash, WallTime};
 
 use super::fixture::{NOW, credential, entry, open, uid};
 
@@ -39,7 +39,7 @@ async fn revoked_credential_rejects_all_agents_and_releases_their_bindings() {
 #[tokio::test]
 async fn expired_credential_accepts_only_its_enrolled_agents() {
     let mut fixture = open().await;
-    let end = UnixMillis(NOW.0 + 100);
+    let end = RunningTime(NOW.0 + 100);
     let new = NewCredential {
         label: "x".into(),
         hash: TokenHash::of("x"),
@@ -141,15 +141,15 @@ async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
     assert_eq!(store.agents_of_token(token.id, "a".into()).await.unwrap().len(), 3);
 
     let disconnect = |(n, at)| fleet_store::AgentWrite {
-        mark: Some(PresenceChange::Disconnected(UnixMillis(at))),
+        mark: Some(PresenceChange::Disconnected(RunningTime(at))),
         ..fixture.write(n)
     };
     store.write_agents([(1, 10), (2, 10), (3, 500)].map(disconnect).to_vec()).await.unwrap();
-    let expire = |since, now| store.expire_ephemeral_agents((UnixMillis(since), UnixMillis(now)), 10);
+    let expire = |since, now| store.expire_ephemeral_agents((RunningTime(since), RunningTime(now)), 10);
     assert_eq!(expire(150, 200).await.unwrap(), [], "the server has only just started");
     assert_eq!(expire(0, 200).await.unwrap(), [uid(2)]);
     assert_eq!(store.expire_agents(NOW, 10).await.unwrap(), [uid(1)]);
-    let forget = |before| store.forget_agents(vec![uid(3), uid(4)], UnixMillis(before), Some(entry()));
+    let forget = |before| store.forget_agents(vec![uid(3), uid(4)], RunningTime(before), Some(entry()));
     assert_eq!(forget(500).await.unwrap(), []);
     assert_eq!(forget(i64::MAX).await.unwrap(), [uid(3)]);
 }

@@ -3,13 +3,13 @@
 use fleet_model::Transport;
 use fleet_store::{AgentWrite, EnrolOutcome, Enrolment, NewCredential, SessionStart, Store};
 use model::{
-    Attribute, AttributeValue, Attributes, CredentialId, SessionEpoch, TokenHash, UnixMillis, WallTime,
+    Attribute, AttributeValue, Attributes, CredentialId, RunningTime, SessionEpoch, TokenHash, WallTime,
 };
 use opamp_proto::wire::{AgentDescription, ComponentHealth, KeyValue, Message as _};
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 use store::{AuditEntry, OpenOptions};
 
-pub(crate) const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
+pub(crate) const NOW: RunningTime = RunningTime(1_700_000_000_000);
 
 /// An audit entry for test writes.
 pub(crate) fn entry() -> AuditEntry {
@@ -17,7 +17,7 @@ pub(crate) fn entry() -> AuditEntry {
 }
 
 pub(crate) fn entry_at(now: i64) -> AuditEntry {
-    AuditEntry::system(UnixMillis(now), "test.write", "test")
+    AuditEntry::system(RunningTime(now), "test.write", "test")
 }
 
 pub(crate) struct Fixture {
@@ -35,7 +35,7 @@ pub(crate) async fn open() -> Fixture {
     Fixture { hosting: store.base().into(), store, credential, directory }
 }
 
-fn open_in(directory: &tempfile::TempDir, now: UnixMillis) -> Store {
+fn open_in(directory: &tempfile::TempDir, now: RunningTime) -> Store {
     let database_url = testkit::postgres::requested_url(directory.path());
     let options =
         OpenOptions { database_url, ..OpenOptions::serve(directory.path().join("muster.db"), "test") };
@@ -63,7 +63,7 @@ pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {
 
 impl Fixture {
     /// Stops the server and starts it again.
-    pub(crate) fn restart(self, now: UnixMillis) -> Self {
+    pub(crate) fn restart(self, now: RunningTime) -> Self {
         let epoch = self.store.server_epoch().0;
         self.store.close();
         if let Some(url) = testkit::postgres::requested_url(self.directory.path()) {
@@ -86,13 +86,13 @@ impl Fixture {
     }
 
     /// A new session of an agent.
-    pub(crate) fn session(&self, n: u8, session: u64, since: UnixMillis) -> AgentWrite {
+    pub(crate) fn session(&self, n: u8, session: u64, since: RunningTime) -> AgentWrite {
         let start =
             SessionStart { transport: Transport::WebSocket, peer_address: "10.0.0.1:99".into(), since };
         AgentWrite { session: Some(start), ..AgentWrite::new(uid(n), self.epoch(session), since) }
     }
 
-    pub(crate) async fn enrol_write(&self, now: UnixMillis, first: AgentWrite) -> EnrolOutcome {
+    pub(crate) async fn enrol_write(&self, now: RunningTime, first: AgentWrite) -> EnrolOutcome {
         let enrolment = Enrolment { credential: self.credential, now, first };
         self.store.enrol(vec![enrolment]).await.unwrap()[0]
     }

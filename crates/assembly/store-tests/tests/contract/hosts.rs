@@ -6,13 +6,13 @@ use host_proto::message::Facts;
 use host_proto::server::Ratchet;
 use hosting_model::hosting::JoinTokenState;
 use hosting_store::{HostSession, JoinAttempt, JoinOutcome, NewJoinToken, RemovalGuard, Store};
-use model::{TokenHash, UnixMillis, WallTime};
+use model::{RunningTime, TokenHash, WallTime};
 use store::audit::AuditEntry;
 
 use super::fixture::open;
 
 fn entry() -> AuditEntry {
-    AuditEntry::system(UnixMillis(1), "host.test", "host/x")
+    AuditEntry::system(RunningTime(1), "host.test", "host/x")
 }
 
 fn id(number: u8) -> HostId {
@@ -25,7 +25,7 @@ async fn create_token(store: &Store, text: &str) {
         host_name: String::new(),
         for_host: None,
         created_by: "admin".to_owned(),
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
         expires_at: WallTime(1000),
     };
     store.create_join_token(new, entry()).await.unwrap();
@@ -43,7 +43,7 @@ fn attempt(token: &str, machine: &str, number: u8) -> JoinAttempt {
         new_id: id(number),
         host_token: TokenHash::of(&format!("host-{number}")),
         mesh: "10.98.0.0/29".parse().unwrap(),
-        now: UnixMillis(10),
+        now: RunningTime(10),
     }
 }
 
@@ -63,7 +63,8 @@ async fn join_3_token_joins_one_host_and_join_7_another_machine_is_a_duplicate()
     let mut other = attempt("t", "m1", 2);
     other.instance_id = "another".to_owned();
     assert_eq!(fixture.hosting.join(other, entry()).await.unwrap(), JoinOutcome::Duplicate(id(1)));
-    let authenticated = fixture.hosting.host_of_token(TokenHash::of("host-1"), UnixMillis(11)).await.unwrap();
+    let authenticated =
+        fixture.hosting.host_of_token(TokenHash::of("host-1"), RunningTime(11)).await.unwrap();
     assert!(authenticated.is_some_and(|link| link.host.instance_id == "i-m1"));
     assert_eq!(fixture.hosting.hosts().await.unwrap().len(), 1);
     let tokens = fixture.hosting.join_tokens(10).await.unwrap();
@@ -76,17 +77,17 @@ async fn join_8_retried_join_issues_a_new_host_token_and_revokes_the_first() {
     create_token(&fixture.hosting, "t").await;
     fixture.hosting.join(attempt("t", "m1", 1), entry()).await.unwrap();
     let mut retry = attempt("t", "m1", 2);
-    retry.now = UnixMillis(20);
+    retry.now = RunningTime(20);
     let JoinOutcome::Host { host, is_retry: true } =
         fixture.hosting.join(retry.clone(), entry()).await.unwrap()
     else {
         panic!("did not join again")
     };
     assert_eq!(host.id, id(1));
-    let now = UnixMillis(21);
+    let now = RunningTime(21);
     assert!(fixture.hosting.host_of_token(TokenHash::of("host-1"), now).await.unwrap().is_none());
     assert!(fixture.hosting.host_of_token(TokenHash::of("host-2"), now).await.unwrap().is_some());
-    retry.now = UnixMillis(1000);
+    retry.now = RunningTime(1000);
     assert_eq!(fixture.hosting.join(retry, entry()).await.unwrap(), JoinOutcome::Expired);
 }
 
@@ -102,10 +103,10 @@ async fn join_9_revoked_or_expired_tokens_and_existing_hosts_cannot_join() {
         JoinOutcome::Duplicate(id(1))
     );
     let newest = fixture.hosting.join_tokens(1).await.unwrap().remove(0);
-    fixture.hosting.revoke_join_token(newest.id, UnixMillis(5), entry()).await.unwrap();
+    fixture.hosting.revoke_join_token(newest.id, RunningTime(5), entry()).await.unwrap();
     assert_eq!(fixture.hosting.join(attempt("c", "m2", 3), entry()).await.unwrap(), JoinOutcome::Invalid);
     let mut late = attempt("b", "m2", 3);
-    late.now = UnixMillis(1000);
+    late.now = RunningTime(1000);
     assert_eq!(fixture.hosting.join(late, entry()).await.unwrap(), JoinOutcome::Expired);
     assert_eq!(fixture.hosting.join(attempt("no", "m2", 3), entry()).await.unwrap(), JoinOutcome::Invalid);
 }
@@ -131,20 +132,20 @@ async fn token_2_the_old_token_works_until_its_grace_is_over() {
     create_token(&fixture.hosting, "t").await;
     fixture.hosting.join(attempt("t", "m1", 1), entry()).await.unwrap();
     let (old, new) = (TokenHash::of("host-1"), TokenHash::of("new"));
-    fixture.hosting.offer_host_token(id(1), new, UnixMillis(50)).await.unwrap();
-    let authenticated = |token, now| fixture.hosting.host_of_token(token, UnixMillis(now));
+    fixture.hosting.offer_host_token(id(1), new, RunningTime(50)).await.unwrap();
+    let authenticated = |token, now| fixture.hosting.host_of_token(token, RunningTime(now));
     assert!(authenticated(old, 1_000_000).await.unwrap().is_some(), "not confirmed: the old one stays");
     assert!(
         authenticated(new, 60).await.unwrap().is_some(),
         "a crash before the confirmation leaves a token that works"
     );
     assert!(
-        fixture.hosting.confirm_host_token(id(1), new, UnixMillis(60), UnixMillis(600_060)).await.unwrap()
+        fixture.hosting.confirm_host_token(id(1), new, RunningTime(60), RunningTime(600_060)).await.unwrap()
     );
     assert!(authenticated(old, 600_059).await.unwrap().is_some());
     assert!(authenticated(old, 600_060).await.unwrap().is_none());
     assert!(authenticated(new, 600_060).await.unwrap().is_some());
-    assert!(!fixture.hosting.confirm_host_token(id(1), new, UnixMillis(61), UnixMillis(61)).await.unwrap());
+    assert!(!fixture.hosting.confirm_host_token(id(1), new, RunningTime(61), RunningTime(61)).await.unwrap());
     assert!(authenticated(old, 62).await.unwrap().is_some(), "a second confirmation shortens nothing");
 }
 
@@ -169,12 +170,13 @@ async fn session_stores_its_secret_and_the_hosts_facts() {
         ratchet: Ratchet { newest: Some("s2".to_owned()), before: Some("s1".to_owned()) },
         facts: Facts { hostname: "h".to_owned(), ..Facts::default() },
         agent_version: "0.2.0".to_owned(),
-        at: UnixMillis(77),
+        at: RunningTime(77),
     };
     fixture.hosting.host_connected(session).await.unwrap();
-    let link = fixture.hosting.host_of_token(TokenHash::of("host-1"), UnixMillis(78)).await.unwrap().unwrap();
+    let link =
+        fixture.hosting.host_of_token(TokenHash::of("host-1"), RunningTime(78)).await.unwrap().unwrap();
     assert_eq!((link.boot_id.as_str(), link.ratchet.newest.as_deref()), ("b1", Some("s2")));
-    assert_eq!((link.host.facts.hostname.as_str(), link.host.last_seen), ("h", Some(UnixMillis(77))));
+    assert_eq!((link.host.facts.hostname.as_str(), link.host.last_seen), ("h", Some(RunningTime(77))));
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Idempotency keys: one request does the work, and duplicates wait or get its response.
 
-use model::{Role, UnixMillis};
+use model::{Role, RunningTime};
 use store::idempotency::actor_key;
 use store::{Claim, Expected, KeyedRequest};
 
@@ -13,7 +13,7 @@ fn request(actor: &str, key: &str, hash: u8) -> KeyedRequest {
 
 /// Claims at an offset from the start. A claim is stale after 100 ms, and a key expires after 1000 ms.
 async fn claim(fixture: &Fixture, request: KeyedRequest, at: i64) -> Claim {
-    let time = |at: i64| UnixMillis(NOW.0 + at);
+    let time = |at: i64| RunningTime(NOW.0 + at);
     fixture.store.claim_idempotency_key(request, time(at), time(at - 1000), time(at - 100)).await.unwrap()
 }
 
@@ -61,7 +61,7 @@ async fn keys_are_bounded_swept_and_deleted_with_their_user() {
         fixture.store.store_idempotent_response(request, 201, b"made".to_vec()).await.unwrap();
     }
     assert_eq!(claim(&fixture, request("user/1/admin", "k1000", 7), 1000).await, done());
-    assert_eq!(fixture.store.sweep_idempotency_keys(UnixMillis(NOW.0 + 499)).await.unwrap(), 499);
+    assert_eq!(fixture.store.sweep_idempotency_keys(RunningTime(NOW.0 + 499)).await.unwrap(), 499);
     user(&fixture.store, "admin", Role::Admin).await;
     let bob = user(&fixture.store, "bob", Role::Viewer).await;
     let bobs_request = || request(&actor_key(bob.id, None, Role::Viewer), "k", 7);

@@ -2,7 +2,7 @@
 
 use fleet_model::ConnectionState;
 use fleet_store::{AgentCounts, AgentQuery, AgentSort, Cursor, HealthFilter, PresenceChange, SortKey};
-use model::{Selector, UnixMillis};
+use model::{RunningTime, Selector};
 use opamp_proto::{InstanceUid, Part};
 use store::StoreError;
 
@@ -28,9 +28,9 @@ async fn fleet() -> Fixture {
     ];
     batch[3].mark = Some(PresenceChange::Silent(NOW));
     batch[4].mark = Some(PresenceChange::Disconnected(NOW));
-    batch[5].mark = Some(PresenceChange::Disconnected(UnixMillis(NOW.0 + 1)));
+    batch[5].mark = Some(PresenceChange::Disconnected(RunningTime(NOW.0 + 1)));
     for (write, after) in batch.iter_mut().zip([50, 10, 30, 20, 40, 60]) {
-        write.last_seen = UnixMillis(NOW.0 + after);
+        write.last_seen = RunningTime(NOW.0 + after);
     }
     assert_eq!(fixture.store.write_agents(batch).await.unwrap().written, 6);
     fixture

@@ -7,7 +7,7 @@ use hosting_model::hosting::{DeploymentId, DeploymentState, Service};
 use hosting_model::service::domain;
 use hosting_store::ingress::IngressWrite;
 use hosting_store::{ProjectWrite, Store};
-use model::UnixMillis;
+use model::RunningTime;
 use store::writer::Durability;
 use store::{Expected, StoreError};
 
@@ -21,7 +21,7 @@ pub(crate) fn service(project: u8) -> Service {
         project_id: ProjectId::generate(1, [project; 10]),
         name: "web".to_owned(),
         current: None,
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
     }
 }
 

@@ -11,7 +11,7 @@ use hosting_model::service::{
     Update,
 };
 use hosting_store::{NewDeployment, ProjectWrite, Store};
-use model::UnixMillis;
+use model::RunningTime;
 use store::vault::Cipher;
 use store::writer::Durability;
 use store::{Expected, Retention, SealedSecret, StoreError};
@@ -57,7 +57,7 @@ pub(crate) fn old_release(service: &Service, number: u8) -> Release {
         container_hash: number.to_string(),
         author: String::new(),
         message: String::new(),
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
     }
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn deployment(service: &Service, version: u64, internal: bool, releas
         name: "shop".to_owned(),
         networks: vec![back_network(internal)],
         volumes: Vec::new(),
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
         version,
     };
     let item = DeploymentItem {
@@ -93,7 +93,7 @@ pub(crate) fn deployment(service: &Service, version: u64, internal: bool, releas
         data: Default::default(),
         created_by: String::new(),
         message: String::new(),
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
     }
 }
 
@@ -107,7 +107,7 @@ fn web() -> Service {
         project_id: ProjectId::generate(1, [1; 10]),
         name: "web".to_owned(),
         current: None,
-        created_at: UnixMillis(0),
+        created_at: RunningTime(0),
     }
 }
 
@@ -126,8 +126,8 @@ async fn legacy_release_is_backfilled_before_its_project_changes() {
     assert_eq!(all, [vec![back_network(false)], vec![back_network(true)]]);
 }
 
-fn day(number: u8) -> UnixMillis {
-    UnixMillis(i64::from(number) * 86_400_000)
+fn day(number: u8) -> RunningTime {
+    RunningTime(i64::from(number) * 86_400_000)
 }
 
 /// Deploys release `number` on day `day_number` with the outcome `end_state`. Deploying a release from an earlier day

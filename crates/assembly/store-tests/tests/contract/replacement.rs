@@ -1,7 +1,7 @@
 //! An agent that restarts with another `instance_uid` is recorded as a replacement, not as a duplicate.
 
 use fleet_store::{AgentCounts, AgentQuery, AgentWrite, EnrolOutcome, PresenceChange, Replaced};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::{InstanceUid, Part};
 
 use super::fixture::{Fixture, NOW, description, entry, open, text, uid, with_part};
@@ -65,7 +65,7 @@ async fn agent_seen_alongside_the_new_one_is_not_replaced() {
     fixture.enrol(1, SAME_HOST).await;
     fixture.enrol(2, SAME_HOST).await;
     let mut write = AgentWrite { mark: Some(PresenceChange::Disconnected(NOW)), ..fixture.write(1) };
-    write.last_seen = UnixMillis(NOW.0 + 1);
+    write.last_seen = RunningTime(NOW.0 + 1);
     assert_eq!(fixture.store.write_agents(vec![write]).await.unwrap().replaced, []);
 }
 
@@ -73,7 +73,7 @@ async fn agent_seen_alongside_the_new_one_is_not_replaced() {
 async fn agents_of_a_server_that_crashed_can_be_replaced() {
     let fixture = open().await;
     fixture.enrol(1, SAME_HOST).await;
-    let fixture = fixture.restart(UnixMillis(NOW.0 + 5));
+    let fixture = fixture.restart(RunningTime(NOW.0 + 5));
     fixture.enrol(2, SAME_HOST).await;
     assert_eq!(links(&fixture, 2).await, (None, Some(uid(1))));
 }
@@ -108,7 +108,7 @@ async fn reconnecting_or_forgetting_an_agent_clears_its_replacement_link() {
     fixture.enrol(1, SAME_HOST).await;
     disconnect(&fixture, 1).await;
     fixture.enrol(2, SAME_HOST).await;
-    fixture.store.write_agents(vec![fixture.session(1, 2, UnixMillis(NOW.0 + 1))]).await.unwrap();
+    fixture.store.write_agents(vec![fixture.session(1, 2, RunningTime(NOW.0 + 1))]).await.unwrap();
     assert_eq!(links(&fixture, 1).await, (None, None));
     assert_eq!(links(&fixture, 2).await, (None, None));
     disconnect(&fixture, 2).await;

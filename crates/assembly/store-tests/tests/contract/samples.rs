@@ -1,11 +1,11 @@
 //! Samples: expiry, saving and the limits per agent.
 
 use fleet_store::samples::{MAX_SAMPLES, Sample};
-use model::UnixMillis;
+use model::RunningTime;
 
 use super::fixture::{NOW, entry, open, uid};
 
-const EXPIRY: UnixMillis = UnixMillis(NOW.0 + 1000);
+const EXPIRY: RunningTime = RunningTime(NOW.0 + 1000);
 
 fn sample(number: i64) -> (Sample, Vec<u8>) {
     let row = Sample {
@@ -16,7 +16,7 @@ fn sample(number: i64) -> (Sample, Vec<u8>) {
         bytes: 2,
         duration_ms: 3,
         taken_by: "ada".into(),
-        taken_at: UnixMillis(NOW.0 + number),
+        taken_at: RunningTime(NOW.0 + number),
         expires_at: Some(EXPIRY),
     };
     (row, vec![0, 255])

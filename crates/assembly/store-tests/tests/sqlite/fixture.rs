@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use fleet_store::{AgentWrite, Enrolment, NewCredential, Store};
-use model::{CredentialId, SessionEpoch, TokenHash, UnixMillis, WallTime};
+use model::{CredentialId, RunningTime, SessionEpoch, TokenHash, WallTime};
 use opamp_proto::wire::{ComponentHealth, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use store::{AuditEntry, OpenOptions};
 
-pub(crate) const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
+pub(crate) const NOW: RunningTime = RunningTime(1_700_000_000_000);
 
 pub(crate) fn options(directory: &Path) -> OpenOptions {
     OpenOptions::serve(directory.join("muster.db"), "9.9.9")

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fleet_store::{AgentQuery, Store};
-use model::{Selector, ServerEpoch, UnixMillis, WallTime};
+use model::{RunningTime, Selector, ServerEpoch, WallTime};
 use rusqlite::Connection;
 use store::{OpenOptions, StoreError};
 
@@ -113,7 +113,7 @@ async fn a_rollout_from_before_schema_17_keeps_its_grants_and_continues_without_
     let assignment = store.assignments().await.unwrap().remove(0);
     assert!(assignment.rollout_strategy.soaks(assignment.rollout_percent).0.is_zero());
     assert_eq!(assignment.strategy, Default::default());
-    let grant = fleet_model::Grant::new(model::RevisionId(1), 1, true, UnixMillis(5));
+    let grant = fleet_model::Grant::new(model::RevisionId(1), 1, true, RunningTime(5));
     assert_eq!(store.grants().await.unwrap()[0].2, grant);
 }
 
@@ -270,7 +270,7 @@ async fn only_one_server_opens_the_file_but_an_administrator_may_too() {
     assert_eq!(admin.agent_counts().await.unwrap().connected, 1);
     store.close();
     assert!(matches!(store.agent_counts().await, Err(StoreError::Closed)));
-    assert!(matches!(store.mark_alive(UnixMillis(1)).await, Err(StoreError::Closed)));
+    assert!(matches!(store.mark_alive(RunningTime(1)).await, Err(StoreError::Closed)));
     // Closing is enough, even if a running task still holds a handle.
     let next = open(directory.path());
     assert_eq!(next.server_epoch(), ServerEpoch(2));

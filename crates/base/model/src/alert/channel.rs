@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::event::{Event, EventKind};
 use super::{ChannelKind, Owner, Route, Rule, Severity};
-use crate::UnixMillis;
+use crate::RunningTime;
 use crate::condition::{Condition, Subject};
 
 states! {
@@ -33,7 +33,7 @@ pub struct Channel {
     pub destination: String,
     pub settings: ChannelSettings,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// Set by a failed attempt. Cleared by a success or a new destination, once no failed message waits.
     pub failure: Option<Failure>,
 }
@@ -60,7 +60,7 @@ impl ChannelSettings {
 /// Why a channel does not accept messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    pub since: UnixMillis,
+    pub since: RunningTime,
     /// The latest error, masked.
     pub error: String,
 }
@@ -128,7 +128,7 @@ mod tests {
             destination: String::new(),
             settings: serde_json::from_str(settings).unwrap(),
             created_by: String::new(),
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
             failure: None,
         }
     }

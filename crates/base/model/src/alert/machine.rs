@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Alert, Problem, Rule, Rules};
-use crate::UnixMillis;
+use crate::RunningTime;
 
 /// One successful evaluation of a source.
 #[derive(Debug, Clone, Copy)]
@@ -19,8 +19,8 @@ pub struct Evaluation<'a> {
     pub conditions: &'a [Problem],
     pub rules: &'a Rules,
     /// The first evaluation since this server became the leader or the source last failed.
-    pub watched_since: UnixMillis,
-    pub now: UnixMillis,
+    pub watched_since: RunningTime,
+    pub now: RunningTime,
 }
 
 /// Alert changes to persist.

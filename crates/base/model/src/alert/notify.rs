@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::event::{Event, EventKind};
 use super::{Alert, Owner, Problem, Route, Rule, Rules, Silence, State};
-use crate::{Scope, UnixMillis};
+use crate::{RunningTime, Scope};
 
 /// Maximum time that a message waits for more alerts of its rule.
 const GROUP_WAIT: Duration = Duration::from_secs(15);
@@ -76,7 +76,7 @@ pub struct AlertSnapshot<'a> {
     pub alerts: &'a [Alert],
     pub silences: &'a [Silence],
     pub rules: &'a Rules,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// A channel's route and notification state.

@@ -16,8 +16,8 @@ struct Sim {
     tracks_incidents: bool,
     sent: BTreeMap<i64, SentNotification>,
     messages: Vec<Message>,
-    watched_since: UnixMillis,
-    now: UnixMillis,
+    watched_since: RunningTime,
+    now: RunningTime,
 }
 
 impl Sim {
@@ -30,8 +30,8 @@ impl Sim {
             tracks_incidents: false,
             sent: BTreeMap::new(),
             messages: Vec::new(),
-            watched_since: UnixMillis(0),
-            now: UnixMillis(0),
+            watched_since: RunningTime(0),
+            now: RunningTime(0),
         }
     }
 
@@ -99,7 +99,7 @@ fn on_host(name: &str) -> Problem {
     Problem { cause: Some((Rule::HostOffline, "h1".to_owned())), ..service(name) }
 }
 
-fn agents_gone(count: u64, since: UnixMillis) -> Problem {
+fn agents_gone(count: u64, since: RunningTime) -> Problem {
     Problem {
         count,
         since: Some(since),
@@ -221,7 +221,7 @@ fn an_incident_resolves_with_the_last_of_its_alerts() {
 
 #[test]
 fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
-    let silence = Silence { scope: shop_scope(), until: UnixMillis(3_600_000), ..Silence::default() };
+    let silence = Silence { scope: shop_scope(), until: RunningTime(3_600_000), ..Silence::default() };
     let mut sim = Sim { silences: vec![silence], ..Sim::new() };
     assert_eq!(sim.run(600, &[service("web"), service("db"), host("h1")]), ["[CRITICAL] Host offline: h1"]);
     sim.assert_quiet(2_990, &[service("web"), host("h1")]);
@@ -232,7 +232,7 @@ fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
 fn a_teams_silence_of_a_shared_host_hides_nothing_from_another_team() {
     let team = |project: &str| Scope::parse(&[project.to_owned()], &["*".to_owned()], &[], &[]).ok();
     let titles = |silenced_in, receiver| {
-        let silence = Silence { scope: silenced_in, until: UnixMillis(3_600_000), ..Silence::default() };
+        let silence = Silence { scope: silenced_in, until: RunningTime(3_600_000), ..Silence::default() };
         let route = Route { scope: receiver, ..ROUTE_ALL };
         Sim { silences: vec![silence], route, ..Sim::new() }.run(600, &[host("h1"), on_host("web")])
     };

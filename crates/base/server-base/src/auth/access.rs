@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract::MatchedPath;
 use axum::http::request::Parts;
-use model::{ApiTokenText, Scope, Session, UnixMillis};
+use model::{ApiTokenText, RunningTime, Scope, Session};
 use store::{ApiAccess, Store, StoreError};
 
 use super::session::PresentedSecret;
@@ -50,7 +50,7 @@ impl Access {
     pub async fn authenticate(
         store: &Store,
         presented: &PresentedSecret,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Option<Self>, StoreError> {
         let secret = presented.secret();
         if !secret.as_str().starts_with(ApiTokenText::PREFIX) {

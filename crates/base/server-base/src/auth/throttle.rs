@@ -10,7 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 
 /// Token bucket parameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +59,7 @@ struct Budgets {
     accounts: Buckets<String>,
     networks: Buckets<(IpAddr, String)>,
     /// Expiry of each known (address, account) pair.
-    known: HashMap<(IpAddr, String), UnixMillis>,
+    known: HashMap<(IpAddr, String), RunningTime>,
 }
 
 impl Default for Budgets {
@@ -75,18 +75,18 @@ impl Default for Budgets {
 
 impl LoginThrottle {
     /// Charges one attempt, or returns how long to wait without charging anything.
-    pub fn take(&self, address: IpAddr, account: &str, now: UnixMillis) -> Result<Attempt, Duration> {
+    pub fn take(&self, address: IpAddr, account: &str, now: RunningTime) -> Result<Attempt, Duration> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take(address, account, now)
     }
 
     /// Refunds a successful attempt and marks its address as known.
-    pub fn succeeded(&self, attempt: Attempt, now: UnixMillis) {
+    pub fn succeeded(&self, attempt: Attempt, now: RunningTime) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).succeeded(attempt, now);
     }
 }
 
 impl Budgets {
-    fn take(&mut self, address: IpAddr, account: &str, now: UnixMillis) -> Result<Attempt, Duration> {
+    fn take(&mut self, address: IpAddr, account: &str, now: RunningTime) -> Result<Attempt, Duration> {
         let (host, account) = (host_prefix(address), account.to_owned());
         let wait = self.addresses.wait(&host, now);
         if !wait.is_zero() {
@@ -101,7 +101,7 @@ impl Budgets {
         &mut self,
         address: IpAddr,
         account: &str,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Source, Duration> {
         let known = (host_prefix(address), account.to_owned());
         if self.known.get(&known).is_some_and(|until| *until > now) {
@@ -121,7 +121,7 @@ impl Budgets {
         Ok(Source::Network)
     }
 
-    fn succeeded(&mut self, attempt: Attempt, now: UnixMillis) {
+    fn succeeded(&mut self, attempt: Attempt, now: RunningTime) {
         let Attempt { address, account, source } = attempt;
         self.addresses.refund(&host_prefix(address));
         match source {
@@ -162,7 +162,7 @@ fn masked(address: IpAddr, v4: u32, v6: u32) -> IpAddr {
 struct Buckets<K> {
     budget: Budget,
     /// When each bucket will be full again. A missing key has a full bucket.
-    full_at: HashMap<K, UnixMillis>,
+    full_at: HashMap<K, RunningTime>,
 }
 
 impl<K: Hash + Eq + Clone> Buckets<K> {
@@ -171,16 +171,16 @@ impl<K: Hash + Eq + Clone> Buckets<K> {
     }
 
     /// When a bucket is full.
-    fn full_at(&self, key: &K, now: UnixMillis) -> UnixMillis {
+    fn full_at(&self, key: &K, now: RunningTime) -> RunningTime {
         self.full_at.get(key).map_or(now, |at| now.max(*at))
     }
 
-    fn wait(&self, key: &K, now: UnixMillis) -> Duration {
+    fn wait(&self, key: &K, now: RunningTime) -> Duration {
         let missing = self.full_at(key, now).since(now);
         missing.saturating_sub(self.budget.refill * self.budget.burst.saturating_sub(1))
     }
 
-    fn take(&mut self, key: K, now: UnixMillis) {
+    fn take(&mut self, key: K, now: RunningTime) {
         if self.full_at.len() >= MAX_KEYS && !self.full_at.contains_key(&key) {
             evict(&mut self.full_at, now);
         }
@@ -196,7 +196,7 @@ impl<K: Hash + Eq + Clone> Buckets<K> {
 }
 
 /// Evicts expired entries and, if that is not enough, the half that expires first.
-fn evict<K: Hash + Eq>(deadlines: &mut HashMap<K, UnixMillis>, now: UnixMillis) {
+fn evict<K: Hash + Eq>(deadlines: &mut HashMap<K, RunningTime>, now: RunningTime) {
     deadlines.retain(|_, deadline| *deadline > now);
     if deadlines.len() >= MAX_KEYS {
         let mut all: Vec<_> = deadlines.values().copied().collect();
@@ -211,10 +211,10 @@ fn evict<K: Hash + Eq>(deadlines: &mut HashMap<K, UnixMillis>, now: UnixMillis) 
 mod tests {
     use super::*;
 
-    const START: UnixMillis = UnixMillis(1_000_000);
+    const START: RunningTime = RunningTime(1_000_000);
     const HOME: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
-    fn after(seconds: u64) -> UnixMillis {
+    fn after(seconds: u64) -> RunningTime {
         START.after(Duration::from_secs(seconds))
     }
 

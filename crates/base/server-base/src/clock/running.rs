@@ -4,7 +4,7 @@
 use std::sync::{LazyLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use model::{Calendar, UnixMillis, WallTime};
+use model::{Calendar, RunningTime, WallTime};
 use store::clock::{Reading, SAVE_INTERVAL};
 use store::{Store, StoreError};
 use tokio::sync::watch;
@@ -35,24 +35,24 @@ pub(super) struct State {
     /// The running time at the last tick, since 1970.
     time: Duration,
     ticked: Instant,
-    resumed_at: UnixMillis,
+    resumed_at: RunningTime,
 }
 
 impl State {
-    pub(super) fn now(&self) -> UnixMillis {
-        UnixMillis(0).after(self.time + self.ticked.elapsed().min(MAX_PAUSE))
+    pub(super) fn now(&self) -> RunningTime {
+        RunningTime(0).after(self.time + self.ticked.elapsed().min(MAX_PAUSE))
     }
 
-    pub(super) fn resumed_at(&self) -> UnixMillis {
+    pub(super) fn resumed_at(&self) -> RunningTime {
         if self.ticked.elapsed() > MAX_PAUSE { self.now() } else { self.resumed_at }
     }
 
     /// Returns whether the calendar has changed.
-    fn tick(&mut self, at_least: UnixMillis) -> bool {
+    fn tick(&mut self, at_least: RunningTime) -> bool {
         let (instant, wall) = (Instant::now(), super::wall());
         let elapsed = instant - std::mem::replace(&mut self.ticked, instant);
-        self.time = (self.time + elapsed.min(MAX_PAUSE)).max(at_least.since(UnixMillis(0)));
-        let now = UnixMillis(0).after(self.time);
+        self.time = (self.time + elapsed.min(MAX_PAUSE)).max(at_least.since(RunningTime(0)));
+        let now = RunningTime(0).after(self.time);
         // The monotonic clock does not count a suspend, which therefore looks like a step forward.
         if elapsed.max(wall.since(self.calendar.to_wall(now))) > MAX_PAUSE {
             self.resumed_at = now;
@@ -78,14 +78,14 @@ pub async fn start(store: &Store) -> Result<(), StoreError> {
     let Reading { now: opened_at, calendar } = store.opened_at().clone();
     let (started, wall) = (Instant::now(), super::wall());
     let now = opened_at.after(wall.since(calendar.to_wall(opened_at)));
-    let time = now.since(UnixMillis(0));
+    let time = now.since(RunningTime(0));
     let state = State { calendar: calendar.clone(), started, time, ticked: started, resumed_at: now };
     with(|clock| *clock.state.write().unwrap_or_else(PoisonError::into_inner) = Some(state));
     store.save_clock(now, Some(calendar)).await
 }
 
 /// Moves the clock forward to a time that another server of the cluster has reached.
-pub fn catch_up(to: UnixMillis) {
+pub fn catch_up(to: RunningTime) {
     with(|clock| {
         let mut state = clock.state.write().unwrap_or_else(PoisonError::into_inner);
         if state.as_mut().is_some_and(|state| state.tick(to)) {
@@ -96,7 +96,7 @@ pub fn catch_up(to: UnixMillis) {
 
 /// Learns that a history which the database lost ran until `at`, so that its records are not in the future. This
 /// counts as a restart.
-pub async fn recall(store: &Store, (at, wall): (UnixMillis, WallTime)) -> Result<(), StoreError> {
+pub async fn recall(store: &Store, (at, wall): (RunningTime, WallTime)) -> Result<(), StoreError> {
     with(|clock| {
         let mut state = clock.state.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(state) = state.as_mut().filter(|it| it.now() < at) {
@@ -119,7 +119,7 @@ pub fn subscribe() -> watch::Receiver<()> {
 pub(crate) async fn run(store: Store) {
     let ticks = async {
         loop {
-            catch_up(UnixMillis(0));
+            catch_up(RunningTime(0));
             tick(TICK_INTERVAL).await;
         }
     };

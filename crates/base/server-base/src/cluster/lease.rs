@@ -118,13 +118,13 @@ fn update(cluster: &Cluster, leases: Vec<Lease>, recovered: bool) {
 
 #[cfg(test)]
 mod tests {
-    use model::UnixMillis;
+    use model::RunningTime;
 
     use super::*;
 
     fn lease(epoch: u64, address: &str, seconds: u64) -> Lease {
         let lease_age = Duration::from_secs(seconds);
-        Lease { epoch, address: address.to_owned(), started_at: UnixMillis(0), lease_age }
+        Lease { epoch, address: address.to_owned(), started_at: RunningTime(0), lease_age }
     }
 
     #[test]

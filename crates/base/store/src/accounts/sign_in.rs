@@ -7,7 +7,7 @@ mod totp;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{Role, Scope, TokenHash, UnixMillis};
+use model::{Role, RunningTime, Scope, TokenHash};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -147,7 +147,7 @@ impl Store {
         &self,
         key: TokenHash,
         (address, detail): (String, String),
-        now: UnixMillis,
+        now: RunningTime,
         lifetime: Duration,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
@@ -170,7 +170,7 @@ impl Store {
     }
 
     /// Removes a sign-in in progress and returns its detail. Succeeds at most once. Durable.
-    pub async fn take_sign_in(&self, key: TokenHash, now: UnixMillis) -> Result<Option<String>, StoreError> {
+    pub async fn take_sign_in(&self, key: TokenHash, now: RunningTime) -> Result<Option<String>, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "DELETE FROM sso_pending WHERE sha256 = ?1 AND expires_at > ?2 RETURNING detail";
             Ok(db.conn.query_row(sql, (key.0, now.0), |row| row.get(0)).optional()?)

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use model::UnixMillis;
+use model::RunningTime;
 
 use super::{NOW, dialect};
 use crate::error::StoreError;
@@ -20,7 +20,7 @@ pub(crate) fn upgrade(
     conn: &Connection,
     location: &str,
     build: &str,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     let found = version(conn, location)?;
     if found == migrate::supported_version() {

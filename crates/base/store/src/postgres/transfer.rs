@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
-use model::UnixMillis;
+use model::RunningTime;
 use rusqlite::OptionalExtension;
 use rusqlite::types::Value;
 use sha2::{Digest, Sha256};
@@ -89,7 +89,7 @@ impl Source {
         let conn = rusqlite::Connection::open(&upgraded.0)?;
         conn.execute_batch("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")?;
         let now = conn.query_row("SELECT unixepoch() * 1000", [], |row| row.get(0))?;
-        migrate::upgrade(&conn, file, env!("CARGO_PKG_VERSION"), UnixMillis(now), "")?;
+        migrate::upgrade(&conn, file, env!("CARGO_PKG_VERSION"), RunningTime(now), "")?;
         Ok(Self { conn, _upgraded: Some(upgraded), _lock: lock })
     }
 }

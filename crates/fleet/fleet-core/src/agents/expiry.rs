@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use server_base::clock;
 use store::StoreError;
@@ -50,7 +50,7 @@ fn log_error(result: Result<(), StoreError>) {
     }
 }
 
-async fn expire_ephemeral(runtime: &Runtime, since: UnixMillis) -> Result<(), StoreError> {
+async fn expire_ephemeral(runtime: &Runtime, since: RunningTime) -> Result<(), StoreError> {
     while finish_batch(
         runtime,
         runtime.store.expire_ephemeral_agents((since, clock::now()), BATCH_SIZE).await?,

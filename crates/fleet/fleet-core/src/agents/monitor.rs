@@ -8,7 +8,7 @@ use std::time::Duration;
 use agent_config::bridge;
 use fleet_model::AssignmentState;
 use fleet_model::condition::monitor::{DeliveryState, Findings, Monitor, Reading};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::wire::{AgentCapabilities as Bit, ComponentHealth, EffectiveConfig, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
@@ -30,10 +30,10 @@ const CHUNK_SIZE: usize = 500;
 const MAX_NAMED: usize = 10;
 
 /// The monitors that have any state, each with the time of its last reading.
-type Monitors = HashMap<InstanceUid, (Monitor, UnixMillis)>;
+type Monitors = HashMap<InstanceUid, (Monitor, RunningTime)>;
 
 pub(crate) async fn run(server: Server<Endpoint>) {
-    let (mut monitors, mut resumed_before) = (Monitors::new(), UnixMillis(0));
+    let (mut monitors, mut resumed_before) = (Monitors::new(), RunningTime(0));
     let mut ticker = server_base::tasks::every(INTERVAL);
     loop {
         ticker.tick().await;
@@ -92,8 +92,8 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Readi
 
 /// Whether an agent without a monitor, metrics or pipelines can have findings. Stored ones are from an earlier session,
 /// or from before this task was restarted.
-fn may_have_findings(agent: &LiveAgent, resumed_before: UnixMillis) -> bool {
-    let (data, is_first_step) = (agent.data(), resumed_before == UnixMillis(0));
+fn may_have_findings(agent: &LiveAgent, resumed_before: RunningTime) -> bool {
+    let (data, is_first_step) = (agent.data(), resumed_before == RunningTime(0));
     data.is_unapplied.load(Ordering::Relaxed)
         || data.unhealthy_components().is_some_and(|set| set != 0)
         || is_first_step
@@ -103,8 +103,8 @@ fn may_have_findings(agent: &LiveAgent, resumed_before: UnixMillis) -> bool {
 async fn step(
     server: &Server<Endpoint>,
     monitors: &mut Monitors,
-    resumed_before: UnixMillis,
-    now: UnixMillis,
+    resumed_before: RunningTime,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     let (Endpoint { store, hub, .. }, scanned) = (server.handler(), server.clone());
     let mut watched: HashSet<InstanceUid> = monitors.keys().copied().collect();

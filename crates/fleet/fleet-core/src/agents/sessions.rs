@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 
 use fleet_model::ConfigPlacement;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -17,9 +17,9 @@ use crate::peers::{Uid, route, wrap};
 pub struct Session {
     pub(super) transport: fleet_model::Transport,
     pub(super) address: Option<SocketAddr>,
-    pub(super) since: UnixMillis,
+    pub(super) since: RunningTime,
     #[serde(rename = "heard")]
-    pub(super) last_seen: UnixMillis,
+    pub(super) last_seen: RunningTime,
     pub(super) silent: bool,
     pub(super) sequence_num: Option<u64>,
     #[serde(rename = "place")]

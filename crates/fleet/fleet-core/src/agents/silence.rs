@@ -7,7 +7,7 @@ use std::time::Duration;
 use fleet_model::Slot;
 use fleet_model::state::Liveness;
 use fleet_store::PresenceChange;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_server::{CloseReason, Server, Transport};
 use server_base::clock;
 
@@ -60,7 +60,7 @@ fn needs_check(agent: &LiveAgent) -> bool {
         || !agent.data().is_checked(agent.last_seen())
 }
 
-fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMillis) {
+fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: RunningTime) {
     let (state, changes) = (agent.data(), &server.handler().configs.changes);
     if state.session() == 0 {
         return;

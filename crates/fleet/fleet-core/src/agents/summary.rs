@@ -2,7 +2,7 @@
 
 use fleet_api::agents::{AgentConfig, AgentSummary, RemoteConfig};
 use fleet_model::{AgentFacts, ConnectionState};
-use model::UnixMillis;
+use model::RunningTime;
 use server_base::clock::rfc3339;
 
 use super::sessions::Session;
@@ -78,7 +78,7 @@ fn state(live: Option<&Session>) -> ConnectionState {
 }
 
 /// Heartbeats are not persisted, so the live session may have a later time.
-fn latest_seen(stored: UnixMillis, live: Option<&Session>) -> UnixMillis {
+fn latest_seen(stored: RunningTime, live: Option<&Session>) -> RunningTime {
     live.map_or(stored, |agent| agent.last_seen.max(stored))
 }
 

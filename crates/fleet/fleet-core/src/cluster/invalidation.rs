@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use fleet_store::Store;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_server::Server;
 use server_base::clock;
 use server_base::cluster::View;
@@ -26,7 +26,7 @@ pub(crate) struct Cursor(tokio::sync::Mutex<Position>);
 struct Position {
     last: u64,
     /// When it was last known to be current.
-    at: UnixMillis,
+    at: RunningTime,
     /// Whether something may have changed without a notice.
     is_stale: bool,
 }
@@ -71,7 +71,7 @@ pub(crate) async fn catch_up(server: &Server<Endpoint>, reload: bool) -> Result<
 async fn apply(
     server: &Server<Endpoint>,
     notices: Vec<Notice>,
-    reload_since: Option<UnixMillis>,
+    reload_since: Option<RunningTime>,
 ) -> Result<(), StoreError> {
     let (endpoint, is_reload) = (server.handler(), reload_since.is_some());
     if is_reload || notices.contains(&Notice::Tokens) {

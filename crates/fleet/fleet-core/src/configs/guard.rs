@@ -16,7 +16,7 @@ use bytes::Bytes;
 use fleet_model::assignment::{Desired, DesiredSource};
 use fleet_model::{Assignment, AssignmentState};
 use fleet_plan::stack::Stack;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::Part;
 use opamp_proto::server::{ConfigOffer, ServerSession};
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
@@ -44,7 +44,7 @@ pub(super) enum Withheld {
 }
 
 /// A revision's hash and the start of its rollout.
-pub(super) type Attempt = (Bytes, UnixMillis);
+pub(super) type Attempt = (Bytes, RunningTime);
 
 /// Guard state for a connected Bridge.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use fleet_model::assignment::ApplyStatus;
 use fleet_model::{Assignment, AssignmentState, Slot};
-use model::{AssignmentId, UnixMillis};
+use model::{AssignmentId, RunningTime};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ const MAX_FAILURE_GROUPS: usize = 10;
 type Agents = HashMap<(AssignmentId, InstanceUid), Observed>;
 
 /// An assignment's agent that disconnected gracefully, and when.
-pub(crate) type Departure = (AssignmentId, Uid, UnixMillis);
+pub(crate) type Departure = (AssignmentId, Uid, RunningTime);
 
 /// A server's reply to the leader. The request carries the sequence number of the last reply that the leader received.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use fleet_model::assignment::delivery::Reading;
 use fleet_model::assignment::rollout::Incarnation;
 use fleet_model::assignment::slot_status::{Coupling, SlotStatus};
 use fleet_model::{Assignment, Slot};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub(crate) struct Observed {
     pub(crate) gap: Option<Duration>,
     started: u64,
     /// Start of the session. If an agent has two sessions, the later one wins.
-    pub(crate) since: UnixMillis,
+    pub(crate) since: RunningTime,
     session: u64,
     /// Whether it has described itself in this session. Until then, it has no assignments.
     #[serde(default)]

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use agent_config::outline::Outline;
 use fleet_model::Slot;
 use fleet_model::assignment::recovery::{Evidence, Recovery, Verdict, part};
-use model::{AssignmentId, UnixMillis};
+use model::{AssignmentId, RunningTime};
 use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::{Server, StatusReport};
@@ -26,7 +26,7 @@ pub(super) struct Comparisons {
     history: History,
     /// The state that the connected agents were last evaluated for.
     applied: Mutex<Recovery>,
-    unsaved: Mutex<Vec<(InstanceUid, i64, UnixMillis)>>,
+    unsaved: Mutex<Vec<(InstanceUid, i64, RunningTime)>>,
     /// Agents whose full state is awaited. A full state with no news does not reach the handler.
     awaited: Mutex<HashSet<InstanceUid>>,
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use http::{HeaderMap, header};
-use model::{Credential, CredentialId, TokenHash, UnixMillis};
+use model::{Credential, CredentialId, RunningTime, TokenHash};
 use opamp_proto::InstanceUid;
 use tokio::sync::Notify;
 
@@ -45,7 +45,7 @@ impl Entry {
     }
 
     /// Records a use.
-    pub(crate) fn touch(&self, now: UnixMillis) {
+    pub(crate) fn touch(&self, now: RunningTime) {
         self.last_used.fetch_max(now.0, Ordering::Relaxed);
     }
 }
@@ -127,10 +127,10 @@ impl Credentials {
     }
 
     /// Returns the last-use times recorded since the previous call.
-    pub fn take_uses(&self) -> Vec<(CredentialId, UnixMillis)> {
+    pub fn take_uses(&self) -> Vec<(CredentialId, RunningTime)> {
         let table = self.by_hash.load();
         let uses =
-            table.values().map(|entry| (entry.id, UnixMillis(entry.last_used.swap(0, Ordering::Relaxed))));
+            table.values().map(|entry| (entry.id, RunningTime(entry.last_used.swap(0, Ordering::Relaxed))));
         uses.filter(|(_, at)| at.0 > 0).collect()
     }
 }
@@ -185,7 +185,7 @@ mod tests {
         let credential = Credential {
             id: CredentialId(3),
             label: "a".to_owned(),
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
             expires_at: None,
             revoked_at: None,
             last_used_at: None,
@@ -224,10 +224,10 @@ mod tests {
     fn revoked_token_is_rejected() {
         let credentials = table("mst_ab");
         let entry = credentials.find(&auth_headers("Bearer mst_ab")).unwrap();
-        entry.touch(UnixMillis(5));
+        entry.touch(RunningTime(5));
         credentials.revoke(CredentialId(3));
         assert!(credentials.find(&auth_headers("Bearer mst_ab")).is_none());
-        assert_eq!(credentials.take_uses(), [(CredentialId(3), UnixMillis(5))]);
+        assert_eq!(credentials.take_uses(), [(CredentialId(3), RunningTime(5))]);
         assert_eq!(credentials.take_uses(), []);
     }
 }

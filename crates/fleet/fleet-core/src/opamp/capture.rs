@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use opamp_server::Direction;
 
@@ -23,7 +23,7 @@ const WATCH_DURATION: Duration = Duration::from_secs(60);
 /// A captured message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CapturedMessage {
-    pub at: UnixMillis,
+    pub at: RunningTime,
     pub direction: Direction,
     pub size: usize,
     /// `None` if the message was too large.
@@ -33,14 +33,14 @@ pub struct CapturedMessage {
 /// An agent's captured messages, and when the capture expires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaptureSnapshot {
-    pub until: UnixMillis,
+    pub until: RunningTime,
     /// The newest first.
     pub messages: Vec<CapturedMessage>,
 }
 
 #[derive(Debug)]
 struct Watch {
-    until: UnixMillis,
+    until: RunningTime,
     messages: VecDeque<CapturedMessage>,
 }
 
@@ -54,11 +54,11 @@ pub struct MessageCaptures {
 
 impl MessageCaptures {
     /// Returns the captured messages, and starts or extends the capture. Returns `None` if too many agents are watched.
-    pub fn poll(&self, uid: InstanceUid, now: UnixMillis) -> Option<CaptureSnapshot> {
+    pub fn poll(&self, uid: InstanceUid, now: RunningTime) -> Option<CaptureSnapshot> {
         let mut agents = self.lock();
         agents.retain(|_, watch| watch.until > now);
         let until =
-            UnixMillis(now.0.saturating_add(i64::try_from(WATCH_DURATION.as_millis()).unwrap_or(i64::MAX)));
+            RunningTime(now.0.saturating_add(i64::try_from(WATCH_DURATION.as_millis()).unwrap_or(i64::MAX)));
         if agents.len() >= MAX_AGENTS && !agents.contains_key(&uid) {
             self.count.store(agents.len(), Ordering::Relaxed);
             return None;
@@ -76,7 +76,7 @@ impl MessageCaptures {
     }
 
     /// Records a message if its agent is watched.
-    pub(crate) fn record(&self, uid: InstanceUid, now: UnixMillis, direction: Direction, message: &[u8]) {
+    pub(crate) fn record(&self, uid: InstanceUid, now: RunningTime, direction: Direction, message: &[u8]) {
         let mut agents = self.lock();
         let Some(watch) = agents.get_mut(&uid) else { return };
         if watch.until <= now {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     fn receive(captures: &MessageCaptures, number: u8, at: i64, message: &[u8]) {
-        captures.record(uid(number), UnixMillis(at), Direction::FromAgent, message);
+        captures.record(uid(number), RunningTime(at), Direction::FromAgent, message);
     }
 
     #[test]
@@ -114,52 +114,52 @@ mod tests {
         let captures = MessageCaptures::default();
         receive(&captures, 1, 1, b"before");
         assert!(!captures.is_active());
-        assert_eq!(captures.poll(uid(1), UnixMillis(2)).unwrap().messages, vec![]);
+        assert_eq!(captures.poll(uid(1), RunningTime(2)).unwrap().messages, vec![]);
         receive(&captures, 2, 3, b"another's");
         receive(&captures, 1, 4, b"now");
-        let snapshot = captures.poll(uid(1), UnixMillis(5)).unwrap();
+        let snapshot = captures.poll(uid(1), RunningTime(5)).unwrap();
         let message = CapturedMessage {
-            at: UnixMillis(4),
+            at: RunningTime(4),
             direction: Direction::FromAgent,
             size: 3,
             bytes: Some(Bytes::from_static(b"now")),
         };
-        assert_eq!(snapshot, CaptureSnapshot { until: UnixMillis(60_005), messages: vec![message] });
+        assert_eq!(snapshot, CaptureSnapshot { until: RunningTime(60_005), messages: vec![message] });
     }
 
     #[test]
     fn keeps_the_last_twenty_messages_and_only_the_size_of_large_ones() {
         let captures = MessageCaptures::default();
-        captures.poll(uid(1), UnixMillis(0)).unwrap();
+        captures.poll(uid(1), RunningTime(0)).unwrap();
         (1..=25).for_each(|at| receive(&captures, 1, at, b"x"));
         receive(&captures, 1, 26, &vec![0; MAX_MESSAGE_BYTES + 1]);
-        let snapshot = captures.poll(uid(1), UnixMillis(30)).unwrap().messages;
+        let snapshot = captures.poll(uid(1), RunningTime(30)).unwrap().messages;
         assert_eq!(
             (snapshot.len(), snapshot[0].size, &snapshot[0].bytes),
             (20, MAX_MESSAGE_BYTES + 1, &None)
         );
-        assert_eq!(snapshot[19].at, UnixMillis(7), "the oldest that is left");
+        assert_eq!(snapshot[19].at, RunningTime(7), "the oldest that is left");
     }
 
     #[test]
     fn capture_expires_without_polling() {
         let captures = MessageCaptures::default();
-        captures.poll(uid(1), UnixMillis(0)).unwrap();
+        captures.poll(uid(1), RunningTime(0)).unwrap();
         receive(&captures, 1, 59_999, b"kept");
         assert!(captures.is_active());
         receive(&captures, 1, 60_000, b"late");
         assert!(!captures.is_active(), "and what was kept is gone");
-        assert_eq!(captures.poll(uid(1), UnixMillis(60_001)).unwrap().messages, vec![]);
+        assert_eq!(captures.poll(uid(1), RunningTime(60_001)).unwrap().messages, vec![]);
     }
 
     #[test]
     fn number_of_watched_agents_is_limited() {
         let captures = MessageCaptures::default();
         for number in 1..=MAX_AGENTS {
-            assert!(captures.poll(uid(u8::try_from(number).unwrap()), UnixMillis(0)).is_some());
+            assert!(captures.poll(uid(u8::try_from(number).unwrap()), RunningTime(0)).is_some());
         }
-        assert_eq!(captures.poll(uid(200), UnixMillis(1)), None);
-        assert!(captures.poll(uid(1), UnixMillis(1)).is_some(), "one that is watched stays so");
-        assert!(captures.poll(uid(200), UnixMillis(60_001)).is_some(), "the others were left alone");
+        assert_eq!(captures.poll(uid(200), RunningTime(1)), None);
+        assert!(captures.poll(uid(1), RunningTime(1)).is_some(), "one that is watched stays so");
+        assert!(captures.poll(uid(200), RunningTime(60_001)).is_some(), "the others were left alone");
     }
 }

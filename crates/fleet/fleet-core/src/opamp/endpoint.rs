@@ -13,7 +13,7 @@ use fleet_model::Transport;
 use fleet_model::remote_config::METRICS_CAPABILITY;
 use fleet_model::trust::{Denied, Presented};
 use fleet_store::{AgentWrite, EnrolOutcome, Enrolment, PresenceChange, SessionStart, Store};
-use model::{ServerEpoch, SessionEpoch, UnixMillis};
+use model::{RunningTime, ServerEpoch, SessionEpoch};
 use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{
     Agent, CloseReason, ConnectRequest, Direction, Disconnect, Forwarding, Handler, Overload, Peer, Refusal,
@@ -258,7 +258,7 @@ impl Handler for Endpoint {
 
 impl Endpoint {
     /// Creates an empty write for an agent's session.
-    fn empty_write(&self, agent: &Arc<LiveAgent>, session: u64, now: UnixMillis) -> AgentWrite {
+    fn empty_write(&self, agent: &Arc<LiveAgent>, session: u64, now: RunningTime) -> AgentWrite {
         AgentWrite::new(agent.instance_uid(), SessionEpoch { server: self.epoch, session }, now)
     }
 
@@ -280,7 +280,7 @@ impl Endpoint {
         &self,
         agent: &Arc<LiveAgent>,
         first: AgentWrite,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<EnrolOutcome, Rejection> {
         let uid = agent.instance_uid();
         let counted = self.quota.try_acquire();
@@ -344,7 +344,7 @@ const fn rejection_message(outcome: EnrolOutcome) -> &'static str {
     }
 }
 
-fn session_start(agent: &Arc<LiveAgent>, since: UnixMillis) -> SessionStart {
+fn session_start(agent: &Arc<LiveAgent>, since: RunningTime) -> SessionStart {
     let transport = transport_of(agent.transport());
     let peer_address = agent.principal().address.map(|address| address.to_string()).unwrap_or_default();
     SessionStart { transport, peer_address, since }

@@ -11,7 +11,7 @@ use fleet_model::remote_config::awaited_exporters;
 use fleet_model::state::PollGap;
 use fleet_plan::OfferedCredential;
 use fleet_store::AgentWrite;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::Moment;
 use opamp_proto::glance::HealthOutline;
 use opamp_proto::server::Kept;
@@ -28,7 +28,7 @@ pub struct AgentState {
     /// The number of the session on this server; 0 before the agent was admitted.
     session: AtomicU64,
     /// When the session began, on both clocks.
-    since: Mutex<Option<(UnixMillis, Instant)>>,
+    since: Mutex<Option<(RunningTime, Instant)>>,
     /// Whether the first report was written with the enrolment.
     enrolled: AtomicBool,
     silent: AtomicBool,
@@ -54,7 +54,7 @@ pub struct AgentState {
     config_tracker: Mutex<Option<Box<ConfigTracker>>>,
     offers: Mutex<Option<Box<Offers>>>,
     /// The parts that follow the database again after it lost changes, each with the time of the loss.
-    pub(crate) recovered: Mutex<Box<[(i64, UnixMillis)]>>,
+    pub(crate) recovered: Mutex<Box<[(i64, RunningTime)]>>,
     /// Whether it keeps a configuration that differs from such a database.
     pub(crate) keeps_config: AtomicBool,
     unapproved: AtomicBool,
@@ -69,7 +69,7 @@ const SUPERVISOR_STOPPED: &str = "Supervisor is shutdown";
 
 impl AgentState {
     /// Records the agent's admission. `enrolled` means that its first report is already stored.
-    pub(crate) fn admit(&self, session: u64, since: UnixMillis, enrolled: bool) {
+    pub(crate) fn admit(&self, session: u64, since: RunningTime, enrolled: bool) {
         *lock(&self.since) = Some((since, Instant::now()));
         self.enrolled.store(enrolled, Ordering::Relaxed);
         self.session.store(session, Ordering::Release);
@@ -80,7 +80,7 @@ impl AgentState {
     }
 
     /// When the session began.
-    pub(crate) fn since(&self) -> UnixMillis {
+    pub(crate) fn since(&self) -> RunningTime {
         lock(&self.since).map(|(at, _)| at).unwrap_or_default()
     }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fleet_store::AgentWrite;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::Part;
 use server_base::clock;
 use tokio::sync::{Notify, watch};
@@ -99,10 +99,10 @@ impl WriteQueue {
     }
 
     /// Returns the age of the oldest pending write.
-    pub(crate) fn oldest_pending_age(&self, now: UnixMillis) -> Duration {
+    pub(crate) fn oldest_pending_age(&self, now: RunningTime) -> Duration {
         match self.waiting_since.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
-            since => now.since(UnixMillis(since)),
+            since => now.since(RunningTime(since)),
         }
     }
 
@@ -153,7 +153,7 @@ fn memory_size(write: &AgentWrite) -> usize {
 pub(crate) fn merge(earlier: &mut AgentWrite, later: AgentWrite) {
     let AgentWrite { uid: _, epoch, last_seen, sequence_num, capabilities, session, mark, parts } = later;
     earlier.epoch = epoch;
-    earlier.last_seen = UnixMillis(earlier.last_seen.0.max(last_seen.0));
+    earlier.last_seen = RunningTime(earlier.last_seen.0.max(last_seen.0));
     if sequence_num != 0 || session.is_some() {
         earlier.sequence_num = sequence_num;
     }
@@ -182,7 +182,7 @@ mod tests {
     fn write(last_seen: i64) -> AgentWrite {
         let uid = InstanceUid::try_from_slice(&[1; 16]).unwrap();
         let epoch = SessionEpoch { server: ServerEpoch(1), session: 1 };
-        AgentWrite::new(uid, epoch, UnixMillis(last_seen))
+        AgentWrite::new(uid, epoch, RunningTime(last_seen))
     }
 
     #[test]
@@ -194,7 +194,7 @@ mod tests {
         later.sequence_num = 7;
         later.parts = later.parts.with(Part::Health, "new");
         merge(&mut earlier, later);
-        assert_eq!((earlier.last_seen, earlier.sequence_num), (UnixMillis(9), 7));
+        assert_eq!((earlier.last_seen, earlier.sequence_num), (RunningTime(9), 7));
         assert_eq!(earlier.capabilities, Some(AgentCapabilities::from_bits(1)));
         assert_eq!(earlier.parts.get(Part::Health).unwrap().as_ref(), b"new");
         assert_eq!(earlier.parts.get(Part::Description).unwrap().as_ref(), b"kept");
@@ -203,12 +203,12 @@ mod tests {
     #[test]
     fn merge_keeps_a_disconnect_until_a_new_session_starts() {
         let mut ended = write(5);
-        ended.mark = Some(PresenceChange::Disconnected(UnixMillis(6)));
+        ended.mark = Some(PresenceChange::Disconnected(RunningTime(6)));
         merge(&mut ended, write(5));
-        assert_eq!(ended.mark, Some(PresenceChange::Disconnected(UnixMillis(6))));
+        assert_eq!(ended.mark, Some(PresenceChange::Disconnected(RunningTime(6))));
         let mut reconnect = write(9);
         let start =
-            SessionStart { transport: Transport::Http, peer_address: String::new(), since: UnixMillis(9) };
+            SessionStart { transport: Transport::Http, peer_address: String::new(), since: RunningTime(9) };
         reconnect.session = Some(start.clone());
         merge(&mut ended, reconnect);
         assert_eq!((ended.mark, ended.session), (None, Some(start)));

@@ -10,7 +10,7 @@ use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_store::agents::affected::{Affected, Scope};
 use fleet_store::outlines::Confirmed;
 use fleet_store::{Override, RevisionRow};
-use model::{AssignmentId, LabelChange, RevisionId, UnixMillis};
+use model::{AssignmentId, LabelChange, RevisionId, RunningTime};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use store::StoreError;
@@ -191,7 +191,7 @@ impl Configs {
                     uid,
                     revision,
                     created_by: String::new(),
-                    created_at: UnixMillis(0),
+                    created_at: RunningTime(0),
                 };
                 after.pin(uid, revision.map(pin));
                 revision.map_or(Subject::Other, |revision| Subject::Rollout {

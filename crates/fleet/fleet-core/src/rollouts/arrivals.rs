@@ -8,7 +8,7 @@ use fleet_model::assignment::rollout::APPLY_TIMEOUT;
 use fleet_model::{Assignment, ConfigPlacement, ConfigState};
 use fleet_plan::Plan;
 use fleet_store::AssignmentChange;
-use model::{AssignmentId, RevisionId, UnixMillis};
+use model::{AssignmentId, RevisionId, RunningTime};
 use server_base::clock;
 use store::StoreError;
 use tokio::time::Instant;
@@ -77,7 +77,7 @@ impl Rollouts {
         &self,
         plan: &Plan,
         (assignment, target): (&Assignment, RevisionId),
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Option<AssignmentChange>, StoreError> {
         let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok(None) };
         if assignment.settled == Some(target) || self.is_proven(plan, assignment, rollout, now).await? {
@@ -94,7 +94,7 @@ impl Rollouts {
         plan: &Plan,
         assignment: &Assignment,
         rollout: &Rollout,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<bool, StoreError> {
         if !rollout.is_proven(now, 0, 0) {
             return Ok(false);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use fleet_model::AssignmentState;
 use fleet_plan::Plan;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use server_base::{clock, lock};
 
@@ -19,10 +19,10 @@ use crate::peers::Uid;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Departures {
     /// The released agents that have not come back, and when they left.
-    pub(super) released: HashMap<InstanceUid, UnixMillis>,
+    pub(super) released: HashMap<InstanceUid, RunningTime>,
     /// Number of unreleased agents that have disconnected since `started`.
     pub(super) others: u64,
-    started: UnixMillis,
+    started: RunningTime,
 }
 
 impl Configs {

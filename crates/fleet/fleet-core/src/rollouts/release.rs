@@ -10,7 +10,7 @@ use fleet_model::{Assignment, Grant, Slot};
 use fleet_plan::Plan;
 use fleet_plan::compose::is_baseless;
 use fleet_store::AssignmentChange;
-use model::{AssignmentId, RevisionId, UnixMillis};
+use model::{AssignmentId, RevisionId, RunningTime};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ impl Rollouts {
         (assignment, target): (&Assignment, RevisionId),
         mut candidates: Vec<Candidate>,
         count: u64,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Option<AssignmentChange>, StoreError> {
         let is_canary = assignment.next_canary().is_some();
         if !is_canary {

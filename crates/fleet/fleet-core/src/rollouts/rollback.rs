@@ -6,7 +6,7 @@ use fleet_model::assignment::{ApplyStatus, SlotContent};
 use fleet_model::{Assignment, AssignmentState};
 use fleet_plan::Plan;
 use fleet_store::AssignmentChange;
-use model::{AssignmentId, UnixMillis};
+use model::{AssignmentId, RunningTime};
 use server_base::clock;
 use store::StoreError;
 
@@ -19,7 +19,7 @@ impl Rollouts {
         &self,
         plan: &Plan,
         assignment: &Assignment,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> (u64, u64) {
         let just_restarted =
             assignment.updated_at < self.started && now.since(self.started) < STAGED_RECONNECT_GRACE;

@@ -6,7 +6,7 @@ use fleet_model::assignment::slot_status::Coupling;
 use fleet_model::assignment::{ApprovalState, FaultKind, Grant, Rollout};
 use fleet_model::{Assignment, AssignmentState};
 use fleet_plan::Plan;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 
 use super::Rollouts;
@@ -56,7 +56,7 @@ impl Rollouts {
     }
 
     /// When another rollout's stage brought the revision to an agent. Dating its grant back keeps both gates in force.
-    pub(super) fn carried_at(&self, plan: &Plan, one: &Assignment, uid: InstanceUid) -> Option<UnixMillis> {
+    pub(super) fn carried_at(&self, plan: &Plan, one: &Assignment, uid: InstanceUid) -> Option<RunningTime> {
         let at = neighbours(plan, one).iter().filter_map(|it| Some(plan.grant(it.id, uid)?.at)).max();
         at.filter(|_| self.coupling(one, uid) == Coupling::Carried)
     }
@@ -67,7 +67,7 @@ impl Rollouts {
         &'a self,
         plan: &'a Plan,
         assignment: &'a Assignment,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> impl Fn(InstanceUid) -> bool + use<'a> {
         let machine = |one: &'a Assignment| {
             let rollout = self.running.get(&one.id).map(|(_, rollout)| rollout);
@@ -107,7 +107,7 @@ impl Rollouts {
         plan: &Plan,
         assignment: &Assignment,
         mut candidates: Vec<(InstanceUid, bool)>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Option<Vec<(InstanceUid, bool)>> {
         let others = neighbours(plan, assignment);
         if others.is_empty() || candidates.is_empty() {

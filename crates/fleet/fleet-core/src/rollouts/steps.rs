@@ -11,7 +11,7 @@ use fleet_store::AssignmentChange;
 use model::alert::Owner;
 use model::alert::event::{Event, Rollout};
 use model::scope::required_labels;
-use model::{AssignmentId, RevisionId, UnixMillis};
+use model::{AssignmentId, RevisionId, RunningTime};
 use opamp_proto::wire::{ComponentHealth, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use serde_json::json;
@@ -31,7 +31,7 @@ impl Rollouts {
         plan: &Plan,
         assignment: &Assignment,
         fault: Fault,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<AssignmentChange, StoreError> {
         let detail = match fault.kind {
             _ if !fault.text.is_empty() => Some(fault.text.replace(char::is_control, " ")),
@@ -102,7 +102,7 @@ impl Rollouts {
     async fn describe_departures(
         &self,
         assignment: &Assignment,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<String, StoreError> {
         let rollout = self.running.get(&assignment.id);
         let (unanswered, early) = rollout
@@ -155,7 +155,7 @@ pub(super) fn event(plan: &Plan, assignment: &Assignment) -> Option<Event> {
     ))
 }
 
-pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: UnixMillis) -> AssignmentChange {
+pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: RunningTime) -> AssignmentChange {
     let assignment = Assignment {
         state: AssignmentState::Done,
         settled: Some(target),

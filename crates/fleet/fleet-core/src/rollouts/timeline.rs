@@ -7,7 +7,7 @@ use fleet_model::assignment::rollout::{Phase, Status};
 use fleet_model::{Assignment, AssignmentState};
 use fleet_plan::Plan;
 use fleet_store::assignments::RolloutSample;
-use model::{AssignmentId, UnixMillis};
+use model::{AssignmentId, RunningTime};
 use server_base::{clock, lock};
 
 use super::Rollouts;
@@ -47,7 +47,7 @@ impl Rollouts {
         plan: &Plan,
         assignment: &Assignment,
         status: Option<&Status>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Option<RolloutSample> {
         let (state, stage, last) = (assignment.state, assignment.batches, self.sampled.get(&assignment.id));
         let is_active = status.is_some() || state == AssignmentState::RollingBack;

@@ -11,7 +11,7 @@ use fleet_api::configs::NewFile;
 use fleet_model::Assignment;
 use fleet_model::assignment::{Fault, FaultKind};
 use fleet_plan::Plan;
-use model::{AssignmentId, UnixMillis};
+use model::{AssignmentId, RunningTime};
 use opamp_proto::{InstanceUid, wire};
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,7 @@ pub(crate) type Validated = (Uid, Option<Result<(), String>>);
 /// Each rollout's validation, with the rollout's start time. Once it has ended, resuming the rollout overrides its
 /// result.
 pub(super) type Validations =
-    std::collections::HashMap<AssignmentId, (UnixMillis, Option<oneshot::Receiver<Outcome>>)>;
+    std::collections::HashMap<AssignmentId, (RunningTime, Option<oneshot::Receiver<Outcome>>)>;
 
 /// Status of a rollout's validation.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use fleet_model::assignment::delivery::Reading;
 use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::{Assignment, Grant};
 use fleet_store::AssignmentChange;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::clock;
@@ -84,7 +84,7 @@ impl Rollouts {
     }
 
     /// Returns the mean items sent per second per agent, for released and for unreleased agents.
-    pub(super) fn rates(&self, assignment: &Assignment, now: UnixMillis) -> [Option<f64>; 2] {
+    pub(super) fn rates(&self, assignment: &Assignment, now: RunningTime) -> [Option<f64>; 2] {
         readings(&self.configs, &self.server, assignment).map(|mut readings| {
             readings.retain(|reading| now.since(reading.at()).as_secs() <= 180);
             let sum: f64 = readings.iter().map(Reading::sent_per_second).sum();
@@ -98,7 +98,7 @@ fn feed(
     departures: &mut Departures,
     uid: InstanceUid,
     agent: Option<Observed>,
-    now: UnixMillis,
+    now: RunningTime,
 ) {
     let gap = agent.as_ref().and_then(|agent| agent.gap);
     let agent = agent.filter(|agent| !agent.silent);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fleet_api::trust::TrustOutcome;
 use fleet_model::trust::{Action, Approval, Policy, Presented, TrustRecord};
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::event::EventKind;
 use opamp_proto::InstanceUid;
 use opamp_proto::hash::sha256;
@@ -134,7 +134,7 @@ fn notify(server: &Server<Endpoint>, record: &TrustRecord, effect: Effect) {
 
 /// Returns the time until which a rejected, never-approved agent may stay connected to receive its CSR's rejection
 /// (CSR-17).
-pub(super) fn refusal_deadline(agent: &LiveAgent, record: &TrustRecord) -> Option<UnixMillis> {
+pub(super) fn refusal_deadline(agent: &LiveAgent, record: &TrustRecord) -> Option<RunningTime> {
     let grace = Duration::from_secs(if agent.transport() == Transport::Http { 60 } else { 2 });
     (record.approval == Approval::Rejected).then(|| record.since.after(grace))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Mutex;
 
 use fleet_model::trust::Presented;
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use server_base::lock;
 use tokio::sync::Notify;
@@ -18,13 +18,13 @@ pub(super) struct Queue(Mutex<Entries>, Notify);
 
 #[derive(Debug, Default)]
 struct Entries {
-    by_time: BTreeSet<(UnixMillis, InstanceUid)>,
-    by_agent: HashMap<InstanceUid, (UnixMillis, Option<Request>)>,
+    by_time: BTreeSet<(RunningTime, InstanceUid)>,
+    by_agent: HashMap<InstanceUid, (RunningTime, Option<Request>)>,
 }
 
 impl Queue {
     /// Schedules an agent. The earlier time and the later CSR win.
-    pub(super) fn push(&self, uid: InstanceUid, at: UnixMillis, csr: Option<Request>) {
+    pub(super) fn push(&self, uid: InstanceUid, at: RunningTime, csr: Option<Request>) {
         let mut entries = lock(&self.0);
         let (scheduled_at, previous_csr) = entries.by_agent.remove(&uid).unwrap_or((at, None));
         entries.by_time.remove(&(scheduled_at, uid));
@@ -41,7 +41,7 @@ impl Queue {
     }
 
     /// Takes an agent that is due.
-    pub(super) fn pop(&self, now: UnixMillis) -> Option<(InstanceUid, Option<Request>)> {
+    pub(super) fn pop(&self, now: RunningTime) -> Option<(InstanceUid, Option<Request>)> {
         let mut entries = lock(&self.0);
         entries.by_time.first().filter(|(at, _)| *at <= now)?;
         let (_, uid) = entries.by_time.pop_first()?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fleet_model::trust::{Presented, TrustRecord};
 use fleet_store::Store;
-use model::{Attributes, UnixMillis};
+use model::{Attributes, RunningTime};
 use opamp_proto::wire::{self, Message};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
@@ -128,7 +128,7 @@ fn advance(
     record: &mut TrustRecord,
     job: &Job,
     (settings, tls): (&Settings, bool),
-    now: UnixMillis,
+    now: RunningTime,
     entries: &mut Vec<AuditEntry>,
 ) -> Result<(), IssueError> {
     let (uid, presented, policy) = (record.uid, job.agent.principal().presented, &settings.policy);
@@ -158,7 +158,7 @@ fn advance(
 }
 
 /// Returns the end of the agent's trial period for the credential that it connected with.
-fn trial_ends(agent: &LiveAgent, now: UnixMillis) -> Option<UnixMillis> {
+fn trial_ends(agent: &LiveAgent, now: RunningTime) -> Option<RunningTime> {
     let status: wire::ConnectionSettingsStatus = decode_part(agent, Part::ConnectionSettingsStatus)?;
     let applying = status.status == wire::ConnectionSettingsStatuses::Applying as i32;
     let has_own = matches!(agent.principal().presented, Presented::Own { .. });

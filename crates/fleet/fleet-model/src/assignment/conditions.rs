@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::Rule;
 use model::condition::Condition;
 
@@ -77,7 +77,7 @@ pub struct Facts<'a> {
     pub released_subject: Option<&'a str>,
     /// Whether it stands still because the database lost changes.
     pub is_frozen: bool,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// Whether an assignment's conditions may depend on its [`Reach`], which takes a pass over all agents.

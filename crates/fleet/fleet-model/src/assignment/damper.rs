@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 /// Number of changes allowed in a burst.
 pub const BURST: u32 = 5;
@@ -15,12 +15,12 @@ pub const REFILL_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Damper {
     /// When all changes so far will have expired. Each change adds `REFILL_INTERVAL`.
-    expires_at: UnixMillis,
+    expires_at: RunningTime,
 }
 
 impl Damper {
     /// Records a change. If it is not allowed yet, returns the earliest allowed time.
-    pub fn change(&mut self, now: UnixMillis) -> Result<(), UnixMillis> {
+    pub fn change(&mut self, now: RunningTime) -> Result<(), RunningTime> {
         let not_before = self.not_before(now);
         if not_before > now {
             return Err(not_before);
@@ -30,16 +30,16 @@ impl Damper {
     }
 
     /// Whether a change is allowed now.
-    pub fn may_change(&self, now: UnixMillis) -> bool {
+    pub fn may_change(&self, now: RunningTime) -> bool {
         self.not_before(now) <= now
     }
 
-    fn not_before(&self, now: UnixMillis) -> UnixMillis {
+    fn not_before(&self, now: RunningTime) -> RunningTime {
         self.expires_at.max(now).before(REFILL_INTERVAL * (BURST - 1))
     }
 
     /// Whether all changes have expired, so that the damper can be dropped.
-    pub fn is_expired(&self, now: UnixMillis) -> bool {
+    pub fn is_expired(&self, now: RunningTime) -> bool {
         self.expires_at <= now
     }
 }
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn a_few_changes_go_through_and_then_one_a_minute() {
         let mut damper = Damper::default();
-        let start = UnixMillis(1_000_000);
+        let start = RunningTime(1_000_000);
         assert!(damper.is_expired(start));
         for _ in 0..BURST {
             assert_eq!(damper.change(start), Ok(()));
@@ -68,11 +68,11 @@ mod tests {
     fn flapping_agent_changes_once_a_minute_and_expires_when_stable() {
         let (mut damper, mut changes) = (Damper::default(), 0);
         for second in 0..3600 {
-            changes += u32::from(damper.change(UnixMillis(second * 1000)).is_ok());
+            changes += u32::from(damper.change(RunningTime(second * 1000)).is_ok());
         }
         assert_eq!(changes, BURST + 59);
-        assert!(!damper.is_expired(UnixMillis(3_600_000)));
-        assert!(damper.is_expired(UnixMillis(3_600_000).after(REFILL_INTERVAL * BURST)));
-        assert_eq!(damper.change(UnixMillis(10_000_000)), Ok(()));
+        assert!(!damper.is_expired(RunningTime(3_600_000)));
+        assert!(damper.is_expired(RunningTime(3_600_000).after(REFILL_INTERVAL * BURST)));
+        assert_eq!(damper.change(RunningTime(10_000_000)), Ok(()));
     }
 }

@@ -19,7 +19,7 @@ use std::fmt;
 use std::time::Duration;
 
 pub use baseline::Baseline;
-use model::time::UnixMillis;
+use model::time::RunningTime;
 pub use notes::{CompareRequest, Comparison, ComponentError, MAX_ERRORS, Notes};
 use serde::{Deserialize, Serialize};
 pub use stream::Counts;
@@ -75,7 +75,7 @@ pub struct Failure {
     pub exporter: String,
     pub signal: Signal,
     pub cause: Cause,
-    pub since: UnixMillis,
+    pub since: RunningTime,
     /// What the component logged, masked; empty if that is unknown.
     #[serde(default)]
     pub error: String,
@@ -109,8 +109,8 @@ pub enum Delivery {
 /// The time between two reports, on the server's clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Span {
-    from: UnixMillis,
-    to: UnixMillis,
+    from: RunningTime,
+    to: RunningTime,
 }
 
 impl Span {

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use super::strategy::RolloutRecord;
@@ -21,9 +21,9 @@ const ENROLMENT_WINDOW: Duration = Duration::from_hours(7 * 24);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// When the database was last found to have lost changes.
-    pub lost_at: Option<UnixMillis>,
+    pub lost_at: Option<RunningTime>,
     /// Since when unattended work waits for a person.
-    pub frozen_since: Option<UnixMillis>,
+    pub frozen_since: Option<RunningTime>,
 }
 
 /// A person's decision about an assignment's agents that differ from the database.
@@ -86,7 +86,7 @@ impl ConfigPlacement {
 
 impl Recovery {
     /// Judges the offer to an agent that no person has released. `is_new` is whether it enrolled in this session.
-    pub fn verdict(self, evidence: Evidence, is_new: bool, now: UnixMillis) -> Verdict {
+    pub fn verdict(self, evidence: Evidence, is_new: bool, now: RunningTime) -> Verdict {
         let Some(lost_at) = self.lost_at else { return Verdict::Offer };
         let is_newcomer = is_new && self.frozen_since.is_none();
         match evidence {
@@ -200,7 +200,7 @@ mod tests {
     use super::super::tests::assignment;
     use super::*;
 
-    const LOST: UnixMillis = UnixMillis(1_000);
+    const LOST: RunningTime = RunningTime(1_000);
     const FROZEN: Recovery = Recovery { lost_at: Some(LOST), frozen_since: Some(LOST) };
     const THAWED: Recovery = Recovery { frozen_since: None, ..FROZEN };
 
@@ -229,8 +229,8 @@ mod tests {
 
     #[test]
     fn an_answer_covers_one_loss_and_only_grants_made_since() {
-        let mut one = Assignment { rollout_started: UnixMillis(2_000), ..assignment(1) };
-        let grant = |at| Grant::new(RevisionId(1), 1, true, UnixMillis(at));
+        let mut one = Assignment { rollout_started: RunningTime(2_000), ..assignment(1) };
+        let grant = |at| Grant::new(RevisionId(1), 1, true, RunningTime(at));
         assert!(FROZEN.needs_answer(&one) && FROZEN.is_frozen(&one));
         assert!(!FROZEN.releases(&one, Some(&grant(2_000))));
         FROZEN.start_rollout(&mut one);
@@ -238,7 +238,7 @@ mod tests {
         assert!(FROZEN.releases(&one, Some(&grant(2_000))));
         assert!(!FROZEN.releases(&one, Some(&grant(500))) && !FROZEN.releases(&one, None));
         assert!(FROZEN.needs_answer(&Assignment { state: AssignmentState::Aborted, ..one.clone() }));
-        let again = Recovery { lost_at: Some(UnixMillis(9_000)), frozen_since: Some(UnixMillis(9_000)) };
+        let again = Recovery { lost_at: Some(RunningTime(9_000)), frozen_since: Some(RunningTime(9_000)) };
         assert!(again.needs_answer(&one) && again.is_frozen(&one));
     }
 

@@ -8,7 +8,7 @@ mod released;
 use std::time::Duration;
 
 pub use machine::Rollout;
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use opamp_proto::InstanceUid;
 pub use released::Incarnation;
 
@@ -57,7 +57,7 @@ states! {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// Wait until this time or the next agent update. `None` means no deadline.
-    Wait(Option<UnixMillis>),
+    Wait(Option<RunningTime>),
     /// Release this many agents.
     Release(u64),
     /// Ask an operator to approve the next stage.
@@ -72,9 +72,9 @@ pub enum Step {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// Agent responses; holds the earliest deadline.
-    Applying(UnixMillis),
+    Applying(RunningTime),
     /// The end of its soak time.
-    Soaking(UnixMillis),
+    Soaking(RunningTime),
     /// Agents that are disconnected, or whose delivery is in doubt.
     Verifying,
     /// An operator.

@@ -51,7 +51,7 @@ pub struct Strategy {
 pub struct RolloutRecord {
     /// The rollout's start time. A retry inherits the strategy, so this tells its record from that of an earlier
     /// rollout.
-    pub started: model::UnixMillis,
+    pub started: model::RunningTime,
     /// The number of agents that its stages are sized for; 0 before the first.
     pub fleet: u64,
     /// What its gates covered.
@@ -61,9 +61,9 @@ pub struct RolloutRecord {
     /// Whether it only brings the settled revision to agents that kept something else.
     pub is_catch_up: bool,
     /// A loss of the database's history, and a person's answer to it.
-    pub answer: Option<(model::UnixMillis, Answer)>,
+    pub answer: Option<(model::RunningTime, Answer)>,
     /// The start of a freeze during which a person let it go on.
-    pub unfrozen: Option<model::UnixMillis>,
+    pub unfrozen: Option<model::RunningTime>,
     /// The drop in volume that stopped it. Accepting this drop lets a retry pass.
     pub observed_drop: VolumeDrop,
 }

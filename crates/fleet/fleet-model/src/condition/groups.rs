@@ -7,7 +7,7 @@ use model::alert::{Owner, Rule};
 use model::condition::{Condition, Health, Status, Subject};
 use model::scope::LabelSet;
 use model::selector::{LABEL_PREFIX, MAX_REQUIREMENTS, Predicate, Requirement};
-use model::{Labels, UnixMillis};
+use model::{Labels, RunningTime};
 use opamp_proto::InstanceUid;
 
 use super::{Agent, MAX_NAMED, conditions, is_fault, summarize};
@@ -40,7 +40,7 @@ struct Group {
     uid: InstanceUid,
     count: u64,
     names: Vec<String>,
-    since: Option<UnixMillis>,
+    since: Option<RunningTime>,
 }
 
 /// Collects agents into subjects.

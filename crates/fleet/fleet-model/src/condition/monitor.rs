@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use crate::assignment::delivery::{Delivery, Failure};
@@ -20,7 +20,7 @@ pub enum DeliveryState {
     Delivering,
     Failing(Vec<Failure>),
     /// By this time its own metrics had stopped, or it was unhealthy and they showed no traffic.
-    Stale(UnixMillis),
+    Stale(RunningTime),
     /// It runs pipelines, and nothing asks it for its own metrics.
     Unmeasured,
     /// It is a Bridge, and the pods of these resources are not ready.
@@ -33,7 +33,7 @@ pub struct Findings {
     /// `None` if its own metrics are not collected, or have shown no traffic.
     pub delivery: Option<DeliveryState>,
     /// Since when it has had an offer that it has not applied, once that is overdue.
-    pub unapplied_since: Option<UnixMillis>,
+    pub unapplied_since: Option<RunningTime>,
 }
 
 impl Findings {
@@ -47,7 +47,7 @@ impl Findings {
 /// One look at a connected agent.
 #[derive(Debug, Clone)]
 pub struct Reading {
-    pub connected_since: UnixMillis,
+    pub connected_since: RunningTime,
     /// On the monotonic clock.
     pub connected_for: Duration,
     /// The judgement of its own metrics; `None` if this server has none.
@@ -71,8 +71,8 @@ pub struct Monitor {
     /// Whether this server's metrics have shown the stored failure. Only then can they show its end at once.
     has_seen_failure: bool,
     /// The start of the connection in which this server's metrics have shown delivery. That ends its warm-up.
-    warm_connection: Option<UnixMillis>,
-    unapplied_since: Option<UnixMillis>,
+    warm_connection: Option<RunningTime>,
+    unapplied_since: Option<RunningTime>,
 }
 
 impl Monitor {
@@ -84,7 +84,7 @@ impl Monitor {
     }
 
     /// Returns the findings to store, if they differ from the stored ones.
-    pub fn observe(&mut self, reading: Reading, now: UnixMillis) -> Option<Findings> {
+    pub fn observe(&mut self, reading: Reading, now: RunningTime) -> Option<Findings> {
         self.unapplied_since =
             reading.is_unapplied.then(|| self.unapplied_since.map_or(now, |it| it.min(now)));
         let unapplied_since = self.unapplied_since.filter(|since| now.since(*since) >= APPLY_TIMEOUT);
@@ -94,7 +94,7 @@ impl Monitor {
         (findings != self.stored).then_some(findings)
     }
 
-    fn delivery(&mut self, reading: Reading, now: UnixMillis) -> Option<DeliveryState> {
+    fn delivery(&mut self, reading: Reading, now: RunningTime) -> Option<DeliveryState> {
         if !reading.unready.is_empty() {
             return Some(DeliveryState::Unready(reading.unready));
         }

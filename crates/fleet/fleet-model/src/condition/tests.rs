@@ -7,7 +7,7 @@ use super::monitor::{Monitor, Reading};
 use super::*;
 use crate::assignment::delivery::{Delivery, Signal};
 
-const START: UnixMillis = UnixMillis(1_000_000);
+const START: RunningTime = RunningTime(1_000_000);
 
 /// A supervised Collector that runs its configuration and delivers.
 fn working() -> Agent {
@@ -45,7 +45,7 @@ fn finding(delivery: DeliveryState) -> Findings {
     Findings { delivery: Some(delivery), unapplied_since: None }
 }
 
-fn failures(since: UnixMillis) -> Vec<Failure> {
+fn failures(since: RunningTime) -> Vec<Failure> {
     vec![Failure {
         exporter: "otlp/a".into(),
         signal: Signal::Logs,
@@ -200,7 +200,7 @@ fn findings_change_only_with_the_state_of_delivery() {
     assert!(matches!(stale.delivery, Some(DeliveryState::Stale(_))), "{stale:?}");
     assert_eq!(observe(monitor, 9_000, None), None);
     let turned_off = Reading { expects_metrics: false, connected_for: Duration::MAX, ..reading(None) };
-    assert_eq!(monitor.observe(turned_off, UnixMillis(START.0 * 20)), Some(Findings::default()));
+    assert_eq!(monitor.observe(turned_off, RunningTime(START.0 * 20)), Some(Findings::default()));
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn an_unhealthy_agent_delivers_only_while_its_metrics_show_traffic() {
 fn a_stored_failure_outlasts_a_restart_until_metrics_can_show_its_end() {
     let resumed = || {
         let mut monitor = Monitor::default();
-        monitor.resume(finding(DeliveryState::Failing(failures(UnixMillis(1)))));
+        monitor.resume(finding(DeliveryState::Failing(failures(RunningTime(1)))));
         monitor
     };
     let recovered = Some(finding(DeliveryState::Delivering));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fleet_model::AgentParts;
 use model::credential::{self, Validity};
-use model::{CredentialId, Labels, UnixMillis};
+use model::{CredentialId, Labels, RunningTime};
 use opamp_proto::{InstanceUid, Part};
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
@@ -58,7 +58,7 @@ impl Store {
 
     /// Records a server heartbeat. After a crash, its agents read as disconnected since the last one. Call it about
     /// once a minute. Write-behind.
-    pub async fn mark_alive(&self, now: UnixMillis) -> Result<(), StoreError> {
+    pub async fn mark_alive(&self, now: RunningTime) -> Result<(), StoreError> {
         self.write_unnoticed(move |db| {
             db.conn
                 .prepare_cached("UPDATE server_start SET alive_at = max(alive_at, ?2) WHERE epoch = ?1")?
@@ -100,7 +100,7 @@ pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutco
     }
 }
 
-fn validity(db: &mut Db<'_>, id: CredentialId, now: UnixMillis) -> Result<Option<Validity>, StoreError> {
+fn validity(db: &mut Db<'_>, id: CredentialId, now: RunningTime) -> Result<Option<Validity>, StoreError> {
     let timestamps = match db.pending.credential {
         Some((known, timestamps)) if known == id => timestamps,
         _ => {
@@ -118,7 +118,7 @@ fn validity(db: &mut Db<'_>, id: CredentialId, now: UnixMillis) -> Result<Option
 pub(crate) fn insert(
     db: &mut Db<'_>,
     credential: CredentialId,
-    now: UnixMillis,
+    now: RunningTime,
     first: &AgentWrite,
 ) -> Result<(), StoreError> {
     let attributes = attributes::decode(first.parts.get(Part::Description).map(|bytes| &bytes[..]));

@@ -1,6 +1,6 @@
 //! Enrolment binds an `instance_uid` to the credential that it presented and creates the agent's row.
 
-use model::{CredentialId, UnixMillis};
+use model::{CredentialId, RunningTime};
 
 use super::write::AgentWrite;
 
@@ -8,7 +8,7 @@ use super::write::AgentWrite;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Enrolment {
     pub credential: CredentialId,
-    pub now: UnixMillis,
+    pub now: RunningTime,
     /// Its first state, written in the same transaction as the new row. Ignored for a known agent.
     pub first: AgentWrite,
 }

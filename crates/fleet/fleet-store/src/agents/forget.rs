@@ -1,6 +1,6 @@
 //! Deletes agents and unreferenced blobs.
 
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use store::audit::AuditEntry;
 use store::cluster::LiveEpochs;
@@ -60,7 +60,7 @@ impl Store {
     pub async fn forget_agents(
         &self,
         uids: Vec<InstanceUid>,
-        before: UnixMillis,
+        before: RunningTime,
         entry: Option<AuditEntry>,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.write(Durability::Durable, uids.len(), move |db| {
@@ -86,7 +86,7 @@ impl Store {
     /// at the earliest. A running rollout keeps those that it released, since their absence may be its failure.
     pub async fn expire_ephemeral_agents(
         &self,
-        (since, now): (UnixMillis, UnixMillis),
+        (since, now): (RunningTime, RunningTime),
         limit: u32,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.write(Durability::WriteBehind, limit as usize, move |db| {
@@ -110,7 +110,7 @@ impl Store {
     /// expiry. Returns them; call again if the result has `limit` entries.
     pub async fn expire_agents(
         &self,
-        before: UnixMillis,
+        before: RunningTime,
         limit: u32,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.write(Durability::WriteBehind, limit as usize, move |db| {
@@ -143,7 +143,7 @@ fn session_end_sql(live: &LiveEpochs) -> String {
     )
 }
 
-fn expired(db: &Db<'_>, before: UnixMillis, limit: u32) -> Result<Vec<(i64, InstanceUid)>, StoreError> {
+fn expired(db: &Db<'_>, before: RunningTime, limit: u32) -> Result<Vec<(i64, InstanceUid)>, StoreError> {
     let mut statement = db.conn.prepare_cached(&format!(
         "SELECT id, uid FROM (
              SELECT a.id, a.uid, {} AS ended FROM {FROM}

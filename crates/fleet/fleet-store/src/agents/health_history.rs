@@ -1,7 +1,7 @@
 //! The latest changes of each agent between healthy and unhealthy. Reports are written in batches, so a change that is
 //! undone within about a second is not recorded.
 
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::wire::{self, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use redact::{abbreviate, redact_message};
@@ -48,14 +48,14 @@ impl Store {
     pub async fn health_changes(
         &self,
         uid: InstanceUid,
-    ) -> Result<Vec<(UnixMillis, Option<String>)>, StoreError> {
+    ) -> Result<Vec<(RunningTime, Option<String>)>, StoreError> {
         self.read(move |reader| {
             let mut select = reader.conn.prepare_cached(
                 "SELECT h.at, h.error FROM agent_health_change h JOIN agent a ON a.id = h.agent_id
                  WHERE a.uid = ?1 ORDER BY h.at DESC",
             )?;
             let rows =
-                select.query_map([uid.as_bytes()], |row| Ok((UnixMillis(row.get(0)?), row.get(1)?)))?;
+                select.query_map([uid.as_bytes()], |row| Ok((RunningTime(row.get(0)?), row.get(1)?)))?;
             Ok(rows.collect::<Result<_, _>>()?)
         })
         .await

@@ -1,7 +1,7 @@
 //! The frequently updated columns of an agent's row, and how a write changes them.
 
 use fleet_model::RemoteConfigState;
-use model::{SessionEpoch, UnixMillis};
+use model::{RunningTime, SessionEpoch};
 use opamp_proto::Part;
 use opamp_proto::wire::{self, Message as _};
 use redact::{abbreviate, redact_message};
@@ -17,7 +17,7 @@ pub(super) const MAX_ERROR: usize = 1024;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct HotColumns {
     pub(super) epoch: SessionEpoch,
-    pub(super) last_seen: UnixMillis,
+    pub(super) last_seen: RunningTime,
     pub(super) connected_since: i64,
     pub(super) silent_since: Option<i64>,
     pub(super) disconnected_at: Option<i64>,
@@ -54,7 +54,7 @@ impl RemoteConfigColumns {
 
 impl HotColumns {
     /// Creates the initial columns of a new agent.
-    pub(super) fn new(epoch: SessionEpoch, last_seen: UnixMillis) -> Self {
+    pub(super) fn new(epoch: SessionEpoch, last_seen: RunningTime) -> Self {
         Self {
             epoch,
             last_seen,

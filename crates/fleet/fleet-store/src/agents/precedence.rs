@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use fleet_model::Slot;
-use model::{AssignmentId, Selector, UnixMillis};
+use model::{AssignmentId, RunningTime, Selector};
 use opamp_proto::{AgentCapabilities, InstanceUid};
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
@@ -48,7 +48,7 @@ impl Store {
     pub async fn match_counts(
         &self,
         slots: Vec<(Slot, Vec<(AssignmentId, Selector)>)>,
-        since: Option<UnixMillis>,
+        since: Option<RunningTime>,
     ) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
         self.read_snapshot(move |reader| {
             let mut by_kind: HashMap<&str, Vec<ClaimState>> = HashMap::new();
@@ -97,7 +97,7 @@ impl Store {
 fn claim_states(
     conn: &Connection,
     slot: Slot,
-    since: Option<UnixMillis>,
+    since: Option<RunningTime>,
 ) -> Result<Vec<ClaimState>, StoreError> {
     let live = LiveEpochs::load(conn)?;
     let mut statement = conn.prepare_cached(&format!(

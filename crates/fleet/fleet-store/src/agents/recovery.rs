@@ -3,7 +3,7 @@
 
 use fleet_model::ReasonKind;
 use fleet_model::{ConfigPlacement, ConfigState};
-use model::{AssignmentId, UnixMillis};
+use model::{AssignmentId, RunningTime};
 use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
@@ -74,7 +74,7 @@ impl Store {
     pub async fn recovered_parts(
         &self,
         uid: InstanceUid,
-        lost_at: UnixMillis,
+        lost_at: RunningTime,
     ) -> Result<Vec<i64>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
@@ -91,7 +91,7 @@ impl Store {
     /// Stores such parts, each with the time of its loss. Unknown agents are skipped. Write-behind.
     pub async fn put_recovered_parts(
         &self,
-        parts: Vec<(InstanceUid, i64, UnixMillis)>,
+        parts: Vec<(InstanceUid, i64, RunningTime)>,
     ) -> Result<(), StoreError> {
         self.write(Durability::WriteBehind, parts.len(), move |db| {
             let mut upsert = db.conn.prepare_cached(

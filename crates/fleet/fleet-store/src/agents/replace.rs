@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use fleet_model::Identity;
 use fleet_model::replacement::{DisconnectedAgent, NewAgent};
-use model::UnixMillis;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
@@ -28,7 +28,7 @@ const MAX_CANDIDATES: usize = 32;
 #[derive(Clone)]
 pub(super) enum Arrival {
     /// Its row was created in this batch.
-    New { id: i64, uid: InstanceUid, first_seen: UnixMillis, identity: Identity },
+    New { id: i64, uid: InstanceUid, first_seen: RunningTime, identity: Identity },
     /// Its row already existed.
     Row(i64),
 }
@@ -37,8 +37,8 @@ pub(super) enum Arrival {
 struct Candidate {
     id: i64,
     uid: InstanceUid,
-    first_seen: UnixMillis,
-    last_seen: UnixMillis,
+    first_seen: RunningTime,
+    last_seen: RunningTime,
     disconnected: bool,
     replaced: bool,
     replaces: bool,

@@ -5,7 +5,7 @@ use fleet_model::{
     AgentDetail, AgentFacts, AgentParts, AgentSummary, ConnectionState, RemoteConfigState,
     RemoteConfigStatus, Transport,
 };
-use model::{CredentialId, Labels, UnixMillis};
+use model::{CredentialId, Labels, RunningTime};
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
@@ -75,7 +75,7 @@ pub(super) fn summary(row: &Row<'_>, live: &LiveEpochs) -> Result<AgentSummary, 
 }
 
 /// Returns when the session ended: the row's disconnect time, or the end of the server run that owned it.
-fn end_of_session(row: &Row<'_>, live: &LiveEpochs) -> Result<Option<UnixMillis>, StoreError> {
+fn end_of_session(row: &Row<'_>, live: &LiveEpochs) -> Result<Option<RunningTime>, StoreError> {
     if let Some(at) = value::optional_millis(row, 4)? {
         return Ok(Some(at));
     }

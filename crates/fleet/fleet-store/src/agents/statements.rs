@@ -1,7 +1,7 @@
 //! The writer's agent statements, prepared on first use and then retained.
 
 use fleet_model::AgentFacts;
-use model::{CredentialId, SessionEpoch, UnixMillis, WallTime};
+use model::{CredentialId, RunningTime, SessionEpoch, WallTime};
 use opamp_proto::{InstanceUid, Part};
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row, Statement, params};
@@ -164,7 +164,7 @@ pub(super) struct StoredAgent {
 }
 
 /// When a credential expires, and when it was revoked.
-pub(super) type CredentialTimestamps = (Option<WallTime>, Option<UnixMillis>);
+pub(super) type CredentialTimestamps = (Option<WallTime>, Option<RunningTime>);
 
 impl Statements<'_> {
     /// Returns a credential's expiry and revocation times; `None` if it does not exist.
@@ -189,7 +189,7 @@ impl Statements<'_> {
         &mut self,
         uid: InstanceUid,
         to: CredentialId,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         self.binding.get()?.invalidate([uid.as_bytes()])?;
         Ok(self.rebind.get()?.submit((uid.as_bytes(), to.0, now.0))?)
@@ -204,7 +204,7 @@ impl Statements<'_> {
     pub(super) fn insert_agent(
         &mut self,
         (id, uid): (i64, InstanceUid),
-        (credential, now): (CredentialId, UnixMillis),
+        (credential, now): (CredentialId, RunningTime),
         hot: &HotColumns,
         facts: &AgentFacts,
     ) -> Result<(), StoreError> {

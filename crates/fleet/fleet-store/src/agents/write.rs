@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use fleet_model::{AgentParts, Transport};
-use model::{SessionEpoch, UnixMillis};
+use model::{RunningTime, SessionEpoch};
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 
 /// A change to one agent. `None` fields are left unchanged (S2).
@@ -12,7 +12,7 @@ pub struct AgentWrite {
     /// The writing session. The write is dropped if a newer session owns the row.
     pub epoch: SessionEpoch,
     /// Time of the agent's last message. Only written together with other changes.
-    pub last_seen: UnixMillis,
+    pub last_seen: RunningTime,
     /// Its last sequence number. Only written together with other changes.
     pub sequence_num: u64,
     pub capabilities: Option<AgentCapabilities>,
@@ -30,25 +30,25 @@ pub struct SessionStart {
     pub transport: Transport,
     /// `address:port`.
     pub peer_address: String,
-    pub since: UnixMillis,
+    pub since: RunningTime,
 }
 
 /// A change of a session's connection state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PresenceChange {
     /// Overdue since this time.
-    Silent(UnixMillis),
+    Silent(RunningTime),
     /// A silent agent sent a message.
     Resumed,
     /// The session ended at this time.
-    Disconnected(UnixMillis),
+    Disconnected(RunningTime),
     /// The session ended gracefully at this time.
-    Departed(UnixMillis),
+    Departed(RunningTime),
 }
 
 impl AgentWrite {
     /// Creates an empty write.
-    pub fn new(uid: InstanceUid, epoch: SessionEpoch, last_seen: UnixMillis) -> Self {
+    pub fn new(uid: InstanceUid, epoch: SessionEpoch, last_seen: RunningTime) -> Self {
         Self {
             uid,
             epoch,

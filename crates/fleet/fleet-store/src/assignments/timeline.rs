@@ -1,7 +1,7 @@
 //! The samples behind the chart of an assignment's current or last rollout.
 
 use fleet_model::AssignmentState;
-use model::{AssignmentId, UnixMillis};
+use model::{AssignmentId, RunningTime};
 use store::error::StoreError;
 use store::value;
 use store::value::{signed, unsigned};
@@ -12,7 +12,7 @@ use crate::Store;
 /// A snapshot of a rollout's progress.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RolloutSample {
-    pub at: UnixMillis,
+    pub at: RunningTime,
     /// The assignment's state.
     pub state: AssignmentState,
     /// How many stages were released.

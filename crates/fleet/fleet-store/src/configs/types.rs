@@ -1,7 +1,7 @@
 //! Row and result types for configurations.
 
 use fleet_model::Slot;
-use model::{ConfigId, RevisionId, UnixMillis};
+use model::{ConfigId, RevisionId, RunningTime};
 use store::version::Expected;
 
 /// A configuration with its latest revision.
@@ -13,7 +13,7 @@ pub struct ConfigRow {
     /// Unique name.
     pub name: String,
     pub description: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// Incremented by each description change and new revision.
     pub version: u64,
     pub latest: RevisionRow,
@@ -33,7 +33,7 @@ pub struct RevisionRow {
     pub number: u32,
     pub author: String,
     pub message: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// The `config_hash` of its files.
     pub hash: Vec<u8>,
 }
@@ -63,7 +63,7 @@ pub struct StoredFile {
 pub struct NewRevision {
     pub author: String,
     pub message: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// The `config_hash` of the files.
     pub hash: Vec<u8>,
     pub files: Vec<StoredFile>,

@@ -1,6 +1,6 @@
 //! The CAs that sign agents' certificates.
 
-use model::UnixMillis;
+use model::RunningTime;
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::secrets::SealedSecret;
@@ -17,7 +17,7 @@ pub struct ClientCa {
     /// Its certificate, PEM.
     pub certificate: String,
     /// When it was created.
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 impl ClientCa {

@@ -195,7 +195,7 @@ pub(super) async fn forget_many(
     let uids =
         crate::targets::resolve(&context.store, &caller, request.agents, request.selector, true).await?;
     let before = match request.disconnected_seconds.min(u32::MAX.into()) {
-        0 => model::UnixMillis(i64::MAX),
+        0 => model::RunningTime(i64::MAX),
         seconds => clock::now().before(Duration::from_secs(seconds)),
     };
     let entry = (!request.dry_run).then(|| caller.entry("agent.forget", "agents"));

@@ -2,7 +2,7 @@
 
 use host_proto::canary::Comparison;
 use hosting_model::hosting::ProjectSnapshot;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::Step;
 use server_base::lock;
 use store::StoreError;
@@ -14,7 +14,7 @@ impl Ingress {
         &self,
         step: &mut Step,
         project: &ProjectSnapshot,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         if project.deployment.iter().flat_map(|it| &it.items).any(|it| !it.canary.is_empty()) {
             let snapshot = self.snapshot().await?;

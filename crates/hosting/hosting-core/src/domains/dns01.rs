@@ -13,7 +13,7 @@ use host_proto::message::{CertFailed, CertFailure, CertIssued};
 use hosting_model::hosting::ingress::{DnsKind, DnsProvider, TxtRecord};
 use hosting_store::ingress::IngressWrite;
 use ingress::acme::dns::{self, PendingOrder, Provider, record_name, rfc2136};
-use model::UnixMillis;
+use model::RunningTime;
 use server_base::{clock, error_chain};
 use store::StoreError;
 
@@ -39,7 +39,7 @@ pub fn connect(settings: &DnsProvider, secret: Secret) -> Result<Provider, &'sta
 impl Ingress {
     /// Background task that solves DNS-01 challenges.
     pub async fn solve_dns_challenges(self: Arc<Self>) {
-        let mut removal_at = UnixMillis::default();
+        let mut removal_at = RunningTime::default();
         loop {
             server_base::tasks::tick(TICK_INTERVAL).await;
             if let Err(error) = Box::pin(self.dns_round(&mut removal_at)).await {
@@ -49,7 +49,7 @@ impl Ingress {
     }
 
     /// Removes the records of earlier rounds, then attempts one order per record name: a hook may keep only one value.
-    async fn dns_round(&self, removal_at: &mut UnixMillis) -> Result<(), StoreError> {
+    async fn dns_round(&self, removal_at: &mut RunningTime) -> Result<(), StoreError> {
         let snapshot = self.snapshot().await?;
         let Some(settings) = &snapshot.rows.settings.dns else { return Ok(()) };
         let mut orders = BTreeMap::new();

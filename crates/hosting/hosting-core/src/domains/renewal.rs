@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_hours(6);
 impl Ingress {
     /// Background task that polls renewal windows.
     pub async fn poll_renewal_windows(self: Arc<Self>) {
-        let mut next = BTreeMap::<_, model::UnixMillis>::new();
+        let mut next = BTreeMap::<_, model::RunningTime>::new();
         loop {
             server_base::tasks::tick(TICK_INTERVAL).await;
             let Ok(snapshot) = self.snapshot().await else { continue };

@@ -13,7 +13,7 @@ use hosting_model::hosting::ingress::{Domains, Order};
 use hosting_model::hosting::{Host, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 use scheduler::certificates::{CertificateInputs, best, primary};
 use server_base::clock;
 use server_base::secrets::Sealer;
@@ -35,7 +35,7 @@ pub struct Snapshot {
     served: Arc<BTreeMap<CertificateId, Vec<String>>>,
     reachable: Arc<BTreeMap<HostId, bool>>,
     account: Option<Arc<Account>>,
-    deadline: Option<UnixMillis>,
+    deadline: Option<RunningTime>,
     encoded: Arc<share::Encoded>,
 }
 
@@ -201,7 +201,7 @@ impl Snapshot {
         self.reachable.get(host) == Some(&true)
     }
 
-    pub(super) fn is_outdated(&self, live: &LiveHosts, now: UnixMillis) -> bool {
+    pub(super) fn is_outdated(&self, live: &LiveHosts, now: RunningTime) -> bool {
         self.deadline.is_some_and(|at| at <= now)
             || self.reachable.iter().any(|(host, was)| live.is_reachable(host) != *was)
     }

@@ -105,7 +105,7 @@ fn up_for_an_hour() -> LiveHosts {
 }
 
 fn link_start(number: u64) -> LinkStart {
-    let at = UnixMillis(0);
+    let at = RunningTime(0);
     LinkStart {
         number,
         connected_at: at,

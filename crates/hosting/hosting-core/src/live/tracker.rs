@@ -12,7 +12,7 @@ use host_proto::limits::MAX_REPLICAS;
 use host_proto::message::{DockerFacts, Hello, Metrics, OrphanedVolume, StateApplied};
 use host_proto::report::{ItemResult, ItemState, Outcome, ReplicaReport, ReplicaState};
 use hosting_model::hosting::{Phase, Subnet};
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::{Drained, IsolatedNetworks, OccupiedSubnet, Routes};
 
 /// The replicas assigned to a host, with their desired phases.
@@ -61,7 +61,7 @@ pub struct HostTracker {
     /// Whether any newer records that it has were offered for import, or none are expected.
     pub has_caught_up: bool,
     /// Incidents, each with the time when it last occurred.
-    pub(crate) alerts: Vec<(UnixMillis, String)>,
+    pub(crate) alerts: Vec<(RunningTime, String)>,
     /// Latest reports of the assigned replicas.
     pub(crate) reports: BTreeMap<ReplicaId, ReplicaReport>,
     /// Replicas of which a current report is needed, and whether a state has been sent since.
@@ -177,13 +177,13 @@ impl HostTracker {
 
     /// Updates the departing replicas when the desired state itself is unchanged. Returns whether more replicas became
     /// drained.
-    pub(crate) fn update_departing(&mut self, departing: DepartingReplicas, now: UnixMillis) -> bool {
+    pub(crate) fn update_departing(&mut self, departing: DepartingReplicas, now: RunningTime) -> bool {
         self.sent.departing = departing;
         self.update_drained(now)
     }
 
     /// Records the result of applying a state. Returns whether anything changed.
-    pub(crate) fn record_applied(&mut self, applied: &StateApplied, now: UnixMillis) -> bool {
+    pub(crate) fn record_applied(&mut self, applied: &StateApplied, now: RunningTime) -> bool {
         let items: Vec<_> =
             applied.items.iter().filter(|it| it.state != ItemState::Applied).cloned().collect();
         let mut changed = self.items != items;
@@ -232,7 +232,7 @@ impl HostTracker {
         (items, self.occupied_subnets.clone(), self.orphaned_volumes.clone())
     }
 
-    fn update_drained(&mut self, now: UnixMillis) -> bool {
+    fn update_drained(&mut self, now: RunningTime) -> bool {
         let draining = &self.sent.departing.draining;
         self.drained.retain(|replica, _| draining.contains(replica));
         if !self.ack.is_some_and(|ack| ack.routing_applied) {

@@ -7,7 +7,7 @@ use host_proto::id::{HostId, ReplicaId};
 use host_proto::message::Metrics;
 use host_proto::report::ReplicaReport;
 use hosting_api::availability::UsagePoint;
-use model::UnixMillis;
+use model::RunningTime;
 use server_base::charts::{INTERVAL, TOTAL};
 
 /// Minimum interval between reports for a meaningful rate.
@@ -24,7 +24,7 @@ pub struct Rates {
 
 #[derive(Debug, Default)]
 struct Report {
-    at: UnixMillis,
+    at: RunningTime,
     counters: BTreeMap<(String, &'static str), u64>,
     rates: BTreeMap<String, UsagePoint>,
 }
@@ -36,7 +36,7 @@ impl Rates {
         host: &HostId,
         metrics: &Metrics,
         assigned: &BTreeMap<ReplicaId, ReplicaReport>,
-        now: UnixMillis,
+        now: RunningTime,
     ) {
         let last = self.latest.entry(host.clone()).or_default();
         let elapsed = now.since(last.at);
@@ -77,7 +77,7 @@ impl Rates {
 
     /// Returns the usage of each recently reporting host, their total, and the usage of each service for which `exists`
     /// is true.
-    pub fn sample(&mut self, now: UnixMillis, exists: impl Fn(&str) -> bool) -> BTreeMap<String, Values> {
+    pub fn sample(&mut self, now: RunningTime, exists: impl Fn(&str) -> bool) -> BTreeMap<String, Values> {
         self.latest.retain(|_, report| now.since(report.at) < INTERVAL * 2);
         let mut sums: BTreeMap<String, Values> = BTreeMap::new();
         for (host, report) in &self.latest {
@@ -103,7 +103,7 @@ mod tests {
     fn counters_become_rates_across_a_reset_and_silent_hosts_have_none() {
         let mut rates = Rates::default();
         for (second, cpu_seconds, cores) in [(30, 100, 0.0), (60, 160, 2.0), (90, 15, 0.5)] {
-            let (mut metrics, now) = (Metrics::default(), UnixMillis(second * 1000));
+            let (mut metrics, now) = (Metrics::default(), RunningTime(second * 1000));
             metrics.host.cpu_busy_us = cpu_seconds * 1_000_000;
             for host in ["hst_1", "hst_2"] {
                 rates.report(&host.parse().unwrap(), &metrics, &BTreeMap::new(), now);
@@ -111,6 +111,6 @@ mod tests {
             let sample = rates.sample(now, |_| false);
             assert_eq!((sample["hst_1"].0, sample[TOTAL].0), (cores, 2.0 * cores));
         }
-        assert!(rates.sample(UnixMillis(150_000), |_| false).is_empty());
+        assert!(rates.sample(RunningTime(150_000), |_| false).is_empty());
     }
 }

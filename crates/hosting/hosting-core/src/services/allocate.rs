@@ -12,7 +12,7 @@ use hosting_model::hosting::{
 };
 use hosting_model::service::{JoinedNetwork, NetworkSpec};
 use hosting_store::ProjectWrite;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::address::free_aliasable_ip;
 use scheduler::blocks::{existing_network, subnet_conflict};
 use scheduler::leftover::{Leftover, find_leftover};
@@ -51,7 +51,7 @@ impl Services {
         snapshot: &ProjectSnapshot,
         hosts: &[HostView],
         changes: Vec<Change>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Vec<ProjectWrite>, StoreError> {
         let mut allocations = Allocations { volumes: snapshot.volumes.clone(), ..Allocations::default() };
         let deployment = snapshot.deployment.as_ref().map(|it| it.id);
@@ -132,7 +132,7 @@ impl Services {
         &self,
         snapshot: &ProjectSnapshot,
         writes: &[ProjectWrite],
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<Vec<NetworkPlacement>, StoreError> {
         let mut snapshot = std::borrow::Cow::Borrowed(snapshot);
         for write in writes {
@@ -172,7 +172,7 @@ impl Services {
         release: &Release,
         view: &HostView,
         allocations: &mut Allocations,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<(), StoreError> {
         let host = &view.host.id;
         for spec in &release.spec.shared.volumes {
@@ -348,7 +348,7 @@ pub(super) fn new_volume_placement(
     snapshot: &ProjectSnapshot,
     host_id: HostId,
     spec: hosting_model::service::VolumeSpec,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<VolumePlacement, StoreError> {
     let id = VolumeId::generate(unsigned_millis(now), random()?);
     Ok(VolumePlacement {
@@ -386,6 +386,6 @@ pub fn random<const N: usize>() -> Result<[u8; N], StoreError> {
 }
 
 /// The time of a new ID. It is wall time, so that IDs keep their order across a restore.
-pub fn unsigned_millis(now: UnixMillis) -> u64 {
+pub fn unsigned_millis(now: RunningTime) -> u64 {
     u64::try_from(server_base::clock::to_wall(now).0).unwrap_or(0)
 }

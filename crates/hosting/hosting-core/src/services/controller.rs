@@ -8,7 +8,7 @@ use std::time::Duration;
 use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::{DeploymentState, ProjectSnapshot};
 use hosting_store::ProjectWrite;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::Change;
 use serde_json::json;
 use server_base::clock;
@@ -203,7 +203,7 @@ impl Services {
         snapshot: &ProjectSnapshot,
         changes: &[Change],
         writes: Vec<ProjectWrite>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<StepResult, StoreError> {
         let id = &snapshot.project.id;
         log_changes(snapshot, changes);
@@ -244,7 +244,7 @@ enum StepResult {
     Wait(Option<Duration>),
 }
 
-fn until(now: UnixMillis, at: UnixMillis) -> Duration {
+fn until(now: RunningTime, at: RunningTime) -> Duration {
     // Round up, so that the deadline has passed at the next reconcile.
     at.since(now) + Duration::from_millis(1)
 }
@@ -277,7 +277,7 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
 }
 
 /// Returns audit entries for a deployment's automatic state changes.
-fn audit_entries(snapshot: &ProjectSnapshot, changes: &[Change], now: UnixMillis) -> Vec<AuditEntry> {
+fn audit_entries(snapshot: &ProjectSnapshot, changes: &[Change], now: RunningTime) -> Vec<AuditEntry> {
     let deployment = snapshot.deployment.as_ref().filter(|_| !snapshot.project.is_copy());
     let Some(deployment) = deployment else { return Vec::new() };
     let entry = |change: &Change| {

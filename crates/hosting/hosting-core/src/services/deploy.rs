@@ -44,7 +44,7 @@ use hosting_model::service::{MountSource, ServiceSpec, bind};
 pub(crate) use hosting_model::states::ServiceChange as Change;
 use hosting_store::project_sources::NewSource;
 use hosting_store::{NewDeployment, ProjectWrite};
-use model::UnixMillis;
+use model::RunningTime;
 pub use overrides::{is_removed, origin};
 pub use planner::{DeploymentPlan, ServicePlan};
 use scheduler::hash::container_hash;
@@ -416,7 +416,7 @@ fn new_release(
     service: &ServiceId,
     spec: ServiceSpec,
     files: Files,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<Release, StoreError> {
     let hash = container_hash(&spec.container, &files).map_err(|_| StoreError::Corrupt("release"))?;
     Ok(Release {
@@ -432,7 +432,7 @@ fn new_release(
     })
 }
 
-fn new_project(name: &str, now: UnixMillis) -> Result<ProjectSnapshot, StoreError> {
+fn new_project(name: &str, now: RunningTime) -> Result<ProjectSnapshot, StoreError> {
     Ok(ProjectSnapshot {
         project: Project {
             id: ProjectId::generate(unsigned_millis(now), random()?),
@@ -453,7 +453,7 @@ fn new_project(name: &str, now: UnixMillis) -> Result<ProjectSnapshot, StoreErro
     })
 }
 
-fn new_service(project: &ProjectId, name: &str, now: UnixMillis) -> Result<Service, StoreError> {
+fn new_service(project: &ProjectId, name: &str, now: RunningTime) -> Result<Service, StoreError> {
     Ok(Service {
         id: ServiceId::generate(unsigned_millis(now), random()?),
         project_id: project.clone(),

@@ -8,7 +8,7 @@ use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Effect, Phase, ProjectSnapshot};
 use hosting_store::host_holds::HostHold;
 use hosting_store::project_records::Import;
-use model::UnixMillis;
+use model::RunningTime;
 use server_base::clock;
 use store::StoreError;
 
@@ -68,13 +68,17 @@ impl Services {
 
     /// From when on a held host carries out removals of replicas that the database knows; `None` if it cannot, or if a
     /// person has told it to keep everything.
-    pub(super) fn retires_since(&self, hold: &HostHold) -> Option<UnixMillis> {
+    pub(super) fn retires_since(&self, hold: &HostHold) -> Option<RunningTime> {
         hold.since
             .filter(|_| !hold.discarded && self.live.supports(&hold.host_id, host_proto::records::FEATURE))
     }
 
     /// Whether a host is known to run what the database has, after the loss at `lost_at`.
-    pub fn follows_database(&self, host: &hosting_model::hosting::Host, lost_at: Option<UnixMillis>) -> bool {
+    pub fn follows_database(
+        &self,
+        host: &hosting_model::hosting::Host,
+        lost_at: Option<RunningTime>,
+    ) -> bool {
         !host.adopting && (host.last_seen > lost_at || self.live.is_compared(&host.id))
     }
 

@@ -8,7 +8,7 @@ use hosting_model::hosting::{
 };
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskFilter;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::watch::rollback::{RollbackInputs, name_jobs};
 use scheduler::watch::{Finding, OVERTIME, WatchInputs};
 use scheduler::{Change, HostView};
@@ -19,7 +19,7 @@ use super::Services;
 /// The result of watching a project's deployments.
 pub(super) enum WatchStep {
     /// Nothing to do until a report arrives, or until this time.
-    Wait(Option<UnixMillis>),
+    Wait(Option<RunningTime>),
     /// Changes to the deployment of this snapshot, which may have finished before, and the effects that they confirm.
     Change(Box<ProjectSnapshot>, Vec<Change>, Vec<ProjectWrite>),
 }
@@ -30,7 +30,7 @@ impl Services {
         &self,
         snapshot: &ProjectSnapshot,
         hosts: &[HostView],
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<WatchStep, StoreError> {
         let (watched, releases) =
             self.store.watched_deployments(snapshot.project.id.clone(), now.before(OVERTIME)).await?;

@@ -10,7 +10,7 @@ use hosting_api::services::Deploy;
 use hosting_core::services::deploy::DeployError;
 use hosting_model::hosting::copy::{CopyRecord, CopyState, Purpose};
 use hosting_store::backups::Filter;
-use model::{Role, UnixMillis};
+use model::{Role, RunningTime};
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -120,7 +120,7 @@ async fn find(context: &Context, project: &str, id: &str) -> Result<CopyRecord, 
         .ok_or_else(|| ApiError::not_found(format!("rehearsal {id:?} not found; see muster rehearsals list")))
 }
 
-fn millis(from: UnixMillis, to: UnixMillis) -> u64 {
+fn millis(from: RunningTime, to: RunningTime) -> u64 {
     u64::try_from(to.since(from).as_millis()).unwrap_or(u64::MAX)
 }
 

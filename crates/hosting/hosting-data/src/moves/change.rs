@@ -13,7 +13,7 @@ use hosting_model::service::project::Moving;
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
 use hosting_store::trash::Deletion;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::HostView;
 use scheduler::desired::engine_volume_name;
 use scheduler::moves::{is_copied, promoted, staged};
@@ -51,7 +51,7 @@ pub(super) struct Change<'a> {
     pub(super) hosts: Vec<HostView>,
     pub(super) record: MoveRecord,
     pub(super) entry: Option<AuditEntry>,
-    pub(super) now: UnixMillis,
+    pub(super) now: RunningTime,
     writes: Vec<ProjectWrite>,
 }
 

@@ -7,7 +7,7 @@ use hosting_api::moves::ServiceMove;
 use hosting_model::hosting::VolumePlacement;
 pub(super) use hosting_model::states::MoveState;
 use hosting_store::backups::{Record, Table};
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 use server_base::clock;
 
@@ -39,11 +39,11 @@ pub(super) struct MoveRecord {
     pub(super) downtime_ms: Option<u64>,
     pub(super) error: Option<String>,
     pub(super) created_by: String,
-    pub(super) created_at: UnixMillis,
+    pub(super) created_at: RunningTime,
     /// `History::lost_at` when it was created.
     #[serde(default)]
-    pub(super) lost_at: Option<UnixMillis>,
-    pub(super) finished_at: Option<UnixMillis>,
+    pub(super) lost_at: Option<RunningTime>,
+    pub(super) finished_at: Option<RunningTime>,
 }
 
 /// One direction of a move.
@@ -57,7 +57,7 @@ pub(super) struct Leg {
     pub(super) pass: Option<Pass>,
     /// The replicas that move, once their successors are being created.
     pub(super) slots: Option<Vec<Slot>>,
-    pub(super) stopped_at: Option<UnixMillis>,
+    pub(super) stopped_at: Option<RunningTime>,
     /// The services that did not work when they were stopped.
     #[serde(default)]
     pub(super) down: BTreeSet<String>,
@@ -75,7 +75,7 @@ pub(super) struct Pass {
     /// Its ID is also that of the stream.
     pub(super) sender: TaskId,
     pub(super) receiver: TaskId,
-    pub(super) started_at: UnixMillis,
+    pub(super) started_at: RunningTime,
     /// Set at the switch. Until then, the relay counts.
     pub(super) sent_bytes: u64,
 }

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use host_proto::desired::VolumeKind;
 use hosting_model::service::bind;
 use hosting_store::backups::Filter;
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 use scheduler::restore::services_of;
 use scheduler::storage::directories::with_directories;
 use serde::{Deserialize, Serialize};
@@ -44,10 +44,10 @@ pub(super) struct Series {
     name: String,
     location: String,
     /// `History::lost_at` when it began.
-    lost_at: Option<UnixMillis>,
+    lost_at: Option<RunningTime>,
     pub(super) taken_at: Option<WallTime>,
-    sent_at: UnixMillis,
-    rests_until: UnixMillis,
+    sent_at: RunningTime,
+    rests_until: RunningTime,
     /// The last audit entry in the latest backup.
     last_change: i64,
     /// The blobs that are no longer in use, each with the first backup that does without it.

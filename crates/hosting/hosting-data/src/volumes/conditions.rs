@@ -7,7 +7,7 @@ use hosting_api::volumes::BackupMode;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::Schedule;
 use hosting_store::backups::{Filter, Record};
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, Subject};
 use scheduler::storage::restore_tests::{TestRun, TestedBackups};
@@ -134,7 +134,7 @@ impl Protection {
             let cron = Schedule::parse(&it.restore_test.as_ref()?.cron, Some(&it.time_zone))
                 .ok()?
                 .on(clock::calendar());
-            Some((cron, UnixMillis(it.set_at)))
+            Some((cron, RunningTime(it.set_at)))
         });
         let run = |test: &TestRecord| TestRun {
             state: test.state,
@@ -164,7 +164,7 @@ impl Protection {
                 volume: record.volume.clone(),
                 cron: record.cron.clone(),
                 schedule: record.schedule()?,
-                set_at: UnixMillis(record.set_at),
+                set_at: RunningTime(record.set_at),
                 is_live: record.options.mode == Some(BackupMode::Live),
                 covered: record.covered.clone(),
                 log: record
@@ -202,7 +202,7 @@ mod tests {
             error: None,
             output: None,
             created_by: String::new(),
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
             finished_at: None,
         };
         let (id, volume) = ("kept".to_owned(), "data".to_owned());

@@ -10,7 +10,7 @@ use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::schedule::Schedule;
 pub(crate) use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::{Record, Table};
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 use scheduler::storage::{Engine, MountPoints, database_service};
 use serde::{Deserialize, Serialize};
 use server_base::clock;
@@ -54,7 +54,7 @@ pub(crate) struct BackupRecord {
     pub(crate) retry_at: i64,
     pub(crate) scheduled: bool,
     /// `History::lost_at` when it began.
-    pub(crate) lost_at: Option<UnixMillis>,
+    pub(crate) lost_at: Option<RunningTime>,
     pub(crate) created_by: String,
     /// Wall time, because a backup outlives its database.
     pub(crate) created_at: i64,
@@ -96,7 +96,7 @@ pub(crate) struct RestoreRecord {
     pub(crate) created_at: i64,
     /// `History::lost_at` when it was created.
     #[serde(default)]
-    pub(crate) lost_at: Option<UnixMillis>,
+    pub(crate) lost_at: Option<RunningTime>,
     /// The deployment that waits for it.
     #[serde(default)]
     pub(crate) deployment: Option<i64>,
@@ -145,7 +145,7 @@ pub(crate) struct ScheduleRecord {
     pub(crate) set_at: i64,
     /// `History::lost_at` at that time.
     #[serde(default)]
-    pub(crate) lost_at: Option<UnixMillis>,
+    pub(crate) lost_at: Option<RunningTime>,
     /// Where services have written to the volume since then.
     #[serde(default)]
     pub(crate) covered: MountPoints,
@@ -207,7 +207,7 @@ impl Record for ScheduleRecord {
 }
 
 fn time(at: i64) -> String {
-    clock::rfc3339(UnixMillis(at))
+    clock::rfc3339(RunningTime(at))
 }
 
 /// Why a backup of a volume in this mode may not restore.
@@ -222,7 +222,7 @@ pub(crate) fn warnings(snapshot: &ProjectSnapshot, volume: &str, mode: BackupMod
 
 impl BackupRecord {
     /// When it began, in running time.
-    pub(crate) fn started_at(&self) -> UnixMillis {
+    pub(crate) fn started_at(&self) -> RunningTime {
         clock::from_wall(WallTime(self.created_at))
     }
 

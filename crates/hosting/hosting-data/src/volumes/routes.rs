@@ -18,7 +18,7 @@ use hosting_model::states::VolumeState;
 use hosting_store::ProjectWrite;
 use hosting_store::backups::{Filter, Record};
 use hosting_store::trash::Deletion;
-use model::{Role, UnixMillis};
+use model::{Role, RunningTime};
 use scheduler::Presence;
 use scheduler::restore::{REPLACED, RESTORING, base_name, services_of, users};
 use scheduler::storage::database_in;
@@ -191,12 +191,12 @@ fn restorable_periods(backups: &[BackupRecord], volume: &str) -> Vec<RestorableP
 }
 
 /// When a restore of a volume last worked, in a test or for real.
-fn last_restored(volume: &str, tests: &[TestRecord], restores: &[RestoreRecord]) -> Option<UnixMillis> {
+fn last_restored(volume: &str, tests: &[TestRecord], restores: &[RestoreRecord]) -> Option<RunningTime> {
     let tested = tests.iter().filter(|it| it.volume == volume && it.state == CopyState::Passed);
     let restored = restores
         .iter()
         .filter(|it| it.state == RestoreState::Succeeded && it.items.iter().any(|it| it.volume == volume));
-    tested.filter_map(|it| it.finished_at).chain(restored.map(|it| UnixMillis(it.since))).max()
+    tested.filter_map(|it| it.finished_at).chain(restored.map(|it| RunningTime(it.since))).max()
 }
 
 /// Moves an unused or replaced volume to the trash. Its backups are kept. Requires the admin role.

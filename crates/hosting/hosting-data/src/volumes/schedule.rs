@@ -9,7 +9,7 @@ use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::{InvalidSchedule, Schedule};
 use hosting_model::service::backup::{BACKUP_HOUR, CONTINUOUS, TEST_HOUR, expand_schedule};
 use hosting_store::backups::{Filter, Record};
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::Presence;
 use scheduler::storage::directories::with_directories;
 use scheduler::storage::{MountPoints, declared, mount_points};
@@ -161,9 +161,9 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
             it.starts_early = false;
             true
         };
-        let occurrence = schedule.next(UnixMillis(record.checked_at)).filter(|at| *at <= now);
-        let first =
-            Some(UnixMillis(record.set_at).after(FIRST_DELAY)).filter(|at| record.starts_early && *at <= now);
+        let occurrence = schedule.next(RunningTime(record.checked_at)).filter(|at| *at <= now);
+        let first = Some(RunningTime(record.set_at).after(FIRST_DELAY))
+            .filter(|at| record.starts_early && *at <= now);
         let base = continuous::needs_base(context, &record).await?.then_some(now);
         let Some(due_at) = occurrence.or(first).or(base) else { continue };
         let object = format!("volume/{}", record.id());

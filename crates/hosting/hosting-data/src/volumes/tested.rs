@@ -3,7 +3,7 @@
 use hosting_api::volumes::RestoreTest;
 use hosting_model::hosting::copy::CopyState;
 use hosting_store::backups::{Record, Table};
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -21,8 +21,8 @@ pub(crate) struct TestRecord {
     /// The last line that the check printed.
     pub(crate) output: Option<String>,
     pub(crate) created_by: String,
-    pub(crate) created_at: UnixMillis,
-    pub(crate) finished_at: Option<UnixMillis>,
+    pub(crate) created_at: RunningTime,
+    pub(crate) finished_at: Option<RunningTime>,
 }
 
 impl Record for TestRecord {

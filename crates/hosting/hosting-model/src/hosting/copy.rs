@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{ReleaseId, TaskId};
-use model::UnixMillis;
+use model::RunningTime;
 use model::scope::COPY_INFIX;
 use serde::{Deserialize, Serialize};
 
@@ -86,7 +86,7 @@ pub struct CopyRecord {
     pub layout: Option<CopyLayout>,
     pub state: CopyState,
     /// When each step so far began.
-    pub steps: Vec<(CopyStep, UnixMillis)>,
+    pub steps: Vec<(CopyStep, RunningTime)>,
     /// The backups to restore.
     pub backups: Vec<String>,
     /// The task of the check command.
@@ -100,12 +100,12 @@ pub struct CopyRecord {
     /// How the copy differs from the project.
     pub notes: Vec<String>,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// `History::lost_at` when it was created.
     #[serde(default)]
-    pub lost_at: Option<UnixMillis>,
-    pub finished_at: Option<UnixMillis>,
-    pub removed_at: Option<UnixMillis>,
+    pub lost_at: Option<RunningTime>,
+    pub finished_at: Option<RunningTime>,
+    pub removed_at: Option<RunningTime>,
 }
 
 impl CopyRecord {
@@ -115,8 +115,8 @@ impl CopyRecord {
         project: &str,
         purpose: Purpose,
         created_by: &str,
-        now: UnixMillis,
-        lost_at: Option<UnixMillis>,
+        now: RunningTime,
+        lost_at: Option<RunningTime>,
     ) -> Self {
         Self {
             id,
@@ -149,7 +149,7 @@ impl CopyRecord {
     }
 
     /// The latest step, and when it began.
-    pub fn step(&self) -> (CopyStep, UnixMillis) {
+    pub fn step(&self) -> (CopyStep, RunningTime) {
         self.steps.last().copied().unwrap_or((CopyStep::Queue, self.created_at))
     }
 }

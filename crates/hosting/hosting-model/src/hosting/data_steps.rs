@@ -1,7 +1,7 @@
 //! What a deployment does to data before its services change: it takes the backups that an undo needs, and replaces
 //! volumes, as an undo and a major upgrade do.
 
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use super::DeploymentId;
@@ -49,7 +49,7 @@ pub struct LinkedBackup {
     pub id: Option<String>,
     pub attempts: u32,
     /// Set once the backup can be restored.
-    pub taken_at: Option<UnixMillis>,
+    pub taken_at: Option<RunningTime>,
     /// Why the last attempt failed.
     pub error: Option<String>,
 }

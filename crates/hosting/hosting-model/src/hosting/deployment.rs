@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use super::DataSteps;
@@ -32,8 +32,8 @@ pub struct Deployment {
     pub items: Vec<DeploymentItem>,
     pub created_by: String,
     pub message: String,
-    pub created_at: UnixMillis,
-    pub finished_at: Option<UnixMillis>,
+    pub created_at: RunningTime,
+    pub finished_at: Option<RunningTime>,
     #[serde(default)]
     pub watch: Watch,
     #[serde(default)]
@@ -42,7 +42,7 @@ pub struct Deployment {
 
 impl Deployment {
     /// The end of the watch period, if the deployment is done and still watched.
-    pub fn watched_until(&self, now: UnixMillis) -> Option<UnixMillis> {
+    pub fn watched_until(&self, now: RunningTime) -> Option<RunningTime> {
         self.watch.until.filter(|until| self.state == DeploymentState::Done && now < *until)
     }
 }
@@ -51,9 +51,9 @@ impl Deployment {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Watch {
     /// Set once the deployment is done. A failed one is watched without a time limit, because it can recover.
-    pub until: Option<UnixMillis>,
+    pub until: Option<RunningTime>,
     /// Until when each service's failures are blamed on a host, a backup or a dependency.
-    pub excused: BTreeMap<ServiceId, UnixMillis>,
+    pub excused: BTreeMap<ServiceId, RunningTime>,
 }
 
 /// One service's release change.

@@ -7,7 +7,7 @@ use host_proto::id::HostId;
 use host_proto::message::Facts;
 use model::credential::TokenHash;
 use model::label::Labels;
-use model::time::{UnixMillis, WallTime};
+use model::time::{RunningTime, WallTime};
 
 /// A machine that joined the cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,7 +32,7 @@ pub struct Host {
     pub agent_version: String,
     pub mode: HostMode,
     /// When it entered maintenance; `None` in every other mode.
-    pub maintenance_since: Option<UnixMillis>,
+    pub maintenance_since: Option<RunningTime>,
     /// Host paths that containers may mount. Empty allows none.
     pub allowed_paths: Vec<String>,
     /// Set after a restore: the host creates and updates but removes nothing until an operator confirms (STATE-7, R32).
@@ -42,9 +42,9 @@ pub struct Host {
     pub epoch: Option<String>,
     /// The highest generation sent to or reported by the host.
     pub generation: u64,
-    pub joined_at: UnixMillis,
+    pub joined_at: RunningTime,
     /// Last persisted contact time.
-    pub last_seen: Option<UnixMillis>,
+    pub last_seen: Option<RunningTime>,
     /// Incremented on each operator change.
     pub version: u64,
 }
@@ -87,11 +87,11 @@ pub struct JoinToken {
     /// The host that a rebuilt machine replaces (R3).
     pub for_host: Option<HostId>,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     pub expires_at: WallTime,
-    pub revoked_at: Option<UnixMillis>,
+    pub revoked_at: Option<RunningTime>,
     /// When it was used, and by which host.
-    pub used: Option<(UnixMillis, HostId)>,
+    pub used: Option<(RunningTime, HostId)>,
 }
 
 states! {

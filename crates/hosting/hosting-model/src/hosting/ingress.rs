@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use host_proto::desired::{AccessRules, Domain};
 use host_proto::id::{CertificateId, HostId, ServiceId};
-use model::time::{UnixMillis, WallTime};
+use model::time::{RunningTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{ProjectSnapshot, Service};
@@ -112,7 +112,7 @@ pub struct TxtRecord {
     pub name: String,
     pub value: String,
     /// When it was first stored.
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// The access rules that were set for a name and path.
@@ -274,9 +274,9 @@ pub struct Order {
     /// The open attempt and its host. Only that host's result for that identifier is accepted.
     pub attempt: Option<(CertificateId, HostId)>,
     /// When the open attempt times out, or else when the next one starts.
-    pub due_at: UnixMillis,
+    pub due_at: RunningTime,
     /// End of the rate limit. No attempt starts before it, even at an operator's request.
-    pub limited_until: UnixMillis,
+    pub limited_until: RunningTime,
     /// Failed attempts that involved the CA.
     pub ca_failures: u32,
     /// Attempts that failed in the DNS check.

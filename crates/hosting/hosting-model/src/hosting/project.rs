@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ServiceId, VolumeId};
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use crate::service::{NetworkSpec, ServiceSpec, VolumeSpec};
@@ -20,7 +20,7 @@ pub struct Project {
     pub networks: Vec<NetworkSpec>,
     /// Its volumes, by name.
     pub volumes: Vec<VolumeSpec>,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// Incremented on each change.
     pub version: u64,
 }
@@ -34,7 +34,7 @@ pub struct Service {
     pub name: String,
     /// The release of the last successful deployment; `None` if nothing runs.
     pub current: Option<ReleaseId>,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// An immutable version of a service's specification.
@@ -52,7 +52,7 @@ pub struct Release {
     pub container_hash: String,
     pub author: String,
     pub message: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// Serializes a release's files as a list, because the keys of a JSON object must be strings.
@@ -111,7 +111,7 @@ pub struct FileVersion {
     /// Length of the content in bytes.
     pub size_bytes: u64,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// A block of IPv4 addresses.
@@ -222,7 +222,7 @@ pub struct VolumePlacement {
     pub spec: VolumeSpec,
     /// Whether an operator requested deletion of the volume and its data.
     pub pending_deletion: bool,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 /// A credential for a registry, without its password.
@@ -232,7 +232,7 @@ pub struct RegistryCredential {
     pub registry: String,
     pub username: String,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 #[cfg(test)]

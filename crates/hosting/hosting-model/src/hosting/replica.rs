@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState, latest_oom_kills};
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
 /// This many restarts within [`CRASH_LOOP_WINDOW`] are a crash loop.
@@ -27,13 +27,13 @@ pub struct Replica {
     /// Lifecycle phase.
     pub phase: Phase,
     /// When it entered the phase.
-    pub phase_since: UnixMillis,
+    pub phase_since: RunningTime,
     pub addresses: Vec<Address>,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// The host's last report.
     pub report: Option<ReplicaReport>,
     /// When any field of the report last changed, or its host last connected or confirmed it on request.
-    pub reported_since: Option<UnixMillis>,
+    pub reported_since: Option<RunningTime>,
     #[serde(default)]
     pub history: ReplicaHistory,
 }
@@ -42,23 +42,23 @@ pub struct Replica {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReplicaHistory {
-    state_since: Option<UnixMillis>,
-    down_since: Option<UnixMillis>,
+    state_since: Option<RunningTime>,
+    down_since: Option<RunningTime>,
     /// The latest restarts by the engine, oldest first.
-    restarted_at: Vec<UnixMillis>,
+    restarted_at: Vec<RunningTime>,
     /// The first restart of the latest crash loop.
-    loop_began_at: Option<UnixMillis>,
+    loop_began_at: Option<RunningTime>,
     /// The latest OOM kills, by the host's clock. The host forgets them when its engine restarts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub oom_kills: Vec<String>,
     /// When the last of them was reported.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub oom_reported_at: Option<UnixMillis>,
+    pub oom_reported_at: Option<RunningTime>,
 }
 
 impl ReplicaHistory {
     /// Records a report that follows `previous`.
-    pub fn record(&mut self, previous: Option<&ReplicaReport>, report: &ReplicaReport, now: UnixMillis) {
+    pub fn record(&mut self, previous: Option<&ReplicaReport>, report: &ReplicaReport, now: RunningTime) {
         let is_same_run = previous.is_some_and(|it| {
             (it.state, it.health, it.restarts) == (report.state, report.health, report.restarts)
                 && it.started_at == report.started_at
@@ -84,7 +84,7 @@ impl ReplicaHistory {
         self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
     }
 
-    fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: UnixMillis) -> Option<UnixMillis> {
+    fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: RunningTime) -> Option<RunningTime> {
         let [first, .., last] = *self.restarted_at.last_chunk::<CRASH_LOOP_RESTARTS>()?;
         let span = last.since(first);
         // A planned restart also passes through this state, but does not revive an old loop.
@@ -141,28 +141,28 @@ impl Replica {
     }
 
     /// When its state or health last changed, or its container last started.
-    pub fn state_since(&self) -> UnixMillis {
+    pub fn state_since(&self) -> RunningTime {
         self.history.state_since.or(self.reported_since).unwrap_or(self.phase_since)
     }
 
     /// Since when it has not been ready; `None` if it is ready or has not been reported.
-    pub fn down_since(&self) -> Option<UnixMillis> {
+    pub fn down_since(&self) -> Option<RunningTime> {
         self.history.down_since.or(self.reported_since).filter(|_| !self.is_ready())
     }
 
     /// When the engine last restarted it after a crash.
-    pub fn last_restart(&self) -> Option<UnixMillis> {
+    pub fn last_restart(&self) -> Option<RunningTime> {
         self.history.restarted_at.last().copied()
     }
 
     /// If it is crash-looping, when the loop began. The loop ends once the replica has stayed up for
     /// as long as those restarts took, so a slow loop has no gaps and a quick one clears quickly.
-    pub fn crash_loop_since(&self, now: UnixMillis) -> Option<UnixMillis> {
+    pub fn crash_loop_since(&self, now: RunningTime) -> Option<RunningTime> {
         self.history.crash_loop_since(self.report.as_ref(), now)
     }
 
     /// Like [`Self::crash_loop_since`], but ignores the restarts before `from`.
-    pub fn crash_loop_after(&self, from: UnixMillis, now: UnixMillis) -> Option<UnixMillis> {
+    pub fn crash_loop_after(&self, from: RunningTime, now: RunningTime) -> Option<RunningTime> {
         let began_at = self.crash_loop_since(now)?;
         self.history.restarted_at.iter().all(|at| *at >= from).then(|| began_at.max(from))
     }

@@ -2,7 +2,7 @@
 
 use host_proto::id::{HostId, ReleaseId, TaskId};
 use host_proto::task::{Outcome, Status};
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
@@ -24,10 +24,10 @@ pub struct Task {
     /// An operator asked to cancel it.
     pub cancelling: bool,
     pub created_by: String,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// When it was dispatched to its host; `None` while queued.
-    pub started_at: Option<UnixMillis>,
-    pub finished_at: Option<UnixMillis>,
+    pub started_at: Option<RunningTime>,
+    pub finished_at: Option<RunningTime>,
     pub outcome: Option<Outcome>,
     /// The length of its stored log, in bytes.
     pub log_size: u64,
@@ -95,7 +95,7 @@ impl Task {
         kind: TaskKind,
         [project, service, name]: [&str; 3],
         created_by: &str,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Self {
         Self {
             id,

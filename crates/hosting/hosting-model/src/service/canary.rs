@@ -1,7 +1,7 @@
 //! Canary settings of a service, and canary progress of a deployment.
 
 use host_proto::canary::Comparison;
-use model::UnixMillis;
+use model::RunningTime;
 pub use model::stages::{Approval, MAX_SOAK, MAX_STAGES};
 use serde::{Deserialize, Serialize};
 
@@ -85,7 +85,7 @@ pub struct Stage {
     /// The new release's share of requests.
     pub percent: u8,
     pub state: StageState,
-    pub started_at: Option<UnixMillis>,
+    pub started_at: Option<RunningTime>,
     /// Who approved the stage.
     pub approved_by: Option<String>,
     /// Request statistics at the last state change.

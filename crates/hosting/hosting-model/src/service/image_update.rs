@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use super::{ANY_HOST, Pull, ServiceSpec};
@@ -56,7 +56,7 @@ pub struct Check {
     /// The digest, or the lookup error.
     pub result: Result<String, String>,
     /// When the lookup began.
-    pub at: UnixMillis,
+    pub at: RunningTime,
 }
 
 /// A release with the latest check of its tag.
@@ -96,7 +96,7 @@ impl<'a> TrackedImage<'a> {
     }
 
     /// Whether a scheduled check is due.
-    pub fn is_due(&self, now: UnixMillis) -> bool {
+    pub fn is_due(&self, now: RunningTime) -> bool {
         let ImageUpdates { action, interval_ms, .. } = self.release.spec.image_updates;
         let interval = interval_ms.unwrap_or(DEFAULT_INTERVAL_MS);
         let wait = |check: &Check| {

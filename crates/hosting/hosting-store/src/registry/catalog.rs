@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::UnixMillis;
+use model::RunningTime;
 
 /// A repository and a manifest digest.
 pub type ManifestKey = (String, String);
@@ -42,14 +42,14 @@ pub struct ImageUse {
 pub struct Catalog {
     pub manifests: BTreeMap<ManifestKey, CatalogManifest>,
     /// Size and last use of each blob, by digest.
-    pub blobs: BTreeMap<String, (u64, UnixMillis)>,
+    pub blobs: BTreeMap<String, (u64, RunningTime)>,
 }
 
 /// What garbage collection keeps, besides the tags that users pushed.
 #[derive(Debug, Clone, Copy)]
 pub struct RetentionPolicy {
     /// Anything pushed or reused after this time.
-    pub since: UnixMillis,
+    pub since: RunningTime,
     /// Keeps the images of this many releases per service, and of every active release. `None` keeps all.
     pub releases: Option<u32>,
 }
@@ -127,10 +127,10 @@ mod tests {
             catalog.manifests.insert(("r".into(), digest.into()), CatalogManifest { children, ..manifest });
         }
         for (digest, at) in [("shared", 0), ("a", 0), ("b", 0), ("c", 0), ("d", 0), ("uploading", 11)] {
-            catalog.blobs.insert(digest.into(), (5, UnixMillis(at)));
+            catalog.blobs.insert(digest.into(), (5, RunningTime(at)));
         }
         let collected = |releases| {
-            let garbage = catalog.garbage(RetentionPolicy { since: UnixMillis(10), releases });
+            let garbage = catalog.garbage(RetentionPolicy { since: RunningTime(10), releases });
             let manifests = garbage.manifests.into_iter().map(|(_, digest)| digest);
             (manifests.chain(garbage.blobs).collect::<Vec<_>>().join(" "), garbage.size_bytes)
         };

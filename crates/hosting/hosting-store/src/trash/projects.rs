@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use host_proto::desired::Domain;
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 use hosting_model::hosting::{Adoption, ProjectSnapshot};
-use model::UnixMillis;
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 use store::error::StoreError;
 use store::sql::{Connection, Row};
@@ -62,7 +62,7 @@ pub(crate) fn trash_project(
     id: &ProjectId,
     project: &TrashedProject,
     deletion: &Deletion,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     let name: String =
         conn.query_row("SELECT name FROM project WHERE id = ?1", [id.as_str()], |row| row.get(0))?;
@@ -85,7 +85,7 @@ pub(crate) fn remove_project(
     conn: &Connection,
     id: &ProjectId,
     by: &str,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Result<(), StoreError> {
     let key = id.as_str();
     if !conn.prepare_cached("SELECT 1 FROM trash WHERE project_id = ?1 AND purging = 0")?.exists([key])? {

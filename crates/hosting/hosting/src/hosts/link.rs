@@ -19,7 +19,7 @@ use hosting_core::live::{LastSeen, LinkCommand, LinkReceivers, LinkStart};
 use hosting_core::services::Services;
 use hosting_core::services::state::{HostCache, NextState};
 use hosting_store::HostLink;
-use model::{TokenHash, UnixMillis};
+use model::{RunningTime, TokenHash};
 use server_base::clock;
 use server_base::history::History;
 use server_base::tasks::stopped;
@@ -503,7 +503,7 @@ impl Connection {
         self.refuse(CloseCode::Restart, error);
     }
 
-    fn link_start(&self, connected_at: UnixMillis, engine: Option<DockerFacts>) -> LinkStart {
+    fn link_start(&self, connected_at: RunningTime, engine: Option<DockerFacts>) -> LinkStart {
         LinkStart {
             number: self.number,
             connected_at,

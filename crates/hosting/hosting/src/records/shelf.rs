@@ -11,7 +11,7 @@ use host_proto::{Frame, ToAgent, ToServer};
 use hosting_core::live::LinkCommand;
 use hosting_core::services::Services;
 use hosting_store::project_records::{FORMAT, ProjectRecord};
-use model::UnixMillis;
+use model::RunningTime;
 use tokio::sync::mpsc;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ pub(super) const NEWEST_HOST: &str = "newest";
 pub(super) struct Shelf {
     pub(super) host: HostId,
     /// Identifies the connection on which it was listed.
-    pub(super) connected_at: Option<UnixMillis>,
+    pub(super) connected_at: Option<RunningTime>,
     /// `None` until it is listed, and after a failed request.
     names: Option<BTreeSet<String>>,
     /// Whether its host is held. Its records are then evidence, and stay as they are.
@@ -41,7 +41,7 @@ pub(super) fn seal(services: &Services, project: &ProjectId, record: &ProjectRec
 }
 
 impl Shelf {
-    pub(super) const fn new(host: HostId, connected_at: Option<UnixMillis>) -> Self {
+    pub(super) const fn new(host: HostId, connected_at: Option<RunningTime>) -> Self {
         Self { host, connected_at, names: None, is_held: false }
     }
 

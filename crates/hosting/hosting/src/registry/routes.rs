@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use hosting_api::registry::{Image, ImageList, PruneImages, PrunedImages};
 use hosting_store::registry::RetentionPolicy;
-use model::{Role, UnixMillis};
+use model::{Role, RunningTime};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -51,7 +51,7 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Ima
         tags: it.tags.clone(),
         size_bytes: catalog.size_of(key),
         pushed_by: it.pushed_by.clone(),
-        pushed_at: clock::rfc3339(UnixMillis(it.pushed_at)),
+        pushed_at: clock::rfc3339(RunningTime(it.pushed_at)),
         releases: it
             .releases
             .iter()

@@ -7,7 +7,7 @@ use host_proto::upgrade::UpgradeStatus;
 use hosting_model::states::UpgradeState;
 use hosting_store::upgrades::HostState::{Pending, Skipped, Started};
 use hosting_store::upgrades::{HostProgress, Plan};
-use model::UnixMillis;
+use model::RunningTime;
 
 /// How long a host may stay unresponsive beyond the upgrade's confirmation timeout.
 const UNRESPONSIVE_GRACE: Duration = Duration::from_secs(120);
@@ -42,13 +42,13 @@ pub(super) fn observe(
     host: &mut HostProgress,
     response: Option<UpgradeStatus>,
     timeout_s: u32,
-    now: UnixMillis,
+    now: RunningTime,
     uptime: Duration,
 ) {
     if !is_active(host) {
         return;
     }
-    let silence = now.since(UnixMillis(host.heard_at));
+    let silence = now.since(RunningTime(host.heard_at));
     match response {
         Some(status) => {
             if silence >= HEARTBEAT_INTERVAL || host.state != Started(status.phase) {
@@ -70,7 +70,7 @@ pub(super) fn observe(
 pub(super) fn step(
     plan: &mut Plan,
     cancelled: bool,
-    now: UnixMillis,
+    now: RunningTime,
     readiness: impl Fn(&HostProgress) -> Readiness,
 ) -> bool {
     if plan.hosts.iter().any(is_active) {
@@ -134,10 +134,10 @@ mod tests {
         let readiness =
             |host: &HostProgress| if host.name == "h40" { Readiness::Offline } else { Readiness::Ready };
         let mut sizes = Vec::new();
-        while !step(plan, false, UnixMillis(0), readiness) {
+        while !step(plan, false, RunningTime(0), readiness) {
             let waiting = plan.clone();
             assert!(
-                !step(plan, false, UnixMillis(0), readiness) && *plan == waiting,
+                !step(plan, false, RunningTime(0), readiness) && *plan == waiting,
                 "a wave waits for the one before"
             );
             let active = plan.hosts.iter_mut().filter(|it| is_active(it));
@@ -168,25 +168,25 @@ mod tests {
     #[test]
     fn an_upgrade_that_reached_no_host_has_failed() {
         let mut plan = plan(3, 50);
-        assert!(step(&mut plan, false, UnixMillis(0), |_| Readiness::Offline));
+        assert!(step(&mut plan, false, RunningTime(0), |_| Readiness::Offline));
         assert_eq!(outcome(&plan, false).as_str(), "failed");
     }
 
     #[test]
     fn a_cancelled_upgrade_finishes_its_wave() {
         let mut plan = plan(3, 50);
-        step(&mut plan, false, UnixMillis(0), |_| Readiness::Ready);
-        assert!(!step(&mut plan, true, UnixMillis(0), |_| Readiness::Ready));
+        step(&mut plan, false, RunningTime(0), |_| Readiness::Ready);
+        assert!(!step(&mut plan, true, RunningTime(0), |_| Readiness::Ready));
         plan.hosts[0].state = Started(Upgraded);
-        assert!(step(&mut plan, true, UnixMillis(0), |_| Readiness::Ready));
+        assert!(step(&mut plan, true, RunningTime(0), |_| Readiness::Ready));
         assert_eq!((plan.hosts[2].state, outcome(&plan, true).as_str()), (Skipped, "cancelled"));
     }
 
     #[test]
     fn unresponsive_host_fails_excluding_server_downtime() {
         let mut plan = plan(1, 50);
-        step(&mut plan, false, UnixMillis(0), |_| Readiness::Ready);
-        let (host, later) = (&mut plan.hosts[0], UnixMillis(3_600_000));
+        step(&mut plan, false, RunningTime(0), |_| Readiness::Ready);
+        let (host, later) = (&mut plan.hosts[0], RunningTime(3_600_000));
         observe(host, None, 60, later, Duration::from_secs(180));
         assert!(is_active(host));
         observe(host, None, 60, later, Duration::from_secs(181));

@@ -6,7 +6,7 @@ use hosting_model::hosting::Host;
 use hosting_model::hosting::ingress::Certificate;
 use model::alert::Rule;
 use model::condition::Condition;
-use model::{Calendar, UnixMillis, WallTime};
+use model::{Calendar, RunningTime, WallTime};
 
 use crate::certificates::renew_at;
 
@@ -27,7 +27,7 @@ pub struct DomainFacts<'a> {
     /// It has access rules, and an ingress host is too old to enforce them.
     pub has_outdated_ingress: bool,
     pub calendar: &'a Calendar,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// Computes a domain's condition.
@@ -135,7 +135,7 @@ mod tests {
                 ingress_hosts: &[],
                 has_online_ingress: true,
                 has_outdated_ingress: false,
-                now: UnixMillis(day * DAY),
+                now: RunningTime(day * DAY),
             };
             condition(&facts).reason
         };

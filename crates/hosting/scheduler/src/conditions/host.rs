@@ -8,7 +8,7 @@ use host_proto::mesh;
 use host_proto::message::OrphanedVolume;
 use host_proto::report::{ItemResult, ItemState};
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Replica};
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::Rule;
 use model::condition::{Condition, Status};
 
@@ -45,7 +45,7 @@ pub struct HostFacts<'a> {
     pub skew_ms: Option<i64>,
     /// The latest upgrade of agents, if it recently failed on this host.
     pub failed_upgrade: Option<u64>,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// A fault of a host other than its connection and its disks.

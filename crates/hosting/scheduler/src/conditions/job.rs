@@ -2,7 +2,7 @@
 
 use host_proto::task::Status;
 use hosting_model::hosting::{Task, TaskKind};
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::Rule;
 use model::condition::Condition;
 
@@ -15,7 +15,7 @@ pub const RECENT_RUNS: u32 = 20;
 /// Computes a job's condition from its recent runs, newest first. `subject` is `project/service/job`.
 ///
 /// Only a scheduled run raises an alert, because whoever starts a run or a deployment sees it fail.
-pub fn condition(subject: &str, runs: &[Task], now: UnixMillis) -> Condition {
+pub fn condition(subject: &str, runs: &[Task], now: RunningTime) -> Condition {
     let rule = Rule::JobFailed;
     let message = |text: &str| format!("Job {subject} {text}.");
     let logs = |run: &Task| format!("muster jobs logs {}", run.id);
@@ -73,7 +73,7 @@ mod tests {
 
     /// The runs are an hour apart, and the newest ended `age_hours` ago.
     fn evaluate(runs: &[(TaskKind, Status)], age_hours: u64) -> (Health, Option<u64>) {
-        let now = UnixMillis(1_000_000_000);
+        let now = RunningTime(1_000_000_000);
         let run = |(&(kind, status), hours): (&(TaskKind, Status), u64)| Task {
             finished_at: Some(now.before(std::time::Duration::from_hours(hours))),
             outcome: Some(Outcome { status, ..Outcome::default() }),

@@ -8,7 +8,7 @@ use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Task};
 use hosting_model::service::bind::is_directory;
 use hosting_model::states::ReplicaStatus;
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::desired::engine_volume_name;
 use crate::mobility::{is_stoppable, uses};
@@ -27,7 +27,7 @@ pub struct HostPresence {
     pub presence: Presence,
     /// The host is connected, but its container engine is unreachable.
     pub engine_down: bool,
-    maintenance_since: Option<UnixMillis>,
+    maintenance_since: Option<RunningTime>,
     is_held: bool,
 }
 
@@ -61,13 +61,13 @@ impl HostPresence {
     }
 
     /// Whether the host is in maintenance, and that still suppresses alerts.
-    pub(super) fn is_in_maintenance(&self, now: UnixMillis) -> bool {
+    pub(super) fn is_in_maintenance(&self, now: RunningTime) -> bool {
         self.maintenance_since.is_some_and(|since| is_within(since, MAINTENANCE_LIMIT, now))
     }
 }
 
 /// Whether less than `limit` has passed.
-pub(super) fn is_within(since: UnixMillis, limit: Duration, now: UnixMillis) -> bool {
+pub(super) fn is_within(since: RunningTime, limit: Duration, now: RunningTime) -> bool {
     now.since(since) < limit
 }
 
@@ -83,7 +83,7 @@ pub fn status(
     snapshot: &ProjectSnapshot,
     replica: &Replica,
     hosts: &Hosts,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> ReplicaStatus {
     let is_known = |it: &Replica| hosts.get(&it.host_id).is_some_and(HostPresence::is_known);
     let replaces = |it: &Replica| it.number == replica.number && it.phase == Phase::Serving && is_known(it);
@@ -110,7 +110,7 @@ pub fn status(
 }
 
 /// Whether a replica is in service and known to be ready or completed.
-pub fn is_working(snapshot: &ProjectSnapshot, replica: &Replica, hosts: &Hosts, now: UnixMillis) -> bool {
+pub fn is_working(snapshot: &ProjectSnapshot, replica: &Replica, hosts: &Hosts, now: RunningTime) -> bool {
     use ReplicaStatus::{Completed, Healthy, Running};
     replica.phase == Phase::Serving
         && matches!(status(snapshot, replica, hosts, now), Healthy | Running | Completed)
@@ -162,7 +162,7 @@ pub(super) struct DownReplica<'a> {
     pub(super) backups: &'a [Task],
     /// Its service, as `project/service`.
     pub(super) subject: &'a str,
-    pub(super) now: UnixMillis,
+    pub(super) now: RunningTime,
 }
 
 impl DownReplica<'_> {
@@ -256,7 +256,7 @@ impl DownReplica<'_> {
                             && backup.details.stops_volume == Some(engine_volume_name(snapshot, volume))
                     }))
         };
-        let is_covered = |at: UnixMillis| {
+        let is_covered = |at: RunningTime| {
             self.backups.iter().filter(stops_replica).any(|backup| {
                 backup.created_at <= at
                     && backup.finished_at.is_none_or(|end| at < end.after(self.start_time()))

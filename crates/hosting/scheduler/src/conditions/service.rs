@@ -8,7 +8,7 @@ use hosting_model::hosting::{
 };
 use hosting_model::service::image_update::{Action, Check, State, TrackedImage};
 use hosting_model::states::{ReplicaStatus, ServiceState};
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::Rule;
 use model::condition::Condition;
 
@@ -31,7 +31,7 @@ pub struct ServiceFacts<'a> {
     pub image_checks: &'a [Check],
     /// Whether new digests are about to be deployed automatically.
     pub is_image_update_due: bool,
-    pub now: UnixMillis,
+    pub now: RunningTime,
 }
 
 /// A service's replica counts.
@@ -49,7 +49,7 @@ pub fn availability(
     snapshot: &ProjectSnapshot,
     service: &Service,
     hosts: &Hosts,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Availability {
     let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
     let required = current.map_or(0, |it| snapshot.replica_count(it)).min(snapshot.desired(service).count);

@@ -2,7 +2,7 @@
 
 use hosting_model::hosting::{Phase, Release, Replica};
 use hosting_model::service::{Condition, Order, Scale};
-use model::UnixMillis;
+use model::RunningTime;
 
 use super::finalize::ports_open_deadline;
 use super::{
@@ -84,7 +84,7 @@ impl ServiceContext<'_> {
 
     /// Returns when a draining replica may be stopped: shortly after its host confirms that no traffic is routed to it,
     /// or after a timeout. `None` means immediately: it is idle, or the host is offline and applies its state later.
-    fn drained_at(&self, replica: &Replica) -> Option<UnixMillis> {
+    fn drained_at(&self, replica: &Replica) -> Option<RunningTime> {
         let view = self.hosts.iter().find(|view| view.host.id == replica.host_id)?;
         let deadline = replica.phase_since.after(DRAIN_TIMEOUT);
         // Ingress hosts do not report which Collectors they export to.

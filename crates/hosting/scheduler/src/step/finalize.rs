@@ -11,7 +11,7 @@ use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica,
 };
 use hosting_model::service::Port;
-use model::UnixMillis;
+use model::RunningTime;
 
 use super::{Change, Failures, Step, min_ready};
 use crate::host_view::{HostView, Presence, age_ms, offline_host};
@@ -23,7 +23,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 const CLIENT_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Services of the deployment whose ports cannot be opened.
-pub(super) fn failures(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Failures {
+pub(super) fn failures(snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) -> Failures {
     let mut failures = Failures::new();
     let Some(deployment) = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)
     else {
@@ -59,7 +59,7 @@ pub(super) fn advance_deployment(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     failed: &Failures,
-    now: UnixMillis,
+    now: RunningTime,
     step: &mut Step,
 ) {
     let Some(deployment) = &snapshot.deployment else { return };
@@ -84,7 +84,7 @@ fn advance_rollback(
     deployment: &Deployment,
     hosts: &[HostView],
     failed: &Failures,
-    now: UnixMillis,
+    now: RunningTime,
     step: &mut Step,
 ) {
     let mut missing: Vec<&DeploymentItem> = deployment.items.iter().collect();
@@ -144,7 +144,7 @@ fn advance_running(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     failed: &Failures,
-    now: UnixMillis,
+    now: RunningTime,
     step: &mut Step,
 ) {
     let Some(deployment) = &snapshot.deployment else { return };
@@ -174,7 +174,7 @@ fn advance_running(
         }
         let pending_wait = || {
             let labelled =
-                |until: Option<UnixMillis>, description: &str| Some((until?, description.to_owned()));
+                |until: Option<RunningTime>, description: &str| Some((until?, description.to_owned()));
             labelled(ports_open_deadline(snapshot, hosts, &item.service_id, now), "its ports to be open")
                 .or_else(|| {
                     labelled(
@@ -207,7 +207,7 @@ fn advance_running(
 }
 
 /// Ends a deployment. If it has replaced a database, it first waits for the clients that exited meanwhile.
-fn finish(snapshot: &ProjectSnapshot, deployment: &Deployment, now: UnixMillis, step: &mut Step) {
+fn finish(snapshot: &ProjectSnapshot, deployment: &Deployment, now: RunningTime, step: &mut Step) {
     let reloaded = deployment.items.iter().filter(|it| deployment.data.reloads(&it.service_name));
     let back_at = reloaded.flat_map(|it| snapshot.replicas_of(&it.service_id)).map(|it| it.phase_since).max();
     let is_recovering = |it: &&Replica| {
@@ -234,8 +234,8 @@ pub(super) fn ports_open_deadline(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     service: &ServiceId,
-    now: UnixMillis,
-) -> Option<UnixMillis> {
+    now: RunningTime,
+) -> Option<RunningTime> {
     let running = |it: &&Deployment| it.state == DeploymentState::Running;
     let deployment = snapshot.deployment.as_ref().filter(running)?;
     let item = deployment.items.iter().find(|it| it.service_id == *service)?;
@@ -259,9 +259,9 @@ pub(super) fn ports_open_deadline(
 /// or `None` if it has confirmed or has nothing to confirm.
 fn confirmation_deadline(
     hosts: &[HostView],
-    now: UnixMillis,
-    since: impl Fn(&HostView) -> Option<UnixMillis>,
-) -> Option<UnixMillis> {
+    now: RunningTime,
+    since: impl Fn(&HostView) -> Option<RunningTime>,
+) -> Option<RunningTime> {
     let online = hosts.iter().filter(|view| view.presence == Presence::Online);
     let last = online.filter_map(since).max()?.after(CONFIRM_TIMEOUT);
     (now < last).then_some(last)
@@ -274,8 +274,8 @@ fn ports_routed_deadline(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     item: &DeploymentItem,
-    now: UnixMillis,
-) -> Option<UnixMillis> {
+    now: RunningTime,
+) -> Option<RunningTime> {
     let release = snapshot.releases.get(item.to.as_ref()?)?;
     let service = snapshot.services.iter().find(|it| it.id == item.service_id)?;
     let routes: Vec<RouteId> =
@@ -299,8 +299,8 @@ fn isolation_deadline(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     item: &DeploymentItem,
-    now: UnixMillis,
-) -> Option<UnixMillis> {
+    now: RunningTime,
+) -> Option<RunningTime> {
     let release = snapshot.releases.get(item.to.as_ref()?)?;
     let started_at = snapshot.deployment.as_ref()?.created_at;
     let internal = |id: &NetworkId| {
@@ -327,8 +327,8 @@ fn stop_deadline(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     item: &DeploymentItem,
-    now: UnixMillis,
-) -> Option<UnixMillis> {
+    now: RunningTime,
+) -> Option<RunningTime> {
     let killed_at = |it: &Replica| {
         let grace_ms = snapshot.release_of(it)?.spec.container.stop.grace_ms;
         Some(it.phase_since.after(Duration::from_millis(grace_ms)))

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use host_proto::id::ServiceId;
 use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Release, Replica};
-use model::UnixMillis;
+use model::RunningTime;
 
 use crate::readiness::{MIN_READY_MS, Verdict, evaluate_with_uptime};
 
@@ -40,7 +40,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Until when a report is awaited, if a replica's uptime has passed without one.
-    fn confirmation_deadline(&self, replica: &Replica, now: UnixMillis) -> Option<UnixMillis> {
+    fn confirmation_deadline(&self, replica: &Replica, now: RunningTime) -> Option<RunningTime> {
         let settled = replica.state_since().after(Duration::from_millis(self.uptime_ms));
         let deadline = settled.after(CONFIRM_TIMEOUT);
         let is_awaited = replica.is_ready() && replica.reported_since.is_some_and(|at| at < settled);
@@ -48,7 +48,7 @@ impl<'a> Trial<'a> {
     }
 
     /// The verdict on the replica that is furthest along.
-    fn verdict(&self, now: UnixMillis) -> Option<Verdict> {
+    fn verdict(&self, now: RunningTime) -> Option<Verdict> {
         let evaluate = |replica: &&Replica| match self.confirmation_deadline(replica, now) {
             Some(recheck_at) => Verdict::Pending { recheck_at },
             None => evaluate_with_uptime(replica, self.release, self.uptime_ms, now),
@@ -62,7 +62,7 @@ impl<'a> Trial<'a> {
 }
 
 /// Returns the replicas whose hosts must be asked for a report, because the deployment waits for one.
-pub fn unconfirmed(snapshot: &ProjectSnapshot, now: UnixMillis) -> Vec<&Replica> {
+pub fn unconfirmed(snapshot: &ProjectSnapshot, now: RunningTime) -> Vec<&Replica> {
     let mut found = Vec::new();
     for trial in snapshot.services.iter().filter_map(|it| Trial::of(snapshot, &it.id)) {
         if trial.verdict(now) != Some(Verdict::Ready) {
@@ -73,7 +73,7 @@ pub fn unconfirmed(snapshot: &ProjectSnapshot, now: UnixMillis) -> Vec<&Replica>
 }
 
 /// Returns the reason if no new replica can stay up.
-pub(super) fn failure(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<String> {
+pub(super) fn failure(snapshot: &ProjectSnapshot, service: &ServiceId, now: RunningTime) -> Option<String> {
     match Trial::of(snapshot, service)?.verdict(now)? {
         Verdict::Failed(reason) => Some(reason),
         Verdict::Ready | Verdict::Pending { .. } => None,
@@ -84,8 +84,8 @@ pub(super) fn failure(snapshot: &ProjectSnapshot, service: &ServiceId, now: Unix
 pub(super) fn pending(
     snapshot: &ProjectSnapshot,
     service: &ServiceId,
-    now: UnixMillis,
-) -> Option<(UnixMillis, String)> {
+    now: RunningTime,
+) -> Option<(RunningTime, String)> {
     let trial = Trial::of(snapshot, service)?;
     let Verdict::Pending { recheck_at } = trial.verdict(now)? else { return None };
     Some((recheck_at, format!("its new release to stay up for {} s", trial.uptime_ms.div_ceil(1000))))

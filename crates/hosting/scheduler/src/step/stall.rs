@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use hosting_model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica};
-use model::UnixMillis;
+use model::RunningTime;
 
 use super::{Change, Step, finalize};
 use crate::adoption::{self, Progress};
@@ -14,7 +14,7 @@ use crate::readiness::{MIN_DEADLINE_MS, deadline_ms};
 impl Step {
     /// Rolls back a deployment that has made no progress within a service's deadline, and ends such a rollback. It does
     /// nothing while there are changes to make or a timer is pending.
-    pub fn end_if_stalled(&mut self, snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) {
+    pub fn end_if_stalled(&mut self, snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) {
         let Some(deployment) = &snapshot.deployment else { return };
         let is_running = deployment.state == DeploymentState::Running;
         // The Compose containers have a deadline of their own, and must be restored before a rollback ends.
@@ -55,7 +55,7 @@ impl Step {
 }
 
 /// Returns when a replica last made progress. For one that is being removed, this includes its stop grace period.
-fn last_progress(snapshot: &ProjectSnapshot, replica: &Replica) -> UnixMillis {
+fn last_progress(snapshot: &ProjectSnapshot, replica: &Replica) -> RunningTime {
     let release = snapshot.release_of(replica).filter(|_| replica.phase == Phase::Removing);
     replica.phase_since.after(Duration::from_millis(release.map_or(0, |it| it.spec.container.stop.grace_ms)))
 }

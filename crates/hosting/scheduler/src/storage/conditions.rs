@@ -10,7 +10,7 @@ use hosting_model::hosting::{Host, HostMode, ProjectSnapshot, Replica, VolumePla
 use hosting_model::schedule::Schedule;
 use hosting_model::service::bind;
 use hosting_model::states::BackupState;
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, Subject};
 
@@ -44,7 +44,7 @@ pub struct ScheduledBackups {
     /// The cron expression, and its meaning.
     pub cron: String,
     pub schedule: Schedule,
-    pub set_at: UnixMillis,
+    pub set_at: RunningTime,
     /// Whether files are copied while containers write to them.
     pub is_live: bool,
     /// Where services have written to the volume since the schedule was set.
@@ -59,7 +59,7 @@ pub struct ScheduledBackups {
 pub struct BackupRun {
     pub state: BackupState,
     pub has_error: bool,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
 }
 
 impl VolumeHost {
@@ -98,7 +98,7 @@ pub fn conditions(
     hosts: &[VolumeHost],
     schedules: &[ScheduledBackups],
     tested: impl Fn(&str) -> TestedBackups,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Vec<(Option<VolumeId>, Subject)> {
     let (project, conflicts) = (&snapshot.project.name, writers::conflicts(snapshot, hosts));
     let snapshot = &super::directories::with_directories(snapshot);
@@ -180,7 +180,7 @@ fn present(
     snapshot: &ProjectSnapshot,
     volume: &VolumePlacement,
     host: &VolumeHost,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Condition {
     let (rule, data, host_name) = (Rule::VolumeMissing, title(snapshot, &volume.spec.name), &host.host.name);
     let list = format!("muster volumes list {}", snapshot.project.name);
@@ -258,7 +258,7 @@ fn backed_up(
     snapshot: &ProjectSnapshot,
     backups: &ScheduledBackups,
     scheduled: &BTreeSet<String>,
-    now: UnixMillis,
+    now: RunningTime,
 ) -> Condition {
     let name = format!("{}/{}", snapshot.project.name, backups.volume);
     let live_database = || {
@@ -311,14 +311,14 @@ fn uncovered(
 }
 
 /// Whether the last backup succeeded, and no later one is overdue.
-fn recent_backup(name: &str, backups: &ScheduledBackups, now: UnixMillis) -> Condition {
+fn recent_backup(name: &str, backups: &ScheduledBackups, now: RunningTime) -> Condition {
     use BackupState::{Failed, Missing, Running, Succeeded, Uploading, Verifying};
     let rule = Rule::BackupOverdue;
 
     let runs = || backups.runs.iter();
     let last_good = runs().filter(|it| it.state == Succeeded).map(|it| it.created_at).max();
     let later = || runs().filter(move |it| Some(it.created_at) > last_good);
-    let due_after = |at: UnixMillis| backups.schedule.next(at).filter(|due| *due <= now);
+    let due_after = |at: RunningTime| backups.schedule.next(at).filter(|due| *due <= now);
     // Setting the schedule again neither counts as a backup nor makes one overdue.
     let due = due_after(last_good.map_or(backups.set_at, |at| at.max(backups.set_at)));
     let has_failed =
@@ -361,8 +361,8 @@ mod tests {
 
     use super::*;
 
-    fn minute(number: i64) -> UnixMillis {
-        UnixMillis(number * 60_000)
+    fn minute(number: i64) -> RunningTime {
+        RunningTime(number * 60_000)
     }
 
     #[test]

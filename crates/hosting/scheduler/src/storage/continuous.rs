@@ -7,7 +7,7 @@ use hosting_model::service::backup::Engine;
 use hosting_model::wal::format_time;
 use model::alert::Rule;
 use model::condition::Condition;
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 
 use super::database::Database;
 use super::declared::{data_volumes, database_in, database_volume};
@@ -44,7 +44,7 @@ pub struct LogStatus {
     pub flow: Flow,
     /// The last time that can be restored, by the database's clock and by the server's.
     pub until: WallTime,
-    pub saved_at: UnixMillis,
+    pub saved_at: RunningTime,
     pub error: Option<String>,
 }
 
@@ -59,7 +59,7 @@ pub enum Flow {
 
 impl LogStatus {
     /// `BackedUp` of a volume whose database should run. Even a true one says what would be lost.
-    pub fn condition(&self, name: &str, now: UnixMillis) -> Condition {
+    pub fn condition(&self, name: &str, now: RunningTime) -> Condition {
         let (rule, lag) = (Rule::BackupOverdue, now.since(self.saved_at));
         let loss =
             format!("Losing its host now would lose the writes since {:.19}Z.", format_time(self.until));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hosting_model::hosting::copy::CopyState;
 use hosting_model::schedule::Schedule;
-use model::UnixMillis;
+use model::RunningTime;
 use model::alert::Rule;
 use model::condition::Condition;
 
@@ -17,7 +17,7 @@ const RUN_TIME: Duration = Duration::from_hours(24);
 #[derive(Debug, Clone, Copy)]
 pub struct TestRun {
     pub state: CopyState,
-    pub created_at: UnixMillis,
+    pub created_at: RunningTime,
     /// Whether the backup that it tested still exists.
     pub has_backup: bool,
 }
@@ -26,9 +26,9 @@ pub struct TestRun {
 #[derive(Debug, Clone, Default)]
 pub struct TestedBackups {
     /// The schedule of its tests, and when that was set.
-    pub schedule: Option<(Schedule, UnixMillis)>,
+    pub schedule: Option<(Schedule, RunningTime)>,
     /// When each of its verified backups began.
-    pub backups: Vec<UnixMillis>,
+    pub backups: Vec<RunningTime>,
     pub runs: Vec<TestRun>,
 }
 
@@ -39,7 +39,7 @@ impl TestedBackups {
     }
 
     /// When the test after `last` is due. The first backup is tested at once.
-    fn next(&self, last: Option<&TestRun>) -> Option<UnixMillis> {
+    fn next(&self, last: Option<&TestRun>) -> Option<RunningTime> {
         let ((schedule, _), first) = self.schedule.as_ref().zip(self.backups.iter().min())?;
         let Some(last) = last else { return Some(*first) };
         let has_newer = self.backups.iter().any(|at| *at > last.created_at);
@@ -49,13 +49,13 @@ impl TestedBackups {
     }
 
     /// Whether a scheduled test should start.
-    pub fn is_due(&self, now: UnixMillis) -> bool {
+    pub fn is_due(&self, now: RunningTime) -> bool {
         self.runs.iter().all(|it| it.state != CopyState::Running)
             && self.next(self.latest(|_| true)).is_some_and(|at| at <= now)
     }
 
     /// `None` until a test has a result or is overdue. `name` is `PROJECT/VOLUME`.
-    pub(super) fn condition(&self, name: &str, now: UnixMillis) -> Option<Condition> {
+    pub(super) fn condition(&self, name: &str, now: RunningTime) -> Option<Condition> {
         let rule = Rule::RestoreTestFailed;
         let last = self.latest(|it| matches!(it, CopyState::Passed | CopyState::Failed));
         // Without a schedule, nothing would ever replace the result for a deleted backup.
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn tests_follow_the_first_backup_the_schedule_and_each_backup_after_a_failure() {
-        let hour = |number: i64| UnixMillis(number * 3_600_000);
+        let hour = |number: i64| RunningTime(number * 3_600_000);
         // The hours of the backups, the test at hour 5, the time, whether one is due, and the condition's reason.
         let cases: [(&[i64], _, _, _, _); 10] = [
             (&[], None, 100, false, None),

@@ -16,7 +16,7 @@ const MINUTE: i64 = 60_000;
 struct Jobs {
     fleet: Fleet,
     runs: Vec<Task>,
-    cursors: BTreeMap<(ServiceId, String), (String, UnixMillis)>,
+    cursors: BTreeMap<(ServiceId, String), (String, RunningTime)>,
     deployed: BTreeSet<ReleaseId>,
 }
 
@@ -84,7 +84,7 @@ impl Jobs {
             items: Vec::new(),
             created_by: String::new(),
             message: String::new(),
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
             finished_at: None,
             aborted: false,
             watch: Default::default(),
@@ -95,7 +95,7 @@ impl Jobs {
 
     /// Steps until nothing changes. A placed run counts as started.
     fn settle(&mut self, now: i64) -> JobStep {
-        let now = UnixMillis(now);
+        let now = RunningTime(now);
         loop {
             let Self { fleet, runs, cursors, deployed } = &*self;
             let step = scheduler::jobs::step(&JobInputs {
@@ -157,7 +157,7 @@ impl Jobs {
 #[test]
 fn h22_after_three_hours_of_downtime_a_schedule_runs_once_or_not_at_all() {
     let mut jobs = Jobs::every_minute(Overlap::Allow, true);
-    assert_eq!(jobs.settle(180 * MINUTE + 5).requeue_at, Some(UnixMillis(181 * MINUTE)));
+    assert_eq!(jobs.settle(180 * MINUTE + 5).requeue_at, Some(RunningTime(181 * MINUTE)));
     assert_eq!((jobs.states(), jobs.runs[0].kind), (vec!["running"], TaskKind::Cron));
     let mut jobs = Jobs::every_minute(Overlap::Allow, false);
     let hourly =
@@ -197,7 +197,7 @@ fn a_pre_deploy_job_waits_for_its_dependencies_and_holds_every_other_update() {
     let step = jobs.settle(1);
     let new_api = jobs.runs[0].details.release_id.clone().unwrap();
     let starts_api = |step: &JobStep, jobs: &Jobs| {
-        let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, step, UnixMillis(1)).changes;
+        let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, step, RunningTime(1)).changes;
         changes.iter().any(|it| matches!(it, Change::Add { release_id, .. } if *release_id == new_api))
     };
     assert!(!starts_api(&step, &jobs));
@@ -212,7 +212,7 @@ fn a_failed_pre_deploy_job_rolls_back_and_a_rollback_runs_none() {
     jobs.settle(1);
     jobs.runs[0].outcome = Some(Outcome::failed("it exited with code 3"));
     let step = jobs.settle(2);
-    let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, &step, UnixMillis(2)).changes;
+    let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, &step, RunningTime(2)).changes;
     assert!(
         matches!(&changes[1], Change::Deployment { state: DeploymentState::RollingBack, reason: Some(reason) } if reason.contains("code 3"))
     );

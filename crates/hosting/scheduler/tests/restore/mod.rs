@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use host_proto::desired::VolumeOrigin;
 use host_proto::id::VolumeId;
 use hosting_model::hosting::{Adoption, HostMode, Phase, VolumePlacement};
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::Presence;
 use scheduler::adoption::unknown_to_compose;
 use scheduler::desired::engine_volume_name;
@@ -28,7 +28,7 @@ fn new_volume(fleet: &Fleet, name: &str, host: usize, seed: u8) -> VolumePlaceme
         name,
         VolumeId::generate(1, [seed; 10]),
         fleet.hosts[host].host.id.clone(),
-        UnixMillis(0),
+        RunningTime(0),
     )
 }
 

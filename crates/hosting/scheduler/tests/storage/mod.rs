@@ -11,7 +11,7 @@ use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage
 use hosting_model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::bind::Archive;
 use hosting_model::service::{Mount, MountSource, Scale, ServiceSpec, VolumeSpec};
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::storage::{Findings, Proposed, review};
 
 use crate::{Fleet, host, release};
@@ -82,7 +82,7 @@ impl Fleet {
             project_id: self.snapshot.project.id.clone(),
             name: name.to_owned(),
             current: None,
-            created_at: UnixMillis(0),
+            created_at: RunningTime(0),
         });
         let mut release =
             release(&service.id, u8::try_from(self.snapshot.releases.len() + 1).unwrap(), None, 1);
@@ -130,7 +130,7 @@ impl Fleet {
             host_id: self.hosts[host].host.id.clone(),
             spec,
             pending_deletion: false,
-            created_at: UnixMillis(number.into()),
+            created_at: RunningTime(number.into()),
         });
     }
 

@@ -8,7 +8,7 @@ use host_proto::report::{ReplicaReport, ReplicaState};
 use hosting_model::hosting::Phase;
 use hosting_model::service::Order::{StartFirst, StopFirst};
 use hosting_model::service::VolumeSpec;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::storage::{desired_order, rollback_conflict};
 use scheduler::{Change, HostInputs, anonymous, desired_state, leftover, step};
 
@@ -202,7 +202,7 @@ fn a_reported_anonymous_volume_is_recorded_once() {
         let mut fleet = running(&["db"]).with_anonymous(host);
         fleet.snapshot.volumes[0].pending_deletion = pending_deletion;
         report(&mut fleet, &[reported]);
-        let changes = step(&fleet.snapshot, &fleet.hosts, UnixMillis(1_000)).changes;
+        let changes = step(&fleet.snapshot, &fleet.hosts, RunningTime(1_000)).changes;
         let recorded = changes.iter().find_map(|it| match it {
             Change::RecordVolume { spec, .. } => {
                 Some((spec.name.as_str(), spec.engine_name.as_ref()?.1.as_str()))

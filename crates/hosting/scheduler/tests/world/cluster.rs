@@ -10,7 +10,7 @@ use host_proto::id::{HostId, NetworkId, ReplicaId, VolumeId};
 use host_proto::{DesiredState, Moment};
 use hosting_model::hosting::{Address, HostMode, NetworkPlacement, Phase, Replica, VolumePlacement};
 use hosting_model::service::Scale;
-use model::UnixMillis;
+use model::RunningTime;
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{ContainerState, Observed, StepErrorKind};
 use scheduler::failover::{Monitor, Timers};
@@ -174,7 +174,7 @@ impl Cluster {
         (0..self.machines.len()).for_each(|host| self.reconcile_host(host));
         self.update_presence();
         for _ in 0..16 {
-            let changes = step(&self.sim.snapshot, &self.views, UnixMillis(self.sim.now)).changes;
+            let changes = step(&self.sim.snapshot, &self.views, RunningTime(self.sim.now)).changes;
             if changes.is_empty() {
                 return;
             }
@@ -210,7 +210,7 @@ impl Cluster {
         let Change::Add { service_id, release_id, number, host_id, phase } = change else {
             return self.sim.apply(change);
         };
-        let (now, snapshot) = (UnixMillis(self.sim.now), &mut self.sim.snapshot);
+        let (now, snapshot) = (RunningTime(self.sim.now), &mut self.sim.snapshot);
         let serial = snapshot.project.version;
         let mut random = [0; 10];
         random[2..].copy_from_slice(&serial.to_be_bytes());
@@ -320,7 +320,7 @@ impl Cluster {
             crashes: &CrashLoopDetector::default(),
             now: agent.now,
         };
-        let (reports, now) = (reports(&inputs).unwrap(), UnixMillis(self.sim.now));
+        let (reports, now) = (reports(&inputs).unwrap(), RunningTime(self.sim.now));
         let snapshot = &mut self.sim.snapshot;
         super::containers::confirm(snapshot, &self.views[host].host.id, now.0);
         snapshot.replicas.retain_mut(|replica| {

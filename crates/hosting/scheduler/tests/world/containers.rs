@@ -3,7 +3,7 @@
 use host_proto::id::HostId;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use hosting_model::hosting::{Phase, ProjectSnapshot};
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::Presence;
 
 use super::Sim;
@@ -76,7 +76,7 @@ impl Sim {
         if self.acknowledges {
             self.host.routes = scheduler::desired::routes_of(&self.desired());
             self.host.isolated = scheduler::desired::internal_networks(&self.desired());
-            let now = UnixMillis(self.now);
+            let now = RunningTime(self.now);
             let drains = self.snapshot.replicas.iter().filter(|it| it.phase == Phase::Draining);
             self.host.drained = drains
                 .map(|it| (it.id.clone(), self.host.drained.get(&it.id).copied().unwrap_or(now)))
@@ -140,9 +140,9 @@ impl Sim {
                 ..ReplicaReport::new(ids, "", state.0)
             };
             if replica.report.as_ref() != Some(&report) {
-                replica.history.record(replica.report.as_ref(), &report, UnixMillis(now));
+                replica.history.record(replica.report.as_ref(), &report, RunningTime(now));
                 replica.report = Some(report);
-                replica.reported_since = Some(UnixMillis(now));
+                replica.reported_since = Some(RunningTime(now));
             }
         }
     }
@@ -150,7 +150,7 @@ impl Sim {
 
 /// Answers the requests for a current report of a host's replicas.
 pub(super) fn confirm(snapshot: &mut ProjectSnapshot, host: &HostId, now: i64) {
-    let now = UnixMillis(now);
+    let now = RunningTime(now);
     let ids: Vec<_> = scheduler::unconfirmed(snapshot, now).iter().map(|it| it.id.clone()).collect();
     let requested = snapshot.replicas.iter_mut().filter(|it| it.host_id == *host && ids.contains(&it.id));
     requested.for_each(|it| it.reported_since = Some(now));

@@ -11,7 +11,7 @@ use hosting_model::hosting::{
     Address, DeploymentState, NetworkPlacement, Phase, ProjectSnapshot, Replica, VolumePlacement,
 };
 use hosting_model::service::{Attachment, Condition, NetworkSpec, Order, VolumeSpec};
-use model::UnixMillis;
+use model::RunningTime;
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{Action, Container, StepErrorKind};
 use scheduler::storage::{Findings, Proposed, review};
@@ -256,7 +256,8 @@ impl Editor {
         (0..self.hosts.len()).for_each(|host| self.reconcile_host(host));
         for name in self.projects.keys().cloned().collect::<Vec<_>>() {
             for round in 0.. {
-                let changes = step(&self.projects[&name].snapshot, &self.views, UnixMillis(self.now)).changes;
+                let changes =
+                    step(&self.projects[&name].snapshot, &self.views, RunningTime(self.now)).changes;
                 if changes.is_empty() {
                     break;
                 }
@@ -280,7 +281,7 @@ impl Editor {
         let Change::Add { service_id, release_id, number, host_id, phase } = change else {
             return sim.apply(change);
         };
-        let (now, snapshot) = (UnixMillis(self.now), &mut sim.snapshot);
+        let (now, snapshot) = (RunningTime(self.now), &mut sim.snapshot);
         let (shared, project_id) = (&snapshot.releases[&release_id].spec.shared, &snapshot.project.id);
         for (spec, random) in shared.volumes.iter().zip(&randoms) {
             if !snapshot.volumes.iter().any(|it| it.spec.name == spec.name && it.host_id == host_id) {
@@ -379,9 +380,9 @@ impl Editor {
             sim.snapshot.replicas.retain_mut(|replica| {
                 let report = reports.iter().find(|it| it.replica_id == replica.id);
                 if let Some(report) = report.filter(|it| replica.report.as_ref() != Some(it)) {
-                    replica.history.record(replica.report.as_ref(), report, UnixMillis(self.now));
+                    replica.history.record(replica.report.as_ref(), report, RunningTime(self.now));
                     replica.report = Some(report.clone());
-                    replica.reported_since = Some(UnixMillis(self.now));
+                    replica.reported_since = Some(RunningTime(self.now));
                 }
                 replica.host_id != view.host.id || report.is_some() || replica.phase != Phase::Removing
             });

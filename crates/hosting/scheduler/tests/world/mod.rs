@@ -22,7 +22,7 @@ use hosting_model::hosting::{
     Address, Deployment, DeploymentId, DeploymentItem, DeploymentState, Host, HostMode, ItemOutcome,
     NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
 };
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::{Change, HostInputs, HostSubnets, HostView, Presence, desired_state, step};
 pub(crate) use spec_builder::{SpecBuilder, spec};
 use spec_builder::{mount, network};
@@ -48,7 +48,7 @@ fn host(id: &HostId) -> Host {
         epoch: None,
         generation: 0,
         maintenance_since: None,
-        joined_at: UnixMillis(0),
+        joined_at: RunningTime(0),
         last_seen: None,
         version: 1,
     }
@@ -83,7 +83,7 @@ impl Sim {
                 name: "shop".to_owned(),
                 networks: vec![network.clone()],
                 volumes: Vec::new(),
-                created_at: UnixMillis(0),
+                created_at: RunningTime(0),
                 version: 1,
             },
             services: Vec::new(),
@@ -216,7 +216,7 @@ impl Sim {
                 let (ms, random) = self.random();
                 let id = ServiceId::generate(ms, random);
                 let project_id = self.snapshot.project.id.clone();
-                let created_at = UnixMillis(self.now);
+                let created_at = RunningTime(self.now);
                 self.snapshot.services.push(Service {
                     id,
                     project_id,
@@ -236,7 +236,7 @@ impl Sim {
                 files: BTreeMap::new(),
                 author: String::new(),
                 message: String::new(),
-                created_at: UnixMillis(self.now),
+                created_at: RunningTime(self.now),
             };
             let (from, to) = (service.current.clone(), Some(release.id.clone()));
             items.push(DeploymentItem {
@@ -271,7 +271,7 @@ impl Sim {
             items,
             created_by: String::new(),
             message: String::new(),
-            created_at: UnixMillis(self.now),
+            created_at: RunningTime(self.now),
             finished_at: None,
             aborted: false,
             watch: Default::default(),
@@ -292,7 +292,7 @@ impl Sim {
     /// Steps the scheduler over all hosts. Asserts that the project's own hosts give the same result, unless that step
     /// asks for more hosts.
     fn decide(&self) -> scheduler::Step {
-        let now = UnixMillis(self.now);
+        let now = RunningTime(self.now);
         let mut other = self.host.clone();
         other.host.id = HostId::generate(1, [2; 10]);
         other.host.name = "h2".to_owned();
@@ -315,7 +315,7 @@ impl Sim {
             self.step_watch();
             self.host.subnets.managed = self.snapshot.networks.iter().map(|it| it.subnet).collect();
             let mut decision = self.decide();
-            scheduler::canary::advance(&mut decision, &self.snapshot, UnixMillis(self.now), |id| {
+            scheduler::canary::advance(&mut decision, &self.snapshot, RunningTime(self.now), |id| {
                 self.traffic.report(id)
             });
             if decision.changes.is_empty() {
@@ -335,7 +335,7 @@ impl Sim {
     }
 
     fn apply(&mut self, change: Change) {
-        let now = UnixMillis(self.now);
+        let now = RunningTime(self.now);
         match change {
             Change::Add { service_id, release_id, number, host_id, phase } => {
                 let (ms, random) = self.random();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::stable::{assign, direct_address_may_be_cached};
 
 use super::{Sim, SpecBuilder, spec};
@@ -15,7 +15,7 @@ fn deploy(sim: &mut Sim, specs: &[(&str, SpecBuilder)], taken: &[Ipv4Addr]) -> V
     let own = sim.snapshot.replicas.iter().flat_map(|it| &it.addresses).map(|it| it.ip);
     let used: BTreeSet<_> = own.chain(taken.iter().copied()).collect();
     sim.snapshot.networks[0].spec.stable =
-        assign(&sim.snapshot, &sim.snapshot.networks[0], &used, UnixMillis(sim.now));
+        assign(&sim.snapshot, &sim.snapshot.networks[0], &used, RunningTime(sim.now));
     sim.desired().dns.service_addresses.iter().map(|it| it.ip).collect()
 }
 

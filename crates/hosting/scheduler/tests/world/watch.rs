@@ -1,7 +1,7 @@
 //! The deployment watch of the simulated control plane.
 
 use hosting_model::hosting::{DeploymentState, WATCH_PERIOD};
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::watch::rollback::RollbackInputs;
 use scheduler::watch::{Finding, WatchInputs};
 
@@ -18,7 +18,7 @@ impl Sim {
             deployment,
             hosts: std::slice::from_ref(&self.host),
             is_transferring: self.is_transferring,
-            now: UnixMillis(self.now),
+            now: RunningTime(self.now),
         };
         let changes = match inputs.judge() {
             Finding::Quiet | Finding::Recheck(_) => return,
@@ -40,11 +40,11 @@ impl Sim {
 
     /// Changes the deployment's state as the store does.
     pub(super) fn transition(&mut self, state: DeploymentState, reason: Option<String>) {
-        let now = UnixMillis(self.now);
+        let now = RunningTime(self.now);
         let deployment = self.snapshot.deployment.as_mut().unwrap();
         deployment.watch.until = match (deployment.state, state) {
             (DeploymentState::Running, DeploymentState::Done) => Some(now.after(WATCH_PERIOD)),
-            (_, DeploymentState::Failed) => Some(UnixMillis(i64::MAX)),
+            (_, DeploymentState::Failed) => Some(RunningTime(i64::MAX)),
             _ => None,
         };
         deployment.state = state;

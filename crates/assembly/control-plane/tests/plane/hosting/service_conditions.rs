@@ -95,7 +95,7 @@ impl Shop {
     /// Moves both clocks past a limit.
     async fn skip(&mut self, minutes: i64) {
         Simulation::install(clock::now_utc() + time::Duration::minutes(minutes), 2);
-        clock::catch_up(model::UnixMillis(clock::now().0 + minutes * 60_000));
+        clock::catch_up(model::RunningTime(clock::now().0 + minutes * 60_000));
         self.operator = first_admin(&self.server).await;
     }
 }

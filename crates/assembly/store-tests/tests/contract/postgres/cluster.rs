@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fleet_model::ConnectionState;
 use fleet_store::{AgentQuery, AgentWrite, ForgetOutcome, PresenceChange, Store};
-use model::{Selector, UnixMillis, WallTime};
+use model::{RunningTime, Selector, WallTime};
 use opamp_proto::Part;
 use store::{OpenOptions, StoreError};
 use testkit::{Postgres, with_deadline};
@@ -13,8 +13,8 @@ use crate::fixture::{Fixture, NOW, entry, health, join, uid, with_part};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn at(offset: i64) -> UnixMillis {
-    UnixMillis(NOW.0 + offset)
+fn at(offset: i64) -> RunningTime {
+    RunningTime(NOW.0 + offset)
 }
 
 async fn is_written(fixture: &Fixture, write: AgentWrite) -> bool {
@@ -35,7 +35,7 @@ async fn an_evicted_server_can_neither_write_nor_renew_and_its_agents_are_discon
     assert_eq!(listed, [(1, "one:1"), (2, "")]);
     assert_eq!(two.store.agent_counts().await.unwrap().connected, 1);
     assert_eq!(two.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Connected);
-    assert_eq!(two.store.expire_agents(UnixMillis(i64::MAX), 10).await.unwrap(), []);
+    assert_eq!(two.store.expire_agents(RunningTime(i64::MAX), 10).await.unwrap(), []);
 
     assert!(!two.store.evict(1, HOUR).await.unwrap(), "its lease is fresh");
     assert!(two.store.evict(1, Duration::ZERO).await.unwrap());

@@ -7,7 +7,7 @@ const DOWN: [&str; 1] = ["[CRITICAL] Service down: shop/web"];
 #[test]
 fn a_silence_of_a_host_does_not_cover_its_services() {
     let silence =
-        Silence { subject: Some("h1".to_owned()), until: UnixMillis(3_600_000), ..Silence::default() };
+        Silence { subject: Some("h1".to_owned()), until: RunningTime(3_600_000), ..Silence::default() };
     let (mut sim, outage) = (Sim { silences: vec![silence], ..Sim::new() }, [host("h1"), on_host("web")]);
     assert_eq!(sim.run(3_000, &outage), DOWN);
     assert_eq!(sim.run(3_000, &outage), ["[CRITICAL] Host offline: h1"]);

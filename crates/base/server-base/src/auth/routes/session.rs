@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use model::{TokenHash, UnixMillis, WallTime};
+use model::{RunningTime, TokenHash, WallTime};
 use store::{Actor, ActorKind, AuditEntry, Expected, NewSession, UserChange};
 use zeroize::Zeroizing;
 
@@ -99,7 +99,7 @@ pub async fn begin_session(
 }
 
 /// Builds the audit entry for a login, which has no `Caller` yet.
-pub(super) fn login_audit_entry(client: Client, user: &model::User, at: UnixMillis) -> AuditEntry {
+pub(super) fn login_audit_entry(client: Client, user: &model::User, at: RunningTime) -> AuditEntry {
     AuditEntry {
         at,
         actor: Actor { kind: ActorKind::User, name: user.name.clone() },

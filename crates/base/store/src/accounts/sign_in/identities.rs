@@ -1,7 +1,7 @@
 //! Users of the identity provider. Each has an account whose role and scope follow from the user's groups, and whose
 //! sessions and API tokens work only until `access_until`.
 
-use model::{Role, Scope, UnixMillis, User, UserId, WallTime};
+use model::{Role, RunningTime, Scope, User, UserId, WallTime};
 use serde_json::json;
 
 use super::{Group, Provider, audit_grant, groups, provider};
@@ -26,9 +26,9 @@ pub struct Identity {
     /// The sealed refresh token.
     pub refresh_token: Option<Vec<u8>>,
     /// The last sign-in.
-    pub signed_in_at: UnixMillis,
+    pub signed_in_at: RunningTime,
     /// When the provider last confirmed the user.
-    pub confirmed_at: UnixMillis,
+    pub confirmed_at: RunningTime,
     /// When access ends without another confirmation; 0 if it was revoked.
     pub access_until: WallTime,
     /// Why access was revoked, or why the last check failed.
@@ -70,7 +70,7 @@ impl Store {
     /// Returns the users last checked before `due` who have a valid session, API token, CI rule or Git source at `now`.
     pub async fn sso_identities_due(
         &self,
-        due: UnixMillis,
+        due: RunningTime,
         now: WallTime,
     ) -> Result<Vec<Identity>, StoreError> {
         let condition = "i.checked_at <= ?1 AND i.refresh_token IS NOT NULL

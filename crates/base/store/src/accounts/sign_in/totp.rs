@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{TokenHash, UnixMillis, UserId};
+use model::{RunningTime, TokenHash, UserId};
 use serde_json::json;
 
 use super::{TOTP_REQUIRED, put_setting};
@@ -138,12 +138,12 @@ impl Store {
         &self,
         user: UserId,
         proof: TotpProof,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Result<TotpVerdict, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "SELECT failures, locked_until FROM totp WHERE account_id = ?1";
             let found =
-                db.conn.query_row(sql, [user.0], |row| Ok((row.get::<_, i64>(0)?, UnixMillis(row.get(1)?))));
+                db.conn.query_row(sql, [user.0], |row| Ok((row.get::<_, i64>(0)?, RunningTime(row.get(1)?))));
             let Some((failures, locked_until)) = found.optional()? else { return Ok(TotpVerdict::Rejected) };
             if locked_until > now {
                 return Ok(TotpVerdict::Locked(locked_until.since(now)));

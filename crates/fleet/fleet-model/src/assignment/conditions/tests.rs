@@ -8,9 +8,9 @@ use crate::assignment::Fault;
 use crate::assignment::strategy::VolumeDrop;
 use crate::assignment::tests::assignment;
 
-const LATER: UnixMillis = UnixMillis(ATTENTION_SPAN.as_millis() as i64);
+const LATER: RunningTime = RunningTime(ATTENTION_SPAN.as_millis() as i64);
 
-fn worst(assignment: &Assignment, reach: &Reach, status: Option<&Status>, now: UnixMillis) -> Condition {
+fn worst(assignment: &Assignment, reach: &Reach, status: Option<&Status>, now: RunningTime) -> Condition {
     let title = "web revision 2";
     let facts =
         Facts { assignment, title, fault: "", reach, status, released_subject: None, is_frozen: false, now };
@@ -20,7 +20,7 @@ fn worst(assignment: &Assignment, reach: &Reach, status: Option<&Status>, now: U
     worst
 }
 
-fn verdict(assignment: &Assignment, reach: &Reach, now: UnixMillis) -> (Health, &'static str) {
+fn verdict(assignment: &Assignment, reach: &Reach, now: RunningTime) -> (Health, &'static str) {
     let worst = worst(assignment, reach, None, now);
     (worst.health(), worst.reason)
 }
@@ -45,7 +45,7 @@ fn done_is_healthy_only_if_every_connected_agent_runs_the_revision() {
         (Reach { failed: one(), ..some() }, "partly_failed", Warning, Warning),
         (Reach { unhealthy: one(), ..some() }, "agents_unhealthy", Warning, Warning),
     ] {
-        assert_eq!(verdict(&assignment(1), &reach, UnixMillis(0)), (health, reason), "{reach:?}");
+        assert_eq!(verdict(&assignment(1), &reach, RunningTime(0)), (health, reason), "{reach:?}");
         assert_eq!(verdict(&assignment(1), &reach, LATER).0, later, "{reach:?}");
     }
 }
@@ -54,12 +54,12 @@ fn done_is_healthy_only_if_every_connected_agent_runs_the_revision() {
 fn a_revision_that_is_unproven_or_was_not_judged_is_not_healthy() {
     let reach = Reach { matched: 1, applied: 1, ..Reach::default() };
     let unproven = Assignment { target: Some(RevisionId(2)), ..assignment(1) };
-    assert_eq!(verdict(&unproven, &reach, UnixMillis(0)), (Progressing, "unproven"));
+    assert_eq!(verdict(&unproven, &reach, RunningTime(0)), (Progressing, "unproven"));
     let mut unjudged = assignment(1);
     unjudged.record_mut().coverage.unjudged = 1;
-    assert_eq!(verdict(&unjudged, &reach, UnixMillis(0)), (Unknown, "not_judged"));
+    assert_eq!(verdict(&unjudged, &reach, RunningTime(0)), (Unknown, "not_judged"));
     unjudged.record_mut().coverage.telemetry = 9;
-    assert_eq!(verdict(&unjudged, &reach, UnixMillis(0)), (Progressing, "not_judged"));
+    assert_eq!(verdict(&unjudged, &reach, RunningTime(0)), (Progressing, "not_judged"));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_rollback_names_a_way_on_and_needs_attention_for_a_day_but_a_pause_until_it_
         (AssignmentState::Aborted, FaultKind::Operator, Inactive, Inactive, "retry 7"),
     ] {
         let (assignment, reach) = (stopped(state, kind), Reach::default());
-        let condition = worst(&assignment, &reach, None, UnixMillis(0));
+        let condition = worst(&assignment, &reach, None, RunningTime(0));
         assert_eq!(
             (condition.health(), verdict(&assignment, &reach, LATER).0),
             (health, later),
@@ -100,10 +100,10 @@ fn a_rollout_stalls_in_an_outage_or_without_a_deadline_but_not_in_a_long_soak() 
     let rolling = Assignment { state: AssignmentState::Rolling, batches: 1, ..assignment(1) };
     for (phase, doubt, now, health, reason) in [
         (Phase::Soaking(LATER), None, LATER, Progressing, "in_progress"),
-        (Phase::Verifying, None, UnixMillis(0), Progressing, "in_progress"),
+        (Phase::Verifying, None, RunningTime(0), Progressing, "in_progress"),
         (Phase::Verifying, None, LATER, Warning, "no_progress"),
-        (Phase::Verifying, Some(Doubt::Traffic), UnixMillis(0), Progressing, "awaiting_traffic"),
-        (Phase::Verifying, Some(Doubt::Outage), UnixMillis(0), Warning, "backend_outage"),
+        (Phase::Verifying, Some(Doubt::Traffic), RunningTime(0), Progressing, "awaiting_traffic"),
+        (Phase::Verifying, Some(Doubt::Outage), RunningTime(0), Warning, "backend_outage"),
     ] {
         let status = Status { phase: Some(phase), doubt, ..Status::default() };
         let condition = worst(&rolling, &Reach::default(), Some(&status), now);
@@ -140,7 +140,7 @@ fn a_failed_update_leads_back_to_the_settled_revision() {
     for state in [AssignmentState::RolledBack, AssignmentState::Aborted] {
         let failed =
             Assignment { state, pause: pause.clone(), settled: Some(RevisionId(1)), ..assignment(7) };
-        let condition = worst(&failed, &Reach::default(), None, UnixMillis(0));
+        let condition = worst(&failed, &Reach::default(), None, RunningTime(0));
         assert_eq!(condition.next_step.as_deref(), Some("muster assignments rollback 7"));
     }
 }

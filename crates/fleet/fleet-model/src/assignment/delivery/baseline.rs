@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use super::stream::Stream;
@@ -125,7 +125,7 @@ impl Volume {
 #[serde(default)]
 pub struct Baseline {
     /// When it was taken. A Collector that started later runs the new revision.
-    pub(super) taken: UnixMillis,
+    pub(super) taken: RunningTime,
     /// Its reporting interval; 0 if it reports no metrics.
     interval_seconds: u16,
     /// Whether it had not reported yet.
@@ -150,7 +150,7 @@ pub struct Baseline {
 
 impl Baseline {
     /// The baseline of an agent; `None` if it is not reporting.
-    pub fn of(window: &Window, now: UnixMillis) -> Option<Self> {
+    pub fn of(window: &Window, now: RunningTime) -> Option<Self> {
         let reading = window.reading().filter(|reading| !reading.is_silent(now))?;
         let watched = reading.streams.iter().filter(|stream| stream.is_present && stream.is_watched());
         let mut known: Vec<_> = watched.map(|stream| KnownStream::of(stream, reading)).collect();
@@ -172,7 +172,7 @@ impl Baseline {
     }
 
     /// The baseline of an agent that has no history, but will report once it runs a configuration.
-    pub fn blank(now: UnixMillis) -> Self {
+    pub fn blank(now: RunningTime) -> Self {
         Self { taken: now, interval_seconds: DEFAULT_INTERVAL_SECONDS, is_blank: true, ..Self::default() }
     }
 

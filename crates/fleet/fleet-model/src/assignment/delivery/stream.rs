@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
 use super::{Cause, Flow, Role, Signal, Span, stream_key};
@@ -112,8 +112,8 @@ pub(super) struct Stream {
     /// Whether it lost a notable share in the last interval in which it handled items.
     pub(super) is_lossy: bool,
     /// The last report in which it had queued data and sent none, and the last in which that was not so.
-    pub(super) backlog_at: Option<UnixMillis>,
-    pub(super) drained_at: Option<UnixMillis>,
+    pub(super) backlog_at: Option<RunningTime>,
+    pub(super) drained_at: Option<RunningTime>,
     pub(super) rate: Rate,
 }
 
@@ -213,7 +213,7 @@ impl Stream {
 
     /// Like `classify`, for counts that cover a long time: they cannot say whether an exporter that has sent something
     /// still does.
-    pub(super) fn classify_lifetime(&mut self, now: UnixMillis) {
+    pub(super) fn classify_lifetime(&mut self, now: RunningTime) {
         self.is_lossy = false;
         if self.increase.accepted > 0 || self.increase.sent > 0 {
             self.has_succeeded = true;

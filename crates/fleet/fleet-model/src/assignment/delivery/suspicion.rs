@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 use super::witnesses::{Group, Testimony, Witnesses};
 use super::{MAX_RETRY_DELAY, Signal, Span, Update, Verdict};
@@ -55,9 +55,9 @@ pub(super) struct Suspicion {
     pub(super) error: Option<String>,
     pub(super) evidence: Evidence,
     /// When the witnesses last showed an outage.
-    pub(super) outage_at: Option<UnixMillis>,
+    pub(super) outage_at: Option<RunningTime>,
     /// Since when nothing excuses the symptom.
-    unexcused_since: Option<UnixMillis>,
+    unexcused_since: Option<RunningTime>,
 }
 
 impl fmt::Display for Suspicion {
@@ -121,7 +121,7 @@ impl Suspicion {
         }
     }
 
-    pub(super) fn judge(&mut self, witnesses: &Witnesses, update: &Update, now: UnixMillis) -> Verdict {
+    pub(super) fn judge(&mut self, witnesses: &Witnesses, update: &Update, now: RunningTime) -> Verdict {
         match self.group {
             _ if self.symptom == Symptom::Removed => Verdict::Failing,
             Group::Stream(key) if self.is_quiet() => self.judge_quiet(key, witnesses),
@@ -145,7 +145,7 @@ impl Suspicion {
 
     /// The revision is blamed only for a failure that happens while the backend is known to work, or that nobody else
     /// could have seen.
-    fn judge_failure(&mut self, witnesses: &Witnesses, update: &Update, now: UnixMillis) -> Verdict {
+    fn judge_failure(&mut self, witnesses: &Witnesses, update: &Update, now: RunningTime) -> Verdict {
         let Evidence { first, last, is_retrying, has_worked, may_predate, is_chronic } = self.evidence;
         let groups = [self.group, Group::Signal(self.signal), Group::Exporters];
         let (waiting_since, limit) = (self.outage_at.unwrap_or(first.to), update.wait_limit());

@@ -5,7 +5,7 @@ mod findings;
 
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 pub use self::findings::Edit;
 use super::baseline::{KnownStream, Past};
@@ -63,9 +63,9 @@ pub struct Expectations {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Update {
     /// When the agent was released.
-    pub(crate) released: UnixMillis,
+    pub(crate) released: RunningTime,
     /// When it had applied the revision, or last reconnected.
-    pub(crate) applied: UnixMillis,
+    pub(crate) applied: RunningTime,
     /// How long a symptom must last.
     pub(crate) confirm: Duration,
     pub(crate) expectations: Expectations,
@@ -113,7 +113,7 @@ struct SignalTrial {
     /// Whether the output has ever matched the input.
     has_worked: bool,
     /// When an exporter last failed. That blocks receivers and skews volumes, so their evidence starts again.
-    blocked_at: UnixMillis,
+    blocked_at: RunningTime,
 }
 
 /// The evidence from one run of the Collector.
@@ -121,7 +121,7 @@ struct SignalTrial {
 struct Run {
     reading: Reading,
     /// Since when the counters describe the revision.
-    begun: UnixMillis,
+    begun: RunningTime,
     /// Whether the Collector started with the revision, so that all of its counters describe it.
     is_restarted: bool,
     failed_before: bool,
@@ -144,7 +144,7 @@ pub(crate) struct Trial {
     /// Set while the agent's metrics do not arrive; it holds unless the others are silent too.
     silence: Option<Verdict>,
     /// The last time at which it is not silent, unless another report arrives.
-    silent_after: UnixMillis,
+    silent_after: RunningTime,
     /// The index of the suspicion that fails it.
     blamed: Option<usize>,
 }
@@ -156,7 +156,7 @@ impl Trial {
         baseline: &Baseline,
         reading: Option<&Reading>,
         update: Update,
-        now: UnixMillis,
+        now: RunningTime,
     ) {
         self.update = update;
         let last_seen = reading.map_or(update.applied, |reading| reading.at().max(update.applied));
@@ -190,13 +190,13 @@ impl Trial {
 
     /// Until when `judge` returns this verdict without a new report. `None` if it does not, or if there is a symptom,
     /// whose verdict also depends on the time and on witnesses.
-    pub(crate) fn holds_until(&self, verdict: Verdict) -> Option<UnixMillis> {
+    pub(crate) fn holds_until(&self, verdict: Verdict) -> Option<RunningTime> {
         let run = self.run.as_ref().filter(|run| run.reading.at() > self.update.applied);
         let is_current = verdict == run.map_or(Verdict::Pending, |run| run.coverage);
         (is_current && !self.has_symptom()).then_some(self.silent_after)
     }
 
-    pub(crate) fn judge(&mut self, witnesses: &Witnesses, now: UnixMillis) -> Verdict {
+    pub(crate) fn judge(&mut self, witnesses: &Witnesses, now: RunningTime) -> Verdict {
         self.blamed = None;
         if let Some(verdict) = self.silence {
             return if verdict == Verdict::Failing && witnesses.share_silence() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::stream::{Counts, Stream};
@@ -43,7 +43,7 @@ pub struct Reading {
     /// The interval of the latest report.
     pub(super) span: Span,
     /// When the Collector started, on the server's clock.
-    pub(super) started: UnixMillis,
+    pub(super) started: RunningTime,
     /// The usual time between reports.
     pub(super) interval: Duration,
     /// Whether the only report so far covers the whole life of a Collector that has run for long.
@@ -70,16 +70,16 @@ pub(super) fn silence_timeout(interval: Duration) -> Duration {
 
 impl Reading {
     /// When the report arrived.
-    pub const fn at(&self) -> UnixMillis {
+    pub const fn at(&self) -> RunningTime {
         self.span.to
     }
 
-    pub(super) fn is_silent(&self, now: UnixMillis) -> bool {
+    pub(super) fn is_silent(&self, now: RunningTime) -> bool {
         now.since(self.at()) > silence_timeout(self.interval)
     }
 
     /// Whether the agent delivers. A failing exporter stays so until it has a success or is removed.
-    pub fn delivery(&self, now: UnixMillis) -> Delivery {
+    pub fn delivery(&self, now: RunningTime) -> Delivery {
         if self.is_silent(now) || self.is_lifetime {
             return Delivery::Unknown;
         }
@@ -181,7 +181,7 @@ pub struct Window {
     start: u64,
     time: u64,
     /// When the first report of this run arrived.
-    first_report: UnixMillis,
+    first_report: RunningTime,
     reading: Option<Reading>,
     /// Oldest first.
     samples: Vec<(Span, [Flow; 4])>,
@@ -194,7 +194,7 @@ impl Window {
     }
 
     /// When the last report arrived.
-    pub fn last_report_at(&self) -> Option<UnixMillis> {
+    pub fn last_report_at(&self) -> Option<RunningTime> {
         self.reading().map(Reading::at)
     }
 
@@ -206,7 +206,7 @@ impl Window {
     }
 
     /// Applies a report that arrived at `now`.
-    pub fn record(&mut self, report: Report, now: UnixMillis) {
+    pub fn record(&mut self, report: Report, now: RunningTime) {
         let Report { start, time, is_delta, series } = report;
         let is_first = self.reading.is_none();
         let is_restart = is_first || (start != self.start && !is_delta);
@@ -250,7 +250,7 @@ impl Window {
         reading.interval = longest.unwrap_or(MAX_INTERVAL).max(Duration::from_secs(1));
     }
 
-    fn current(&self, now: UnixMillis) -> Option<&Reading> {
+    fn current(&self, now: RunningTime) -> Option<&Reading> {
         self.reading().filter(|reading| now.since(reading.at()) < STALE_AFTER)
     }
 
@@ -264,7 +264,7 @@ impl Window {
     }
 
     /// Spans, metric points and log records sent, and items lost, per second; `None` if it has stopped reporting.
-    pub fn rates(&self, now: UnixMillis) -> Option<[f32; 4]> {
+    pub fn rates(&self, now: RunningTime) -> Option<[f32; 4]> {
         self.current(now)?;
         let (flows, time) = self.recent();
         let [traces, metrics, logs, _] = flows.map(|flow| flow.sent as f32);
@@ -275,13 +275,13 @@ impl Window {
     /// The exporters that have queued data and recently sent none, which a shutdown would drop, and whether each has
     /// sent nothing for longer than a batch usually waits. `None` if that is unknown: the first report covers the
     /// Collector's whole life.
-    pub fn backlogs(&self, now: UnixMillis) -> Option<Vec<(&str, bool)>> {
+    pub fn backlogs(&self, now: RunningTime) -> Option<Vec<(&str, bool)>> {
         let reading = self.current(now)?;
         let queued = reading.streams.iter().filter(|stream| stream.increase.queued > Some(0));
         if self.samples.len() < 2 && queued.clone().next().is_some() {
             return None;
         }
-        let is_within = |at: Option<UnixMillis>, time| at.is_some_and(|at| reading.at().since(at) < time);
+        let is_within = |at: Option<RunningTime>, time| at.is_some_and(|at| reading.at().since(at) < time);
         let blocked = queued.filter(|stream| is_within(stream.backlog_at, MAX_RETRY_DELAY));
         Some(blocked.map(|stream| (&*stream.id, !is_within(stream.drained_at, STALE_AFTER))).collect())
     }

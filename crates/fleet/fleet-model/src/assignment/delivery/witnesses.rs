@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 use super::stream::Stream;
 use super::{Reading, Role, Signal, Trial, WAIT_LIMIT};
@@ -37,7 +37,7 @@ pub(super) enum Testimony {
 struct Vote {
     is_failing: bool,
     has_traffic: bool,
-    success: Option<UnixMillis>,
+    success: Option<RunningTime>,
 }
 
 /// One vote per agent.
@@ -45,13 +45,13 @@ struct Vote {
 struct Tally {
     failing: usize,
     /// The start of each other agent's last successful interval, sorted.
-    successes: Vec<UnixMillis>,
+    successes: Vec<RunningTime>,
     /// Agents whose successes are from before this server first heard of them.
     undated: usize,
 }
 
 impl Tally {
-    fn working_since(&self, time: UnixMillis) -> usize {
+    fn working_since(&self, time: RunningTime) -> usize {
         self.successes.len() - self.successes.partition_point(|success| *success < time)
     }
 }
@@ -71,7 +71,7 @@ impl Witnesses {
     pub(crate) fn new<'t>(
         unchanged: &[Reading],
         updated: impl Iterator<Item = &'t Trial>,
-        now: UnixMillis,
+        now: RunningTime,
     ) -> Self {
         let mut witnesses = Self { unchanged: unchanged.len(), ..Self::default() };
         for reading in unchanged {
@@ -101,7 +101,7 @@ impl Witnesses {
     }
 
     /// Whether a backend has worked for others since a time. The first of `groups` that has witnesses decides.
-    pub(super) fn testimony(&self, groups: &[Group], since: UnixMillis) -> Testimony {
+    pub(super) fn testimony(&self, groups: &[Group], since: RunningTime) -> Testimony {
         for group in groups {
             for tally in self.tallies(*group) {
                 match (tally.failing, tally.working_since(since)) {
@@ -126,7 +126,7 @@ impl Witnesses {
     }
 
     /// Whether a stream has had no traffic since a time on at least half of the agents that had any.
-    pub(super) fn share_quiet(&self, key: u16, since: UnixMillis) -> bool {
+    pub(super) fn share_quiet(&self, key: u16, since: RunningTime) -> bool {
         let tally = self.tallies(Group::Stream(key)).next();
         tally.is_some_and(|tally| tally.working_since(since) * 2 <= tally.successes.len())
     }
@@ -149,7 +149,7 @@ impl Witnesses {
 fn add(
     tier: &mut HashMap<Group, Tally>,
     reading: &Reading,
-    now: UnixMillis,
+    now: RunningTime,
     counts: impl Fn(Group, &Stream) -> bool,
 ) {
     let mut votes: HashMap<Group, Vote> = HashMap::new();

@@ -12,7 +12,7 @@ struct Simulation {
     grants: Vec<Grant>,
     /// The agents that the server knows, connected or not.
     known: u64,
-    now: UnixMillis,
+    now: RunningTime,
     /// What released agents report.
     report: (ApplyStatus, Option<bool>),
 }
@@ -24,7 +24,7 @@ impl Simulation {
         let assignment =
             Assignment { target: Some(RevisionId(2)), batch_size, rollout_strategy, ..assignment(1) };
         let report = (ApplyStatus::Applied, Some(true));
-        Self { assignment, grants: Vec::new(), known, now: UnixMillis(0), report }
+        Self { assignment, grants: Vec::new(), known, now: RunningTime(0), report }
     }
 
     /// Starts or reopens the rollout with a new machine, and runs it until it ends, stops or has waited for an hour.
@@ -80,7 +80,7 @@ fn a_rollout_to_nobody_is_done_but_proves_nothing() {
     assert_eq!(sim.run(|_| 0), [0; 0]);
     assert_eq!(
         (sim.assignment.state, sim.now, sim.is_settled()),
-        (AssignmentState::Done, UnixMillis(1000), false)
+        (AssignmentState::Done, RunningTime(1000), false)
     );
     assert_eq!(sim.run(|_| 200), [20; 10], "batches are sized for those that arrive");
     assert!(sim.is_settled());
@@ -128,7 +128,7 @@ fn stage_of_two(strategy: Strategy) -> Rollout {
     let mut rollout = Rollout::new(1, Some(APPLY_TIMEOUT));
     rollout.configure(&one);
     (0..2)
-        .for_each(|number| rollout.release(uid(number), &Grant::new(RevisionId(2), 1, true, UnixMillis(0))));
+        .for_each(|number| rollout.release(uid(number), &Grant::new(RevisionId(2), 1, true, RunningTime(0))));
     rollout
 }
 
@@ -138,7 +138,7 @@ fn without_soak() -> Strategy {
 
 #[test]
 fn ignored_failures_and_an_absent_majority_prove_nothing() {
-    let (mut rollout, now) = (stage_of_two(without_soak()), UnixMillis(1));
+    let (mut rollout, now) = (stage_of_two(without_soak()), RunningTime(1));
     (0..2).for_each(|number| rollout.update_status(uid(number), ApplyStatus::Failed, None));
     rollout.ignore_failures(now);
     assert_eq!((rollout.step(now, 0), rollout.is_proven(now, 0, 0)), (Step::Finish, false));
@@ -163,7 +163,7 @@ fn a_catch_up_is_sized_for_the_agents_that_are_behind() {
 
 #[test]
 fn a_held_agent_neither_fails_nor_passes_and_keeps_the_rollout_going() {
-    let (mut rollout, now) = (stage_of_two(without_soak()), UnixMillis(0).after(APPLY_TIMEOUT * 9));
+    let (mut rollout, now) = (stage_of_two(without_soak()), RunningTime(0).after(APPLY_TIMEOUT * 9));
     (0..2).for_each(|number| rollout.update_status(uid(number), ApplyStatus::Held, Some(true)));
     assert_eq!((rollout.evaluate(now), rollout.step(now, 8)), (vec![], Step::Wait(None)));
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
@@ -175,7 +175,7 @@ fn a_held_agent_neither_fails_nor_passes_and_keeps_the_rollout_going() {
 #[test]
 fn a_held_stage_that_disconnects_is_awaited_and_then_replaced_by_one_agent() {
     let (mut rollout, now) =
-        (stage_of_two(Strategy { stages: Some(vec![20, 90]), ..without_soak() }), UnixMillis(1));
+        (stage_of_two(Strategy { stages: Some(vec![20, 90]), ..without_soak() }), RunningTime(1));
     for number in 0..2 {
         rollout.update_status(uid(number), ApplyStatus::Held, Some(true));
         rollout.update_presence(uid(number), false, None, now);

@@ -33,7 +33,7 @@ fn roll_out(
     let mut pods: Vec<(u64, Option<i64>)> = (0..agents).map(|number| (number, None)).collect();
     let (mut replaced, mut others, mut stages) = (0, 0, Vec::new());
     for second in (TICK..6 * 3600).step_by(TICK as usize) {
-        let now = UnixMillis(second * 1000);
+        let now = RunningTime(second * 1000);
         rollout.configure(&config);
         while replaced < per_minute * second as u64 / 60 {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -57,7 +57,7 @@ fn record(window: &mut Window, second: i64, stopped_at: Option<i64>) {
     let series = [(Role::Receiver, accepted), (Role::Exporter, sent)];
     let series = series.map(|(role, counts)| ((role, "otlp".into(), Signal::Logs), counts)).into();
     let report = Report { start: 0, time: uptime(second) * 1_000_000_000, is_delta: false, series };
-    window.record(report, UnixMillis(second * 1000));
+    window.record(report, RunningTime(second * 1000));
 }
 
 impl Simulation {
@@ -77,8 +77,8 @@ impl Simulation {
         }
     }
 
-    fn now(&self) -> UnixMillis {
-        UnixMillis(self.second * 1000)
+    fn now(&self) -> RunningTime {
+        RunningTime(self.second * 1000)
     }
 
     /// A server crash: only the assignment and the grants are left.
@@ -317,7 +317,7 @@ fn the_status_counts_agents_and_what_each_gate_covers() {
         Simulation::new(agents, 100, Strategy { soak_seconds: Some(60), ..budget(Budget::Agents(2)) });
     assert_eq!(sim.run(10), None);
     let coverage = Coverage { agents: 4, health: 3, components: 2, telemetry: 3, unjudged: 0, validation: 0 };
-    let phase = Some(Phase::Soaking(UnixMillis(62_000)));
+    let phase = Some(Phase::Soaking(RunningTime(62_000)));
     let expected =
         Status { phase, doubt: None, released: 4, healthy: 3, failed: 1, allowed: 2, measured: 3, coverage };
     assert_eq!(sim.rollout.status(sim.now()), expected);
@@ -331,7 +331,7 @@ fn a_component_that_recovers_with_the_revision_is_no_failure() {
         Simulation::new(vec![HEALTHY], 100, Strategy { soak_seconds: Some(60), ..Strategy::default() });
     assert_eq!(sim.run(3), None);
     sim.rollout.check_components(uid(0), Some(0), sim.now());
-    assert_eq!(sim.rollout.evaluate(UnixMillis(30_000)), []);
+    assert_eq!(sim.rollout.evaluate(RunningTime(30_000)), []);
 }
 
 #[test]
@@ -344,7 +344,7 @@ fn departures_stop_a_rollout_only_above_background_churn() {
             sim.rollout.update_presence(uid(number), false, None, sim.now());
             sim.rollout.set_departed(uid(number), true);
         }
-        let step = sim.rollout.step(UnixMillis(70_000), 90);
+        let step = sim.rollout.step(RunningTime(70_000), 90);
         assert_eq!(matches!(step, Step::Stop(_)), stops, "{step:?}");
     }
 }

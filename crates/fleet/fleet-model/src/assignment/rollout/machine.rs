@@ -6,7 +6,7 @@ mod review;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use opamp_proto::InstanceUid;
 use pace::Pace;
 
@@ -109,7 +109,7 @@ impl Rollout {
     }
 
     /// Records a connected agent's set of unhealthy components; `None` if it reports no components.
-    pub fn check_components(&mut self, uid: InstanceUid, unhealthy: Option<u64>, now: UnixMillis) {
+    pub fn check_components(&mut self, uid: InstanceUid, unhealthy: Option<u64>, now: RunningTime) {
         let soaks = self.gates().soaks;
         self.update(uid, |agent| {
             if agent.failure.is_some() {
@@ -140,7 +140,7 @@ impl Rollout {
     /// Whether the target may be settled, which gives it to all other agents at once: an agent has passed a stage, and
     /// no stage would be skipped. `unreleased` counts the known agents that lack the target, and `absent` those that
     /// recently disconnected without a goodbye, even before the rollout began.
-    pub fn is_proven(&self, now: UnixMillis, unreleased: u64, absent: u64) -> bool {
+    pub fn is_proven(&self, now: RunningTime, unreleased: u64, absent: u64) -> bool {
         let has_passed = |agent: &Released| {
             agent.apply_status == ApplyStatus::Applied
                 && agent.healthy != Some(false)
@@ -199,7 +199,7 @@ impl Rollout {
         uid: InstanceUid,
         is_connected: bool,
         poll_interval: Option<Duration>,
-        now: UnixMillis,
+        now: RunningTime,
     ) {
         let absence_timeout = self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
         self.update(uid, |released| {
@@ -217,7 +217,7 @@ impl Rollout {
     }
 
     /// Records a connected agent's incarnation, to detect restarts.
-    pub fn observe(&mut self, uid: InstanceUid, incarnation: Incarnation, now: UnixMillis) {
+    pub fn observe(&mut self, uid: InstanceUid, incarnation: Incarnation, now: RunningTime) {
         let soak = self.soaks.0;
         self.update(uid, |released| released.observe(incarnation, soak, now));
     }
@@ -234,7 +234,7 @@ impl Rollout {
         uid: InstanceUid,
         is_collected: bool,
         reading: Option<&Reading>,
-        now: UnixMillis,
+        now: RunningTime,
     ) {
         let gates = self.gates();
         let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
@@ -268,7 +268,7 @@ impl Rollout {
 
     /// Updates the telemetry gate's verdicts. `unchanged` returns the readings of the assignment's agents that are not
     /// released, and is called only if a released one has a symptom.
-    pub fn judge_delivery(&mut self, unchanged: impl FnOnce() -> Vec<Reading>, now: UnixMillis) {
+    pub fn judge_delivery(&mut self, unchanged: impl FnOnce() -> Vec<Reading>, now: RunningTime) {
         let trials = || self.released.values().filter(|agent| agent.is_judged()).map(|agent| &agent.trial);
         let witnesses = match trials().any(|trial| trial.has_symptom()) {
             true => Witnesses::new(&unchanged(), trials(), now),
@@ -300,7 +300,7 @@ impl Rollout {
     }
 
     /// Restarts an agent's response timeout after it reports download progress.
-    pub fn record_progress(&mut self, uid: InstanceUid, now: UnixMillis) {
+    pub fn record_progress(&mut self, uid: InstanceUid, now: RunningTime) {
         self.update(uid, |released| released.since = now);
     }
 
@@ -317,7 +317,7 @@ impl Rollout {
     }
 
     /// Starts the soak time of agents that have applied the revision. Returns the failures that are not recorded yet.
-    pub fn evaluate(&mut self, now: UnixMillis) -> Vec<(InstanceUid, FaultKind)> {
+    pub fn evaluate(&mut self, now: RunningTime) -> Vec<(InstanceUid, FaultKind)> {
         let (gates, mut new) = (self.gates(), Vec::new());
         for (uid, agent) in &mut self.released {
             if agent.apply_status == ApplyStatus::Applied && agent.applied_at.is_none() {
@@ -347,7 +347,7 @@ impl Rollout {
     }
 
     /// Ignores all current failures at an operator's request. Returns the affected agents.
-    pub fn ignore_failures(&mut self, now: UnixMillis) -> Vec<InstanceUid> {
+    pub fn ignore_failures(&mut self, now: RunningTime) -> Vec<InstanceUid> {
         let gates = self.gates();
         let ignored = self.matching(|agent| agent.fault(gates, now).is_some());
         ignored.iter().for_each(|uid| self.ignore_agent(*uid));
@@ -388,7 +388,7 @@ impl Rollout {
     }
 
     /// Returns the agents that disconnected before responding and timed out, sorted.
-    pub fn timed_out_disconnects(&self, now: UnixMillis) -> Vec<InstanceUid> {
+    pub fn timed_out_disconnects(&self, now: RunningTime) -> Vec<InstanceUid> {
         let mut left = self.matching(|agent| agent.has_left(self.gates(), now));
         left.sort_unstable();
         left
@@ -411,7 +411,7 @@ impl Rollout {
     }
 
     /// The counts, and what the current stage waits for.
-    pub fn status(&self, now: UnixMillis) -> Status {
+    pub fn status(&self, now: RunningTime) -> Status {
         if let Some(status) = self.resting_status(now) {
             return status;
         }
@@ -445,7 +445,7 @@ impl Rollout {
     /// An agent that disconnects before responding is skipped after a timeout, and is offered the revision when it
     /// reconnects. If no agent of the last batch applied the revision, the rollout stops, because the revision may have
     /// terminated them.
-    pub fn step(&self, now: UnixMillis, candidates: u64) -> Step {
+    pub fn step(&self, now: RunningTime, candidates: u64) -> Step {
         let (gates, status) = (self.gates(), self.status(now));
         let stop = |(uid, kind)| Step::Stop(Fault { kind, agent: Some(uid), text: String::new() });
         // The budget does not apply if every released agent failed.
@@ -515,7 +515,7 @@ impl Rollout {
     }
 
     /// Whether an agent of an earlier stage, to which the gates apply, has run the revision for the long soak.
-    fn is_tested(&self, now: UnixMillis) -> bool {
+    fn is_tested(&self, now: RunningTime) -> bool {
         let has_passed = |agent: &Released| !agent.forgiven && agent.fault(self.gates(), now).is_none();
         self.released.values().any(|agent| {
             agent.batch < self.stage
@@ -527,7 +527,7 @@ impl Rollout {
     }
 
     /// Returns the agents that disconnected gracefully during their soak while the revision was untested, sorted.
-    pub fn departed_untested(&self, now: UnixMillis) -> Vec<InstanceUid> {
+    pub fn departed_untested(&self, now: RunningTime) -> Vec<InstanceUid> {
         if !self.gates().soaks || self.is_tested(now) {
             return Vec::new();
         }
@@ -546,7 +546,7 @@ impl Rollout {
     }
 
     /// What the current stage waits for; `None` once it has passed.
-    fn phase(&self, now: UnixMillis) -> Option<Phase> {
+    fn phase(&self, now: RunningTime) -> Option<Phase> {
         let gates = self.gates();
         let open =
             || self.released.values().filter(|agent| !agent.forgiven && agent.fault(gates, now).is_none());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 use super::{APPLY_TIMEOUT, FaultKind, RESTART_LOOP};
 use crate::assignment::delivery::{Baseline, Trial, Verdict};
@@ -44,7 +44,7 @@ pub(super) struct Released {
     pub(super) healthy: Option<bool>,
     /// Whether it reports no status, and is only assumed to have applied the revision.
     pub(super) assumed: bool,
-    pub(super) unhealthy_since: Option<UnixMillis>,
+    pub(super) unhealthy_since: Option<RunningTime>,
     /// Whether its failures are ignored, as after an operator resumes the rollout.
     pub(super) forgiven: bool,
     /// Whether another rollout released it before it had passed its stage, so that the gates of both apply.
@@ -52,36 +52,36 @@ pub(super) struct Released {
     /// The gate that it failed. Never reset, so a flapping agent counts exactly once.
     pub(super) failure: Option<FaultKind>,
     pub(super) batch: u32,
-    pub(super) granted: UnixMillis,
+    pub(super) granted: RunningTime,
     /// When it was released, or last reconnected or made progress.
-    pub(super) since: UnixMillis,
+    pub(super) since: RunningTime,
     /// Response timeout.
     pub(super) response_timeout: Duration,
     /// How long it may stay disconnected before responding.
     pub(super) absence_timeout: Duration,
     /// When it disconnected.
-    pub(super) disconnected_at: Option<UnixMillis>,
+    pub(super) disconnected_at: Option<RunningTime>,
     /// Whether it disconnected gracefully, as a replaced pod does.
     pub(super) departed: bool,
     /// Whether it reports the health of components.
     pub(super) has_components: bool,
     /// When a previously healthy component became unhealthy.
-    pub(super) degraded_since: Option<UnixMillis>,
+    pub(super) degraded_since: Option<RunningTime>,
     /// Whether its metrics were still collected at the last check.
     pub(super) has_metrics: bool,
     /// Whether this run of the server has seen it connected.
     pub(super) was_connected: bool,
-    pub(super) applied_at: Option<UnixMillis>,
+    pub(super) applied_at: Option<RunningTime>,
     /// When its soak time began: when it applied the revision, or restarted while soaking.
-    pub(super) stable_since: Option<UnixMillis>,
+    pub(super) stable_since: Option<RunningTime>,
     incarnation: Incarnation,
     restarts: u8,
-    restarted_at: UnixMillis,
+    restarted_at: RunningTime,
     pub(super) baseline: Option<Baseline>,
     pub(super) trial: Trial,
     pub(super) verdict: Verdict,
     /// When its delivery last came into doubt; `None` if it has never been proven.
-    pub(super) pending_since: Option<UnixMillis>,
+    pub(super) pending_since: Option<RunningTime>,
 }
 
 impl Released {
@@ -119,7 +119,7 @@ impl Released {
     }
 
     /// The gate that it has failed, now or earlier.
-    pub(super) fn fault(&self, gates: Gates, now: UnixMillis) -> Option<FaultKind> {
+    pub(super) fn fault(&self, gates: Gates, now: RunningTime) -> Option<FaultKind> {
         if self.forgiven || self.failure.is_some() {
             return self.failure.filter(|_| !self.forgiven);
         }
@@ -151,13 +151,13 @@ impl Released {
     }
 
     /// Returns the recovery deadline, if the agent is unhealthy and has a grace period.
-    pub(super) fn recovers_by(&self, now: UnixMillis) -> Option<UnixMillis> {
+    pub(super) fn recovers_by(&self, now: RunningTime) -> Option<RunningTime> {
         let may_be_restarting = self.assumed && self.was_healthy && self.healthy == Some(false);
         may_be_restarting.then(|| self.unhealthy_since.unwrap_or(now).after(RESTART_GRACE))
     }
 
     /// Returns the recovery deadline, if a component is unhealthy.
-    pub(super) fn component_recovers_by(&self) -> Option<UnixMillis> {
+    pub(super) fn component_recovers_by(&self) -> Option<RunningTime> {
         self.degraded_since
             .filter(|_| self.disconnected_at.is_none())
             .map(|since| since.after(COMPONENT_GRACE))
@@ -182,12 +182,12 @@ impl Released {
     }
 
     /// When the telemetry gate must judge it again even without a report.
-    pub(super) fn verdict_due(&self, gates: Gates, now: UnixMillis) -> Option<UnixMillis> {
+    pub(super) fn verdict_due(&self, gates: Gates, now: RunningTime) -> Option<RunningTime> {
         (self.is_measured(gates) && self.is_judged())
             .then(|| self.trial.holds_until(self.verdict).unwrap_or(now))
     }
 
-    pub(super) fn set_verdict(&mut self, verdict: Verdict, now: UnixMillis) {
+    pub(super) fn set_verdict(&mut self, verdict: Verdict, now: RunningTime) {
         if self.verdict == Verdict::Delivering && verdict != Verdict::Delivering {
             self.pending_since = Some(now);
         }
@@ -208,7 +208,7 @@ impl Released {
     }
 
     /// Returns the deadline for waiting on this agent.
-    pub(super) fn due(&self) -> UnixMillis {
+    pub(super) fn due(&self) -> RunningTime {
         match self.disconnected_at {
             // It may only be restarting.
             Some(disconnected_at) if self.departed => {
@@ -226,7 +226,7 @@ impl Released {
     }
 
     /// Every time at which a gate may judge it differently without a report, apart from its verdict and its soak.
-    pub(super) fn deadlines(&self, now: UnixMillis) -> [Option<UnixMillis>; 4] {
+    pub(super) fn deadlines(&self, now: RunningTime) -> [Option<RunningTime>; 4] {
         [
             (self.disconnected_at.is_some() || !self.is_settled()).then(|| self.due()),
             self.disconnected_at.map(|at| at.after(self.absence_timeout)),
@@ -236,7 +236,7 @@ impl Released {
     }
 
     /// Whether it disconnected before responding and timed out.
-    pub(super) fn has_left(&self, gates: Gates, now: UnixMillis) -> bool {
+    pub(super) fn has_left(&self, gates: Gates, now: RunningTime) -> bool {
         self.fault(gates, now).is_none()
             && !self.is_settled()
             && !self.is_held()
@@ -245,7 +245,7 @@ impl Released {
     }
 
     /// Counts a restart if the incarnation changed. A restart during `soak` restarts the soak.
-    pub(super) fn observe(&mut self, current: Incarnation, soak: Duration, now: UnixMillis) {
+    pub(super) fn observe(&mut self, current: Incarnation, soak: Duration, now: RunningTime) {
         let known = self.incarnation;
         let restarted = match (known.started, current.started) {
             (0, 0) => known.session != 0 && known.session != current.session,
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_report_without_a_start_time_does_not_hide_the_next_restart() {
-        let now = UnixMillis(1_000);
+        let now = RunningTime(1_000);
         let mut agent = Released::new(&Grant::new(RevisionId(2), 1, true, now), APPLY_TIMEOUT);
         agent.applied_at = Some(now);
         for (started, restarts) in [(5, 0), (0, 0), (5, 0), (0, 0), (6, 1)] {

@@ -16,21 +16,21 @@ fn soaking(soak_seconds: u64, absence_timeout: Option<Duration>) -> Rollout {
     let mut rollout = Rollout::new(AGENTS, absence_timeout);
     rollout.configure(&Assignment { batches: 1, rollout_strategy, ..assignment(1) });
     for uid in (0..AGENTS).map(uid) {
-        rollout.release(uid, &Grant::new(RevisionId(2), 1, true, UnixMillis(0)));
+        rollout.release(uid, &Grant::new(RevisionId(2), 1, true, RunningTime(0)));
         rollout.update_status(uid, ApplyStatus::Applied, Some(true));
-        rollout.update_presence(uid, true, None, UnixMillis(0));
+        rollout.update_presence(uid, true, None, RunningTime(0));
     }
     rollout
 }
 
 #[test]
 fn a_rollout_rests_after_a_scan_until_a_change_or_its_deadline() {
-    let (mut rollout, now) = (soaking(60, None), UnixMillis(10_000));
+    let (mut rollout, now) = (soaking(60, None), RunningTime(10_000));
     assert!(rollout.waits(now) && !rollout.is_resting(now));
     rollout.mark_scanned();
     assert!(rollout.waits(now));
     let times = [10_000, 69_999, 70_000];
-    assert_eq!(times.map(|at| rollout.is_resting(UnixMillis(at))), [true, true, false]);
+    assert_eq!(times.map(|at| rollout.is_resting(RunningTime(at))), [true, true, false]);
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     rollout.update_presence(uid(0), true, Some(Duration::from_secs(30)), now);
     rollout.forget(uid(AGENTS));
@@ -42,29 +42,29 @@ fn a_rollout_rests_after_a_scan_until_a_change_or_its_deadline() {
 #[test]
 fn a_measured_rollout_rests_until_an_agents_metrics_are_overdue() {
     let mut rollout = soaking(600, None);
-    let baseline = Some(Baseline::blank(UnixMillis(0)));
-    rollout.release(uid(0), &Grant { baseline, ..Grant::new(RevisionId(2), 1, true, UnixMillis(0)) });
+    let baseline = Some(Baseline::blank(RunningTime(0)));
+    rollout.release(uid(0), &Grant { baseline, ..Grant::new(RevisionId(2), 1, true, RunningTime(0)) });
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     let rests_after_scan = |rollout: &mut Rollout, scanned: i64, stepped: i64| {
-        rollout.measure(uid(0), true, None, UnixMillis(scanned));
-        rollout.judge_delivery(Vec::new, UnixMillis(scanned));
+        rollout.measure(uid(0), true, None, RunningTime(scanned));
+        rollout.judge_delivery(Vec::new, RunningTime(scanned));
         rollout.mark_scanned();
-        assert!(rollout.waits(UnixMillis(stepped)));
-        rollout.is_resting(UnixMillis(stepped))
+        assert!(rollout.waits(RunningTime(stepped)));
+        rollout.is_resting(RunningTime(stepped))
     };
     assert!(!rests_after_scan(&mut rollout, 0, 0), "it is not measured before its soak begins");
     assert!(rests_after_scan(&mut rollout, 1_000, 1_000));
-    assert_eq!([59_999, 60_000].map(|at| rollout.is_resting(UnixMillis(at))), [true, false]);
+    assert_eq!([59_999, 60_000].map(|at| rollout.is_resting(RunningTime(at))), [true, false]);
 
     let mut uncollected = rollout.clone();
-    uncollected.measure(uid(0), false, None, UnixMillis(2_000));
-    assert!(!uncollected.is_resting(UnixMillis(2_000)));
+    uncollected.measure(uid(0), false, None, RunningTime(2_000));
+    assert!(!uncollected.is_resting(RunningTime(2_000)));
 
     assert!(!rests_after_scan(&mut rollout, 59_999, 60_001), "the deadline passed after the scan");
     assert!(!rests_after_scan(&mut rollout, 61_000, 61_000), "silence is a symptom");
 }
 
-fn change(rollout: &mut Rollout, (kind, agent, flag): (u8, u64, bool), now: UnixMillis) {
+fn change(rollout: &mut Rollout, (kind, agent, flag): (u8, u64, bool), now: RunningTime) {
     let uid = uid(agent);
     match kind {
         0 => rollout.update_status(uid, ApplyStatus::Applied, Some(flag)),
@@ -89,7 +89,7 @@ proptest! {
         absence in prop::sample::select(vec![None, Some(Duration::from_secs(100))]),
         script in prop::collection::vec(((0..11u8, 0..AGENTS, any::<bool>()), prop_oneof![1..20i64, 1..400i64]), 1..12),
     ) {
-        let (mut resting, mut awake, mut now) = (soaking(soak, absence), soaking(soak, absence), UnixMillis(0));
+        let (mut resting, mut awake, mut now) = (soaking(soak, absence), soaking(soak, absence), RunningTime(0));
         for (event, seconds) in script {
             change(&mut resting, event, now);
             change(&mut awake, event, now);

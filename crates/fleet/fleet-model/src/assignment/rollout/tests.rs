@@ -13,7 +13,7 @@ pub(super) fn uid(number: u64) -> InstanceUid {
 }
 
 fn grant(at: i64) -> Grant {
-    Grant::new(RevisionId(2), 1, true, UnixMillis(at))
+    Grant::new(RevisionId(2), 1, true, RunningTime(at))
 }
 
 fn released(count: u64, size: u64) -> Rollout {
@@ -41,14 +41,14 @@ fn a_batch_is_a_share_of_the_agents_and_at_least_one() {
 #[test]
 fn next_batch_starts_after_the_previous_one_applied() {
     let mut rollout = released(2, 2);
-    assert_eq!(rollout.step(UnixMillis(5), 8), Step::Wait(Some(UnixMillis(300_000))));
+    assert_eq!(rollout.step(RunningTime(5), 8), Step::Wait(Some(RunningTime(300_000))));
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     rollout.update_status(uid(1), ApplyStatus::Applying, Some(true));
-    assert!(matches!(rollout.step(UnixMillis(5), 8), Step::Wait(_)));
+    assert!(matches!(rollout.step(RunningTime(5), 8), Step::Wait(_)));
     rollout.update_status(uid(1), ApplyStatus::Applied, None);
-    assert_eq!(rollout.step(UnixMillis(5), 8), Step::Release(2));
-    assert_eq!(rollout.step(UnixMillis(5), 1), Step::Release(1));
-    assert_eq!(rollout.step(UnixMillis(5), 0), Step::Finish);
+    assert_eq!(rollout.step(RunningTime(5), 8), Step::Release(2));
+    assert_eq!(rollout.step(RunningTime(5), 1), Step::Release(1));
+    assert_eq!(rollout.step(RunningTime(5), 0), Step::Finish);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn the_first_failure_stops_it() {
     let mut rollout = released(3, 3);
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     rollout.update_status(uid(1), ApplyStatus::Failed, Some(true));
-    let fault = expect_fault(rollout.step(UnixMillis(5), 8));
+    let fault = expect_fault(rollout.step(RunningTime(5), 8));
     assert_eq!((fault.kind, fault.agent), (FaultKind::Failed, Some(uid(1))));
 }
 
@@ -64,13 +64,13 @@ fn the_first_failure_stops_it() {
 fn lost_health_stops_rollout_but_preexisting_unhealthiness_does_not() {
     let mut rollout = released(1, 1);
     rollout.update_status(uid(0), ApplyStatus::Applying, Some(false));
-    assert!(matches!(rollout.step(UnixMillis(5), 8), Step::Wait(_)), "it restarts while it applies");
+    assert!(matches!(rollout.step(RunningTime(5), 8), Step::Wait(_)), "it restarts while it applies");
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(false));
-    assert_eq!(expect_fault(rollout.step(UnixMillis(5), 8)).kind, FaultKind::HealthLost);
+    assert_eq!(expect_fault(rollout.step(RunningTime(5), 8)).kind, FaultKind::HealthLost);
     let mut unhealthy = Rollout::new(1, Some(APPLY_TIMEOUT));
     unhealthy.release(uid(0), &Grant { was_healthy: false, ..grant(0) });
     unhealthy.update_status(uid(0), ApplyStatus::Applied, Some(false));
-    assert_eq!(unhealthy.step(UnixMillis(5), 8), Step::Release(1));
+    assert_eq!(unhealthy.step(RunningTime(5), 8), Step::Release(1));
 }
 
 #[test]
@@ -79,18 +79,18 @@ fn health_that_is_lost_later_stops_it_too() {
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     rollout.release(uid(1), &grant(1000));
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(false));
-    let fault = expect_fault(rollout.step(UnixMillis(2000), 8));
+    let fault = expect_fault(rollout.step(RunningTime(2000), 8));
     assert_eq!((fault.kind, fault.agent), (FaultKind::HealthLost, Some(uid(0))));
 }
 
 #[test]
 fn unresponsive_connected_agent_stops_rollout_after_five_minutes() {
     let rollout = released(1, 1);
-    assert!(matches!(rollout.step(UnixMillis(299_999), 8), Step::Wait(_)));
-    assert_eq!(expect_fault(rollout.step(UnixMillis(300_000), 8)).kind, FaultKind::NoAnswer);
+    assert!(matches!(rollout.step(RunningTime(299_999), 8), Step::Wait(_)));
+    assert_eq!(expect_fault(rollout.step(RunningTime(300_000), 8)).kind, FaultKind::NoAnswer);
     let mut unanswered = released(1, 1);
     unanswered.update_status(uid(0), ApplyStatus::Unanswered, None);
-    assert_eq!(expect_fault(unanswered.step(UnixMillis(5), 8)).kind, FaultKind::NoAnswer);
+    assert_eq!(expect_fault(unanswered.step(RunningTime(5), 8)).kind, FaultKind::NoAnswer);
 }
 
 const MINUTE: i64 = 60_000;
@@ -98,11 +98,11 @@ const MINUTE: i64 = 60_000;
 #[test]
 fn slow_poller_gets_three_poll_intervals() {
     let mut rollout = released(2, 2);
-    rollout.update_presence(uid(0), true, Some(Duration::from_secs(600)), UnixMillis(0));
-    rollout.update_presence(uid(1), true, Some(Duration::from_secs(30)), UnixMillis(0));
+    rollout.update_presence(uid(0), true, Some(Duration::from_secs(600)), RunningTime(0));
+    rollout.update_presence(uid(1), true, Some(Duration::from_secs(30)), RunningTime(0));
     rollout.update_status(uid(1), ApplyStatus::Applied, None);
-    assert_eq!(rollout.step(UnixMillis(6 * MINUTE), 8), Step::Wait(Some(UnixMillis(30 * MINUTE))));
-    assert_eq!(expect_fault(rollout.step(UnixMillis(30 * MINUTE), 8)).agent, Some(uid(0)));
+    assert_eq!(rollout.step(RunningTime(6 * MINUTE), 8), Step::Wait(Some(RunningTime(30 * MINUTE))));
+    assert_eq!(expect_fault(rollout.step(RunningTime(30 * MINUTE), 8)).agent, Some(uid(0)));
     assert_eq!(rollout.response_timeout(uid(0)), Duration::from_secs(1800));
     assert_eq!(rollout.response_timeout(uid(1)), APPLY_TIMEOUT);
 }
@@ -111,35 +111,35 @@ fn slow_poller_gets_three_poll_intervals() {
 fn disconnect_before_response_is_no_fault_and_reconnect_resets_timeout() {
     let mut rollout = released(2, 2);
     rollout.update_status(uid(1), ApplyStatus::Applied, None);
-    rollout.update_presence(uid(0), false, None, UnixMillis(MINUTE));
+    rollout.update_presence(uid(0), false, None, RunningTime(MINUTE));
     rollout.update_status(uid(0), ApplyStatus::Unanswered, None);
-    assert_eq!(rollout.step(UnixMillis(5 * MINUTE), 8), Step::Wait(Some(UnixMillis(6 * MINUTE))));
-    assert_eq!(rollout.step(UnixMillis(6 * MINUTE), 8), Step::Release(2), "it holds up nobody");
-    rollout.update_presence(uid(0), true, None, UnixMillis(7 * MINUTE));
+    assert_eq!(rollout.step(RunningTime(5 * MINUTE), 8), Step::Wait(Some(RunningTime(6 * MINUTE))));
+    assert_eq!(rollout.step(RunningTime(6 * MINUTE), 8), Step::Release(2), "it holds up nobody");
+    rollout.update_presence(uid(0), true, None, RunningTime(7 * MINUTE));
     rollout.update_status(uid(0), ApplyStatus::Waiting, None);
-    assert_eq!(rollout.step(UnixMillis(8 * MINUTE), 8), Step::Wait(Some(UnixMillis(12 * MINUTE))));
-    assert_eq!(expect_fault(rollout.step(UnixMillis(12 * MINUTE), 8)).kind, FaultKind::NoAnswer);
+    assert_eq!(rollout.step(RunningTime(8 * MINUTE), 8), Step::Wait(Some(RunningTime(12 * MINUTE))));
+    assert_eq!(expect_fault(rollout.step(RunningTime(12 * MINUTE), 8)).kind, FaultKind::NoAnswer);
 }
 
 #[test]
 fn fully_disconnected_batch_blocks_the_next() {
     let mut rollout = released(2, 2);
-    (0..2).for_each(|number| rollout.update_presence(uid(number), false, None, UnixMillis(MINUTE)));
+    (0..2).for_each(|number| rollout.update_presence(uid(number), false, None, RunningTime(MINUTE)));
     for candidates in [8, 0] {
-        let fault = expect_fault(rollout.step(UnixMillis(100 * MINUTE), candidates));
+        let fault = expect_fault(rollout.step(RunningTime(100 * MINUTE), candidates));
         assert_eq!((fault.kind, fault.agent), (FaultKind::Left, Some(uid(0))), "nor is it settled for all");
     }
-    assert_eq!(rollout.timed_out_disconnects(UnixMillis(100 * MINUTE)), [uid(0), uid(1)]);
-    rollout.update_presence(uid(1), true, None, UnixMillis(100 * MINUTE));
+    assert_eq!(rollout.timed_out_disconnects(RunningTime(100 * MINUTE)), [uid(0), uid(1)]);
+    rollout.update_presence(uid(1), true, None, RunningTime(100 * MINUTE));
     rollout.update_status(uid(1), ApplyStatus::Applied, None);
-    assert_eq!(rollout.step(UnixMillis(101 * MINUTE), 8), Step::Release(2));
+    assert_eq!(rollout.step(RunningTime(101 * MINUTE), 8), Step::Release(2));
     // What an earlier batch did says nothing about the last one.
     rollout.release(uid(2), &Grant { batch: 2, ..grant(101 * MINUTE) });
-    rollout.update_presence(uid(2), false, None, UnixMillis(102 * MINUTE));
-    assert_eq!(expect_fault(rollout.step(UnixMillis(200 * MINUTE), 8)).kind, FaultKind::Left);
-    assert!(rollout.ignore_failures(UnixMillis(200 * MINUTE)).is_empty());
+    rollout.update_presence(uid(2), false, None, RunningTime(102 * MINUTE));
+    assert_eq!(expect_fault(rollout.step(RunningTime(200 * MINUTE), 8)).kind, FaultKind::Left);
+    assert!(rollout.ignore_failures(RunningTime(200 * MINUTE)).is_empty());
     rollout.ignore_agent(uid(2));
-    assert_eq!(rollout.step(UnixMillis(200 * MINUTE), 8), Step::Release(2));
+    assert_eq!(rollout.step(RunningTime(200 * MINUTE), 8), Step::Release(2));
 }
 
 #[test]
@@ -147,17 +147,17 @@ fn absence_timeout_is_configurable() {
     for (absence, minutes) in [(Some(Duration::from_secs(60)), 2), (Some(Duration::from_secs(3600)), 61)] {
         let mut rollout = Rollout::new(1, absence);
         rollout.release(uid(0), &grant(0));
-        rollout.update_presence(uid(0), false, None, UnixMillis(MINUTE));
+        rollout.update_presence(uid(0), false, None, RunningTime(MINUTE));
         assert_eq!(
-            rollout.step(UnixMillis(minutes * MINUTE - 1), 8),
-            Step::Wait(Some(UnixMillis(minutes * MINUTE)))
+            rollout.step(RunningTime(minutes * MINUTE - 1), 8),
+            Step::Wait(Some(RunningTime(minutes * MINUTE)))
         );
-        assert_eq!(expect_fault(rollout.step(UnixMillis(minutes * MINUTE), 8)).kind, FaultKind::Left);
+        assert_eq!(expect_fault(rollout.step(RunningTime(minutes * MINUTE), 8)).kind, FaultKind::Left);
     }
     let mut rollout = Rollout::new(1, None);
     rollout.release(uid(0), &grant(0));
-    rollout.update_presence(uid(0), false, None, UnixMillis(MINUTE));
-    assert_eq!(rollout.step(UnixMillis(1000 * MINUTE), 8), Step::Wait(None), "without end");
+    rollout.update_presence(uid(0), false, None, RunningTime(MINUTE));
+    assert_eq!(rollout.step(RunningTime(1000 * MINUTE), 8), Step::Wait(None), "without end");
 }
 
 #[test]
@@ -165,10 +165,10 @@ fn resume_ignores_existing_faults_but_not_new_ones() {
     let mut rollout = released(2, 2);
     rollout.update_status(uid(0), ApplyStatus::Failed, None);
     rollout.update_status(uid(1), ApplyStatus::Applied, None);
-    assert_eq!(rollout.ignore_failures(UnixMillis(5)), [uid(0)]);
-    assert_eq!(rollout.step(UnixMillis(5), 8), Step::Release(2));
+    assert_eq!(rollout.ignore_failures(RunningTime(5)), [uid(0)]);
+    assert_eq!(rollout.step(RunningTime(5), 8), Step::Release(2));
     rollout.update_status(uid(1), ApplyStatus::Failed, None);
-    assert_eq!(expect_fault(rollout.step(UnixMillis(5), 8)).agent, Some(uid(1)));
+    assert_eq!(expect_fault(rollout.step(RunningTime(5), 8)).agent, Some(uid(1)));
 }
 
 #[derive(Debug, Clone)]
@@ -199,13 +199,13 @@ proptest! {
     /// At most one batch is in progress, and no agent is released while a fault is unresolved.
     #[test]
     fn at_most_one_batch_is_unsettled(size in 1..7u64, events in prop::collection::vec(any_event(), 0..120)) {
-        let (mut rollout, mut next, mut now) = (Rollout::new(size, Some(APPLY_TIMEOUT)), 0u64, UnixMillis(0));
+        let (mut rollout, mut next, mut now) = (Rollout::new(size, Some(APPLY_TIMEOUT)), 0u64, RunningTime(0));
         for event in events {
             match event {
                 Event::Report(number, apply_status, healthy) => rollout.update_status(uid(number), apply_status, healthy),
                 Event::Resume => drop(rollout.ignore_failures(now)),
                 Event::Presence(number, connected) => rollout.update_presence(uid(number), connected, None, now),
-                Event::Seconds(seconds) => now = UnixMillis(now.0 + i64::from(seconds) * 1000),
+                Event::Seconds(seconds) => now = RunningTime(now.0 + i64::from(seconds) * 1000),
                 Event::Tick => {
                     let before = rollout.clone();
                     match rollout.step(now, 20 - next) {

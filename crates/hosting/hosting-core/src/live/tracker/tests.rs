@@ -10,7 +10,7 @@ pub(crate) fn report(suffix: &str) -> ReplicaReport {
     ReplicaReport::new(ids, "h", ReplicaState::Running)
 }
 
-const NOW: UnixMillis = UnixMillis(5_000);
+const NOW: RunningTime = RunningTime(5_000);
 
 fn id(suffix: &str) -> ReplicaId {
     report(suffix).replica_id
@@ -149,13 +149,13 @@ fn replica_is_drained_once_routing_is_applied() {
     }
     let mut tracker = tracker_with_sent_state(&[], &["a"]);
     assert!(
-        tracker.record_applied(&applied(), NOW) && !tracker.record_applied(&applied(), UnixMillis(6_000))
+        tracker.record_applied(&applied(), NOW) && !tracker.record_applied(&applied(), RunningTime(6_000))
     );
-    assert!(tracker.update_departing(departing(&[], &["a", "b"]), UnixMillis(7_000)));
-    assert_eq!(tracker.drained, Drained::from([(id("a"), NOW), (id("b"), UnixMillis(7_000))]));
+    assert!(tracker.update_departing(departing(&[], &["a", "b"]), RunningTime(7_000)));
+    assert_eq!(tracker.drained, Drained::from([(id("a"), NOW), (id("b"), RunningTime(7_000))]));
     tracker.record_sent(SentState::of(&DesiredState::empty("e", 4), departing(&["a"], &["b"])));
-    tracker.record_applied(&StateApplied { generation: 4, ..applied() }, UnixMillis(8_000));
-    assert_eq!(tracker.drained, Drained::from([(id("b"), UnixMillis(7_000))]));
+    tracker.record_applied(&StateApplied { generation: 4, ..applied() }, RunningTime(8_000));
+    assert_eq!(tracker.drained, Drained::from([(id("b"), RunningTime(7_000))]));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hosting_model::hosting::Task;
 use hosting_model::wal::{Mark, Period, Piece, Stop};
-use model::{UnixMillis, WallTime};
+use model::{RunningTime, WallTime};
 use scheduler::storage::continuous::{Flow, LogStatus};
 use serde::{Deserialize, Serialize};
 
@@ -28,11 +28,11 @@ pub(crate) struct Log {
     pub(crate) bytes: u64,
     pub(crate) period: Option<Period>,
     /// When the server asked for the restore point that ends the period.
-    pub(crate) saved_at: UnixMillis,
+    pub(crate) saved_at: RunningTime,
     /// The SHA-256 of its last bytes. A copy of the database that went another way has other bytes there.
     pub(crate) tail: Option<String>,
     /// The next restore point, and when it was asked for. It is stored before its pieces, so a retry writes the same ones.
-    pub(crate) pending: Option<(Mark, UnixMillis)>,
+    pub(crate) pending: Option<(Mark, RunningTime)>,
     /// Why the last round failed.
     pub(crate) error: Option<String>,
     pub(crate) end: Option<End>,
@@ -64,7 +64,7 @@ pub(crate) struct Replay {
 
 impl Log {
     /// Takes over the last line of the command that wrote the base.
-    pub(crate) fn begin(&mut self, line: Option<String>, now: UnixMillis) -> Result<(), String> {
+    pub(crate) fn begin(&mut self, line: Option<String>, now: RunningTime) -> Result<(), String> {
         let mark: Mark = line
             .and_then(|it| serde_json::from_str(&it).ok())
             .ok_or("the base does not say where it ends")?;
@@ -106,7 +106,7 @@ pub(super) fn is_open(backup: &BackupRecord) -> bool {
 }
 
 /// Whether the target may have more of a base's log than its record says.
-pub(super) fn is_inherited(base: &BackupRecord, lost_at: Option<UnixMillis>) -> bool {
+pub(super) fn is_inherited(base: &BackupRecord, lost_at: Option<RunningTime>) -> bool {
     base.lost_at != lost_at || base.log.as_ref().is_none_or(|it| it.origin.is_none())
 }
 
@@ -141,7 +141,7 @@ pub(super) fn has_base(backups: &[BackupRecord], target: Option<&str>) -> bool {
 }
 
 /// When a volume without an open log may take its next base. A new container, created at `since`, may have the fix.
-pub(super) fn next_attempt(backups: &[BackupRecord], since: UnixMillis) -> UnixMillis {
+pub(super) fn next_attempt(backups: &[BackupRecord], since: RunningTime) -> RunningTime {
     let attempts = || backups.iter().filter(|it| it.scheduled && it.started_at() >= since);
     let Some(last) = attempts().map(BackupRecord::started_at).max() else { return since };
     let is_setback = |it: &&BackupRecord| {
@@ -178,7 +178,7 @@ mod tests {
 
     fn log(origin: &Mark) -> Log {
         let mut log = Log::default();
-        log.begin(serde_json::to_string(origin).ok(), UnixMillis(origin.at.0)).unwrap();
+        log.begin(serde_json::to_string(origin).ok(), RunningTime(origin.at.0)).unwrap();
         log
     }
 
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_time_is_covered_only_once_its_last_piece_is_stored() {
         let mut log =
-            Log { pending: Some((mark(90, MAX_PIECE + 105), UnixMillis(89))), ..log(&mark(10, 100)) };
+            Log { pending: Some((mark(90, MAX_PIECE + 105), RunningTime(89))), ..log(&mark(10, 100)) };
         let mut steps = Vec::new();
         while let Some(piece) = log.next_piece() {
             log.add(piece);
@@ -221,7 +221,7 @@ mod tests {
         assert!(!has_base(&[base(BackupState::Succeeded, &overrun)], Some("")));
         assert!(!has_base(&[base(BackupState::Succeeded, &log(&mark(0, 0)))], Some("another")));
         let next = |count, since| {
-            next_attempt(&vec![base(BackupState::Succeeded, &overrun); count], UnixMillis(since)).0
+            next_attempt(&vec![base(BackupState::Succeeded, &overrun); count], RunningTime(since)).0
         };
         assert_eq!([next(0, 0), next(1, 0), next(20, 0), next(20, 5)], [0, 20_000, 3_600_000, 5]);
     }
@@ -236,7 +236,7 @@ mod tests {
             (Some(End::Replaced), 3601, "overdue", Health::Warning),
         ] {
             let bases = [base(BackupState::Succeeded, &Log { end, ..log(&mark(0, 0)) })];
-            let condition = status(bases.iter()).unwrap().condition("shop/data", UnixMillis(seconds * 1000));
+            let condition = status(bases.iter()).unwrap().condition("shop/data", RunningTime(seconds * 1000));
             assert_eq!((condition.reason, condition.health()), (reason, health));
             assert!(condition.message.ends_with("the writes since 1970-01-01T00:00:00Z."), "{condition:?}");
         }

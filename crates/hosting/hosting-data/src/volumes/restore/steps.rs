@@ -14,7 +14,7 @@ use hosting_model::hosting::{DeploymentState, ProjectSnapshot, Task, TaskKind, V
 use hosting_model::service::{VolumeSpec, bind};
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
-use model::UnixMillis;
+use model::RunningTime;
 use scheduler::Presence;
 use scheduler::data_steps::{is_isolated, isolated_replica};
 use scheduler::desired::engine_volume_name;
@@ -370,7 +370,7 @@ impl Transition<'_> {
     }
 
     fn wait_for(&self, service: &str) -> Next {
-        match clock::now().since(UnixMillis(self.restore.since)) < START_TIMEOUT {
+        match clock::now().since(RunningTime(self.restore.since)) < START_TIMEOUT {
             true => Next::Wait,
             false => Next::Fail(format!(
                 "{service} is not ready on its new volume after 15 minutes; see muster logs"

@@ -16,7 +16,7 @@ use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId};
 use hosting_model::states::{HostLogLevel, HostLogSource, HostState};
 use hosting_store::upgrades::Upgrade;
 use hosting_store::{HostChange, HostRemovalOutcome, RemovalGuard};
-use model::{LabelChange, Role, TokenHash, UnixMillis};
+use model::{LabelChange, Role, RunningTime, TokenHash};
 use scheduler::Presence;
 use scheduler::conditions::host::{HostFacts, conditions, problems};
 use server_base::clock;
@@ -295,7 +295,7 @@ pub(super) async fn revoke_token(
     }
 }
 
-async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Result<TokenJson, ApiError> {
+async fn token_json(context: &Context, token: JoinToken, now: RunningTime) -> Result<TokenJson, ApiError> {
     let state = token.state(clock::to_wall(now)).as_str().to_owned();
     let name = async |id: &host_proto::id::HostId| -> Result<String, ApiError> {
         let host = context.store.host(id.as_str()).await?;

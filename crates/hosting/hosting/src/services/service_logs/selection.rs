@@ -7,7 +7,7 @@ use host_proto::message::{LOG_ARCHIVE, LOG_ARCHIVE_PERIOD};
 use hosting_core::services::logs::{LogSelection, ReplicaNames};
 use hosting_model::hosting::{DeploymentId, ProjectSnapshot, Replica};
 use hosting_store::past_replicas::PastReplica;
-use model::UnixMillis;
+use model::RunningTime;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use server_base::http::request::Parameters;
@@ -97,7 +97,7 @@ fn existing(snapshot: &ProjectSnapshot, name: &str) -> Vec<PastReplica> {
         number: it.number,
         release_id: it.release_id.clone(),
         release_number: snapshot.release_of(it).map_or(0, |it| it.number),
-        ended_at: UnixMillis(i64::MAX),
+        ended_at: RunningTime(i64::MAX),
     };
     replicas.map(convert).collect()
 }
@@ -108,7 +108,7 @@ async fn deployed(
     snapshot: &ProjectSnapshot,
     name: &str,
     parameters: &Parameters,
-) -> Result<Option<(Option<ReleaseId>, UnixMillis)>, ApiError> {
+) -> Result<Option<(Option<ReleaseId>, RunningTime)>, ApiError> {
     let Some(id) = parameters.parse("deployment", "a deployment number", |text| text.parse::<i64>().ok())?
     else {
         return Ok(None);

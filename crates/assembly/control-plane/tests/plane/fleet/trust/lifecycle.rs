@@ -1,14 +1,14 @@
 //! Renewal and expiry on a virtual clock.
 
 use fleet_model::trust::{Action, Approval, Denied, Issued, Origin, Policy, Presented, TrustRecord};
-use model::{TokenHash, UnixMillis, WallTime};
+use model::{RunningTime, TokenHash, WallTime};
 
 use crate::fixture::uid;
 
 const ANONYMOUS: Presented = Presented::Shared(Origin::Anonymous);
 
-fn day(number: i64) -> UnixMillis {
-    UnixMillis(number * 86_400_000)
+fn day(number: i64) -> RunningTime {
+    RunningTime(number * 86_400_000)
 }
 
 fn date(number: i64) -> WallTime {

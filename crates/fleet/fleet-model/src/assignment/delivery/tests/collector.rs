@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use fastrand::Rng;
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 use crate::assignment::delivery::{Counts, Report, Role, Signal, Window};
 
@@ -276,6 +276,6 @@ impl Collector {
 }
 
 /// The server's clock at a second of the simulation.
-pub(super) const fn at(second: i64) -> UnixMillis {
-    UnixMillis((second + 10_000) * 1000)
+pub(super) const fn at(second: i64) -> RunningTime {
+    RunningTime((second + 10_000) * 1000)
 }

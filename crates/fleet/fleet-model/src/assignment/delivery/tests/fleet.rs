@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use opamp_proto::InstanceUid;
 
 use super::collector::{Collector, Flaw, Outage, Pipeline, Traffic, at};
@@ -64,7 +64,7 @@ fn uid(index: usize) -> InstanceUid {
     InstanceUid::try_from_slice(&[index as u8 + 1; 16]).unwrap()
 }
 
-fn scan(rollout: &mut Rollout, released: &[Collector], unchanged: &[Collector], now: UnixMillis) {
+fn scan(rollout: &mut Rollout, released: &[Collector], unchanged: &[Collector], now: RunningTime) {
     for (index, collector) in released.iter().enumerate() {
         rollout.measure(uid(index), true, collector.window.reading(), now);
     }

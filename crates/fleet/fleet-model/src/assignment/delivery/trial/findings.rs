@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 
 use super::super::shift::Shift;
 use super::super::{Baseline, Reading, Role, Signal, Witnesses, stream_key};
@@ -61,7 +61,7 @@ impl Run {
             self.shifts.found.clear();
         } else if update.is_compared && self.is_restarted && !is_over {
             let is_sound = |signal: Signal| {
-                self.signals[signal as usize].blocked_at == UnixMillis::default()
+                self.signals[signal as usize].blocked_at == RunningTime::default()
                     && self.suspicions.iter().all(|it| it.signal != signal)
             };
             self.shifts.advance(baseline, &self.reading, update, is_sound);

@@ -1,7 +1,7 @@
 //! Lets a waiting rollout rest until a released agent changes or a deadline passes. The machine notices every change to
 //! its own state, so the caller only has to pass on the agents that may have changed.
 
-use model::time::UnixMillis;
+use model::time::RunningTime;
 use opamp_proto::InstanceUid;
 
 use super::super::released::Released;
@@ -15,7 +15,7 @@ pub(super) enum Pace {
     /// Nothing has changed since every watched agent was observed.
     Scanned,
     /// It waits with this status until then, unless something changes.
-    Resting { until: Option<UnixMillis>, status: Status },
+    Resting { until: Option<RunningTime>, status: Status },
 }
 
 impl Rollout {
@@ -35,17 +35,17 @@ impl Rollout {
     }
 
     /// Whether it is enough to observe the agents that may have changed.
-    pub fn is_resting(&self, now: UnixMillis) -> bool {
+    pub fn is_resting(&self, now: RunningTime) -> bool {
         self.resting_status(now).is_some()
     }
 
-    pub(super) fn resting_status(&self, now: UnixMillis) -> Option<Status> {
+    pub(super) fn resting_status(&self, now: RunningTime) -> Option<Status> {
         let Pace::Resting { until, status } = self.pace else { return None };
         until.is_none_or(|until| now < until).then_some(status)
     }
 
     /// Whether there is no failure to record and no step to take. Visits no agent while the rollout rests.
-    pub fn waits(&mut self, now: UnixMillis) -> bool {
+    pub fn waits(&mut self, now: RunningTime) -> bool {
         if let Some(status) = self.resting_status(now) {
             debug_assert!(self.would_wait_with(status, now), "a resting rollout missed a deadline");
             return true;
@@ -60,7 +60,7 @@ impl Rollout {
         waits
     }
 
-    fn rest(&self, now: UnixMillis) -> Pace {
+    fn rest(&self, now: RunningTime) -> Pace {
         let status = self.status(now);
         let soak = if let Some(Phase::Soaking(until)) = status.phase { Some(until) } else { None };
         let verdicts = self.released.values().map(|agent| agent.verdict_due(self.gates(), now));
@@ -70,7 +70,7 @@ impl Rollout {
     }
 
     /// The oracle of debug builds: whether a full evaluation agrees with the rest.
-    fn would_wait_with(&self, status: Status, now: UnixMillis) -> bool {
+    fn would_wait_with(&self, status: Status, now: RunningTime) -> bool {
         let mut awake = Self { pace: Pace::Changed, ..self.clone() };
         awake.waits(now) && awake.status(now) == status && awake.released == self.released
     }
