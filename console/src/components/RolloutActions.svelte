@@ -27,14 +27,12 @@
     assignment: Assignment;
     etag: string | null;
     revisions: RevisionChoice[];
-    /** The revision to roll back to, if there is one. */
-    former: number | null;
     /** A revision to ask about at once, as a link to this page may say. */
     roll?: number | null;
     /** Something was done: the page is to be read anew. */
     ondone: () => void;
   }
-  const { assignment, etag, revisions, former, roll = null, ondone }: Props = $props();
+  const { assignment, etag, revisions, roll = null, ondone }: Props = $props();
   type Question = 'accept' | 'approve' | 'pause' | 'resume' | 'retry' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
   let asking = $state<Question | null>(null);
   let to = $state(0);
@@ -51,6 +49,7 @@
 
   const role = $derived(session.whyNot('operator'));
   const moving = $derived(assignment.state === 'rolling' || assignment.state === 'paused');
+  const former = $derived(assignment.rollback_revision);
   const p = $derived(assignment.progress);
   const others = $derived(revisions.filter((one) => one.number !== assignment.revision));
   const id = $derived(shellQuote(assignment.id));
@@ -120,7 +119,7 @@
     {#if ['paused', 'aborted', 'rolled back'].includes(assignment.state) && !awaitsAcceptance(assignment)}<button type="button" class="button" onclick={() => ask('retry')}>Retry</button>{/if}
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
-      {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>{assignment.state === 'rolled back' ? 'Dismiss and keep' : 'Roll back to'} {named(former)}</button>{/if}
+      {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>{assignment.state === 'rolled back' && former === assignment.settled_revision ? 'Dismiss and keep' : 'Roll back to'} {named(former)}</button>{/if}
       {#if assignment.state === 'done' || assignment.state === 'aborted'}{@render another()}{/if}
       <Menu>
         {#if ['paused', 'rolling back', 'rolled back'].includes(assignment.state)}{@render another()}{/if}

@@ -7,7 +7,7 @@ import { assignment } from '../testing/agents';
 import RolloutActions from './RolloutActions.svelte';
 
 const revision = (number: number) => ({ number, author: 'olga', message: `m${number}`, created_at: '2026-11-30T03:00:00.000Z', hash: '', files: [], assignments: 0 });
-const props = { assignment: assignment(), etag: '"4"', revisions: [3, 2, 1].map(revision), former: 2, ondone: () => {} };
+const props = { assignment: assignment(), etag: '"4"', revisions: [3, 2, 1].map(revision), ondone: () => {} };
 
 afterEach(() => {
   session.user = null;
@@ -27,6 +27,14 @@ test('rolling back names revision and reach, and goes all at once', async () => 
   getByText(/38 agents will receive revision 2, all at once/);
   await fireEvent.submit(getByRole('button', { name: 'Roll back 38 agents', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(roll).toHaveBeenCalledWith('7', 2, 100, undefined));
+});
+
+test('a rollback goes only to a revision that the assignment has rolled out', async () => {
+  session.user = { name: 'olga', role: 'operator' };
+  const { getByRole, queryByRole, rerender } = render(RolloutActions, { props: { ...props, assignment: assignment({ rollback_revision: 1 }) } });
+  getByRole('button', { name: 'Roll back to revision 1' });
+  await rerender({ ...props, assignment: assignment({ rollback_revision: null }) });
+  expect(queryByRole('button', { name: /^Roll back/ })).toBeNull();
 });
 
 test('a paused rollout resumes for those that wait, and says that faults are forgiven', async () => {

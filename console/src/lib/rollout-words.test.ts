@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { assignment } from '../testing/agents';
 import { condition } from '../testing/conditions';
-import { assignmentMark, assignmentSentence, assignmentsSentence, batchPlace, batchWords, formerOf, partsOf, pausedAt, pauseTitle, progressWords, selectorWords } from './rollout-words';
+import { assignmentMark, assignmentSentence, assignmentsSentence, batchPlace, batchWords, partsOf, pausedAt, pauseTitle, progressWords, selectorWords } from './rollout-words';
 
 const progress = (over = {}) => ({ ...assignment().progress, ...over });
 
@@ -40,14 +40,6 @@ test('an assignment that is done with failures does not look as if all were well
   expect(assignmentMark({ ...done, conditions: [condition({ health: 'healthy' })] })).toMatchObject({ word: 'done', tone: 'ok' });
   expect(assignmentsSentence([done, assignment({ conditions }), assignment({ state: 'paused', conditions })], 3)).toBe('3 assignments: 1 rolling, 1 paused, 2 with problems.');
   expect(assignmentsSentence([{ ...done, conditions: [] }], 1)).toBe('1 assignment, no rollouts in progress.');
-});
-
-test('a rollback goes only to a revision that the assignment has rolled out', () => {
-  const trail = [{ before: { settled_revision: 5 } }, { before: { settled_revision: 2 } }, { before: null }];
-  expect(formerOf({ revision: 5, settled_revision: 2 }, [])).toBe(2);
-  expect(formerOf({ revision: 5, settled_revision: 5 }, trail)).toBe(2);
-  expect(formerOf({ revision: 5, settled_revision: 5 }, [{ before: null }])).toBeNull();
-  expect(formerOf({ revision: 5, settled_revision: null }, [])).toBeNull();
 });
 
 test('a pause says since when, why, and which agent on which host', () => {

@@ -1,6 +1,5 @@
 // An assignment and its rollout in words and in parts: the sentence of its page, what is counted, what each action does.
 import type { Assignment } from './api';
-import type { AuditItem } from './audit';
 import { conditionMark, needsAttention } from './conditions';
 import { markOf, type Mark } from './states';
 import { count, number, oneLine } from './text';
@@ -46,13 +45,6 @@ export function assignmentMark(one: Assignment): Mark {
   if (one.state !== 'done' || !worst || worst.health === 'healthy') return markOf('assignment', one.state);
   const mark = conditionMark(worst);
   return { ...mark, word: `done, ${mark.word}` };
-}
-
-/** The revision to roll back to: the last earlier one that this assignment fully rolled out. `trail` is its audit history, newest first. */
-export function formerOf(one: Pick<Assignment, 'revision' | 'settled_revision'>, trail: Pick<AuditItem, 'before'>[]): number | null {
-  if (one.settled_revision !== one.revision) return one.settled_revision;
-  const settled = trail.map(({ before }) => (before as Partial<Assignment> | null)?.settled_revision);
-  return settled.find((revision) => typeof revision === 'number' && revision < one.revision) ?? null;
 }
 
 /** Whether it stopped for a change in the data that a person can accept. */

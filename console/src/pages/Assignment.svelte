@@ -23,7 +23,7 @@
   import { assignments, rollCommand } from '../lib/assignments';
   import { audit } from '../lib/audit';
   import { checklist } from '../lib/checklist.svelte';
-  import { assignmentMark, assignmentSentence, formerOf, pausedAt, pauseTitle, revisionLabel, selectorWords } from '../lib/rollout-words';
+  import { assignmentMark, assignmentSentence, pausedAt, pauseTitle, revisionLabel, selectorWords } from '../lib/rollout-words';
   import { agentHref, assignmentHref, configHref, router } from '../lib/router.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { strategyFacts } from '../lib/strategy';
@@ -35,11 +35,10 @@
   const roll = $derived(Number(new URLSearchParams(router.search).get('roll')) || null);
 
   async function read() {
-    const [one, agents, failed, trail, rolls] = await Promise.all([
+    const [one, agents, failed, trail] = await Promise.all([
       assignments.get(id), assignments.agents(id, state), assignments.agents(id, 'failed'), audit.list({ object: `assignment/${id}`, limit: '20' }).catch(() => null),
-      audit.list({ object: `assignment/${id}`, action: 'assignment.set-revision' }).catch(() => null),
     ]);
-    return { ...one, agents, failed, trail, rolls, revisions: await revisionsOf(one.value.config) };
+    return { ...one, agents, failed, trail, revisions: await revisionsOf(one.value.config) };
   }
   const watched = new Watched(read);
   $effect(() => watched.follow(['assignments', id], 'agents'));
@@ -52,14 +51,14 @@
   /** A title that ticks would be read out again and again. */
   const readAt = $derived(one ? Date.now() + api.skew : 0);
   const mark = $derived(one && assignmentMark(one));
-  const former = $derived(one && seen ? formerOf(one, seen.rolls?.items ?? []) : null);
+  const former = $derived(one?.rollback_revision ?? null);
   const facts = $derived<Fact[]>(one ? [
     { name: one.layer ? 'Layer' : kindOf(one.config), value: what },
     { name: 'Selector', value: selectorWords(one.selector), code: true },
     { name: 'Priority', value: one.priority },
     ...(one.rollout_strategy?.stages?.length ? [] : [{ name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` }]),
     ...(one.rollout_strategy ? strategyFacts(one.rollout_strategy) : []),
-    { name: 'Rollback target', value: former === null ? 'none: this assignment has rolled out no earlier revision' : revisionName(seen?.revisions ?? [], former) },
+    { name: 'Rollback target', value: former === null ? 'none: no earlier revision is known to have run' : revisionName(seen?.revisions ?? [], former) },
     { name: 'Created', value: made },
     { name: 'Updated', value: changed },
   ] : []);
@@ -90,7 +89,7 @@
     <p>It may have been deleted. <a href="/assignments">View assignments</a></p>
   {:else}
     <PageTitle title={one ? `Rollout of ${one.config} ${revisionLabel(one)}` : 'Rollout'} summary={one && assignmentSentence(one)} tone={mark?.tone} crumbs={[['/assignments', 'Assignments']]} facts={target}>
-      {#if one && seen}<RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {former} {roll} ondone={() => watched.soon()} />{/if}
+      {#if one && seen}<RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {roll} ondone={() => watched.soon()} />{/if}
     </PageTitle>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one && seen}

@@ -57,7 +57,7 @@ export function detail(over: Partial<AgentDetail> = {}): AgentDetail {
 /** An assignment that rolls, 12 of 38 done. */
 export function assignment(over: Partial<Assignment> = {}): Assignment {
   return {
-    id: '7', config: 'web', selector: 'env=prod', priority: 0, state: 'rolling', revision: 3, settled_revision: 2, batch_percent: 10, pause: null, conditions: [],
+    id: '7', config: 'web', selector: 'env=prod', priority: 0, state: 'rolling', revision: 3, settled_revision: 2, rollback_revision: 2, batch_percent: 10, pause: null, conditions: [],
     progress: { matched: 41, eligible: 38, released: 16, applied: 12, applying: 3, failed: 1, waiting: 22, offline: 0, incapable: 2, outranked: 1 },
     created_by: 'olga', created_at: '2026-11-30T03:00:00.000Z', updated_at: '2026-11-30T03:14:00.000Z',
     kind: 'config', layer: false, version: null, unhealthy: 0, rollout_batch_percent: null, strategy: {}, rollout_strategy: {},

@@ -88,7 +88,7 @@ const PRUNE_DEPLOYMENTS: &str = "DELETE FROM deployment WHERE id IN (
             JOIN service_release l ON l.id = i.to_release WHERE d.state = 'done' GROUP BY l.id)
     LIMIT 500)";
 
-/// Keeps the revision before the assigned one, which is the default rollback target. Package versions are only removed
+/// Keeps each assignment's rollback target, and the revision before the assigned one. Package versions are only removed
 /// manually.
 const PRUNE_REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
     SELECT r.id FROM config_revision r JOIN config c ON c.id = r.config_id WHERE c.kind <> 'package'
@@ -96,6 +96,8 @@ const PRUNE_REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
     AND r.id NOT IN (
         SELECT p.id FROM assignment a JOIN config_revision u ON u.id IN (a.settled_revision, a.target_revision)
             JOIN config_revision p ON p.config_id = u.config_id AND p.number IN (u.number, u.number - 1)
+        UNION SELECT max(h.revision_id) FROM assignment_history h JOIN assignment a ON a.id = h.assignment_id
+            WHERE h.revision_id < coalesce(a.target_revision, a.settled_revision) GROUP BY a.id
         UNION SELECT revision_id FROM assignment_grant
         UNION SELECT coalesce(previous_revision, 0) FROM assignment_grant
         UNION SELECT revision_id FROM agent_override

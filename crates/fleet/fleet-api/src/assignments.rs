@@ -6,6 +6,7 @@ mod staged;
 use std::collections::BTreeMap;
 
 use api_base::status::Condition;
+use fleet_model::AssignmentState;
 use fleet_model::assignment::conditions::TOLERATED;
 use model::alert::Rule;
 use model::condition::Health;
@@ -68,6 +69,10 @@ pub struct Assignment {
     /// The revision for agents not released by a rollout; `null` until the first rollout completes.
     #[schema(required)]
     pub settled_revision: Option<u32>,
+    /// Where a rollback goes: the last earlier revision that its agents ran; `null` if none is on record.
+    #[serde(default)]
+    #[schema(required)]
+    pub rollback_revision: Option<u32>,
     /// Batch size, as a percentage of eligible agents (1 to 100).
     pub batch_percent: u32,
     /// Why the rollout is paused, or was aborted or rolled back.
@@ -128,6 +133,11 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// Whether a gate has rolled it back, or is doing so.
+    pub fn is_reverted(&self) -> bool {
+        matches!(self.state.parse(), Ok(AssignmentState::RollingBack | AssignmentState::RolledBack))
+    }
+
     /// The condition that makes a command or a Git source fail that waits for the rollout.
     pub fn failure(&self) -> Option<&Condition> {
         self.conditions.iter().find(|condition| {

@@ -1,6 +1,8 @@
 //! Operator changes to assignments, overrides and labels. Each is persisted, then applied to the plan, then pushed to
 //! agents.
 
+mod history;
+
 use std::collections::HashSet;
 
 use fleet_model::assignment::recovery::{Answer, Recovery};
@@ -102,6 +104,7 @@ impl Configs {
         }
         self.require_secrets(&plan, revision).await?;
         let eligible = self.eligible(current.into(), revision).await?;
+        let ran = self.replaced_working_revision(server, current, revision).await?;
         let (is_immediate, now) = (strategy.is_immediate(percent), clock::now());
         // Agents that already have the revision from an earlier attempt stay part of the rollout.
         let retained = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !is_immediate);
@@ -157,6 +160,7 @@ impl Configs {
             settle: is_immediate || plan.withdrawn.contains(&id),
             grant,
             revoke,
+            ran,
             ..AssignmentChange::of(updated)
         };
         self.change_and_retry(server, &plan, change, &retried, audit).await

@@ -5,6 +5,7 @@ extern crate model;
 
 pub mod agent;
 pub mod assignment;
+pub mod attribute;
 pub mod condition;
 pub mod data_diff;
 pub mod failures;

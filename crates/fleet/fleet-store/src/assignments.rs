@@ -2,6 +2,7 @@
 
 mod baselines;
 mod grants;
+mod history;
 mod reasons;
 mod timeline;
 
@@ -15,12 +16,12 @@ pub use reasons::ReasonGroup;
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row};
-use store::value::{signed, unsigned};
 use store::writer::Durability;
 use store::{audit, outbox, value};
 pub use timeline::RolloutSample;
 
 use crate::Store;
+use crate::value::{signed, unsigned};
 
 /// An atomic change to an assignment. `assignment` is the new state, with the version that it is based on.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,6 +39,8 @@ pub struct AssignmentChange {
     pub failed: Vec<(InstanceUid, FaultKind)>,
     /// Whether the grants of the target are rolled back.
     pub revert: bool,
+    /// A revision that its agents have run, and that a rollback may therefore return to.
+    pub ran: Option<RevisionId>,
     /// Event to send to channels and webhooks.
     pub event: Option<Event>,
 }
@@ -53,6 +56,7 @@ impl AssignmentChange {
             revoke: Vec::new(),
             failed: Vec::new(),
             revert: false,
+            ran: None,
             event: None,
         }
     }
@@ -156,6 +160,7 @@ impl Store {
             let Some(changed) = update(db.conn, &change.assignment)? else { return Ok(None) };
             audit::record(db, &entry)?;
             grants::write(db.conn, &change, &changed)?;
+            history::write(db.conn, &change)?;
             if let Some(event) = &change.event {
                 outbox::enqueue_event(db, event, changed.updated_at)?;
             }

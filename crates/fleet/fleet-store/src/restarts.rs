@@ -7,11 +7,11 @@ use opamp_proto::wire::{ComponentHealth, Message};
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension};
-use store::value::{signed, unsigned};
 use store::writer::Durability;
 use store::{audit, value};
 
 use crate::Store;
+use crate::value::{signed, unsigned};
 
 /// Number of restarts whose outcomes are retained.
 const MAX_HISTORY: i64 = 100;

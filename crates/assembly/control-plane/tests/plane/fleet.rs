@@ -21,6 +21,7 @@ mod packages;
 mod persistence;
 mod polling;
 mod revisions;
+mod rollback;
 pub(crate) mod rollout_conditions;
 pub(crate) mod rollout_gates;
 mod rollout_status;

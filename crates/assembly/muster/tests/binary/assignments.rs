@@ -2,7 +2,7 @@
 //! actions are rejected before a plan.
 
 use crate::configs::{BASE_CONFIG, json, run, run_err, run_ok, start_with_demo_agent, write};
-use crate::process::Sandbox;
+use crate::process::{Sandbox, wait_until_some};
 
 #[test]
 fn waiting_commands_print_the_final_state() {
@@ -178,6 +178,8 @@ fn rollback_defaults_to_the_settled_revision_and_retry_keeps_the_batch_size() {
         run_ok(&sandbox, &["assignments", "create", "otel", "--all", "--revision=1", "--batch=100", "--yes"]);
     assert!(created.contains(" of 1 agents"), "{created}");
     assert!(run_err(&sandbox, &["assignments", "rollback", "1"], 1).contains("no earlier revision"));
+    let shown = || json(&sandbox, &["assignments", "show", "1"]);
+    wait_until_some(|| shown().to_string(), || (shown()["progress"]["applied"] == 1).then_some(()));
     assert_eq!(
         run(&sandbox, &["assignments", "set-revision", "1", "3", "--batch=10", "--yes", "--wait"]).0,
         5
@@ -185,6 +187,27 @@ fn rollback_defaults_to_the_settled_revision_and_retry_keeps_the_batch_size() {
     assert_eq!(run(&sandbox, &["assignments", "retry", "1", "--yes", "--wait"]).0, 5, "it still fails");
     assert!(run_ok(&sandbox, &["assignments", "show", "1"]).contains(" 10 % each"));
     assert_eq!(json(&sandbox, &["assignments", "rollback", "1", "--yes", "--wait"])["revision"], 1);
+    server.stop();
+}
+
+#[test]
+fn rollback_skips_a_rejected_revision_and_asks_when_no_earlier_one_ran() {
+    let sandbox = Sandbox::new();
+    let (server, _) = start_with_demo_agent(&sandbox);
+    let edits = [("debug", "unused"), ("debug", "debug"), ("debug", "nosuch"), ("grpc: null", "http: null")];
+    for (from, to) in edits {
+        write(&sandbox, "otel.yaml", &BASE_CONFIG.replace(from, to));
+        run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
+    }
+    run_ok(
+        &sandbox,
+        &["assignments", "create", "otel", "--all", "--revision=2", "--soak=0s", "--yes", "--wait"],
+    );
+    assert_eq!(run(&sandbox, &["assignments", "set-revision", "otel", "3", "--yes", "--wait"]).0, 5);
+    run_ok(&sandbox, &["assignments", "set-revision", "otel", "4", "--yes", "--wait"]);
+    assert_eq!(json(&sandbox, &["rollback", "otel", "--yes"])["revision"], 2);
+    let refusal = run_err(&sandbox, &["rollback", "otel", "--yes"], 1);
+    assert!(refusal.contains("muster assignments rollback 1 REVISION"), "{refusal}");
     server.stop();
 }
 

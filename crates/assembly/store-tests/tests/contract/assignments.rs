@@ -403,3 +403,27 @@ async fn retention_keeps_assigned_pinned_recent_and_rollback_revisions() {
     }
     assert_eq!(remaining(month, 200).await, [4, 5, 7, 8, 9, 10, 12]);
 }
+
+#[tokio::test]
+async fn the_rollback_target_outlives_retention_and_is_forgotten_by_going_back() {
+    let fixture = open().await;
+    let (store, config) = (&fixture.store, config(&fixture).await);
+    for number in 2..=5_u8 {
+        let base = RevisionBase { revision: None, versions: Expected::Any };
+        store.add_revision("web", base, revision(&[number], &format!("a: {number}")), entry()).await.unwrap();
+    }
+    let created = store.create_assignment(new_assignment(&config), entry()).await.unwrap();
+    let target = async || store.rollback_revisions().await.unwrap().get(&created.id).copied();
+    for (number, expected) in [(1, None), (2, Some(1)), (3, Some(2)), (2, Some(1)), (5, Some(2))] {
+        let ran = Some(store.revision(config.id, number).await.unwrap().unwrap().0.id);
+        let current = store.assignments().await.unwrap().remove(0);
+        let change = AssignmentChange::of(Assignment { settled: ran, target: None, ..current });
+        store.change_assignment(AssignmentChange { ran, ..change }, entry()).await.unwrap().unwrap();
+        assert_eq!(target().await, expected, "at revision {number}");
+    }
+    let day = std::time::Duration::from_hours(24);
+    let retention = store::Retention { revisions: Some(day), ..Default::default() };
+    store.prune_history(retention, NOW.after(day * 200)).await.unwrap();
+    assert!(store.revision(config.id, 1).await.unwrap().is_none());
+    assert_eq!(target().await, Some(2));
+}

@@ -42,6 +42,15 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
             include_str!("../fixtures/schema-53-additions.sql")
         ),
     ),
+    (
+        54,
+        concat!(
+            include_str!("../fixtures/schema-50.sql"),
+            include_str!("../fixtures/schema-50-indexes.sql"),
+            include_str!("../fixtures/schema-53-additions.sql"),
+            include_str!("../fixtures/schema-54-additions.sql")
+        ),
+    ),
 ];
 
 fn raw_connection(directory: &Path) -> Connection {
@@ -66,6 +75,35 @@ async fn every_released_schema_opens_with_its_rows() {
             store.setting("on_findings").await.unwrap().as_deref(),
             (*version < 53).then_some("report")
         );
+    }
+}
+
+#[tokio::test]
+async fn an_upgrade_takes_rollback_targets_only_from_finished_rollouts_in_the_audit_log() {
+    // Each entry has an action, a revision and the settled revision.
+    for (entries, expected) in [
+        (vec![], None),
+        (vec![("done", 1, 1), ("done", 2, 2), ("done", 3, 3)], Some(2)),
+        (vec![("done", 1, 1), ("set-revision", 2, 2), ("pause", 2, 2), ("done", 3, 2)], Some(1)),
+        (vec![("done", 1, 1), ("done", 2, 1)], Some(1)),
+        (vec![("done", 1, 1), ("done", 2, 2), ("set-revision", 1, 1), ("done", 1, 1)], Some(1)),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let conn = raw_connection(directory.path());
+        conn.execute_batch(RELEASED.iter().find(|(version, _)| *version == 53).unwrap().1).unwrap();
+        conn.execute_batch(
+            "INSERT INTO config_revision VALUES (2, 1, 2, 'admin', '', 1, x'02'), (3, 1, 3, 'admin', '', 1, x'03');
+             UPDATE assignment SET settled_revision = 3",
+        )
+        .unwrap();
+        for (action, revision, settled) in &entries {
+            let after = serde_json::json!({ "revision": revision, "settled_revision": settled });
+            let sql = "INSERT INTO audit VALUES (NULL, 1, 'user', 'admin', '', ?1, 'assignment/1', NULL, ?2)";
+            conn.execute(sql, (format!("assignment.{action}"), after.to_string())).unwrap();
+        }
+        drop(conn);
+        let targets = open(directory.path()).rollback_revisions().await.unwrap();
+        assert_eq!(targets.into_values().next(), expected, "{entries:?}");
     }
 }
 
@@ -111,7 +149,7 @@ async fn a_rollout_from_before_schema_17_keeps_its_grants_and_continues_without_
     drop(conn);
     let store = open(directory.path());
     let assignment = store.assignments().await.unwrap().remove(0);
-    assert!(assignment.rollout_strategy.soaks(assignment.rollout_percent).0.is_zero());
+    assert!(assignment.rollout_strategy.soaks(assignment.rollout_percent).first.is_zero());
     assert_eq!(assignment.strategy, Default::default());
     let grant = fleet_model::Grant::new(model::RevisionId(1), 1, true, RunningTime(5));
     assert_eq!(store.grants().await.unwrap()[0].2, grant);

@@ -212,7 +212,7 @@ pub(crate) struct AssignmentsSetRevision {
 pub(crate) struct AssignmentsRollback {
     #[command(flatten)]
     pub(crate) rollout: RolloutArgs,
-    /// Target revision [default: the last fully rolled out revision, or else the previous one]
+    /// Target revision [default: the last earlier revision that the assignment ran]
     pub(crate) revision: Option<u32>,
 }
 

@@ -119,17 +119,20 @@ impl TargetRevision {
         match self {
             Self::Number(number) => Ok(*number),
             Self::Current(_) => Ok(assignment.revision),
-            Self::Previous if assignment.revision <= 1 => {
-                let text =
-                    format!("assignment {} is at revision 1; there is no earlier revision", assignment.id);
-                Err(Failure::new(Kind::Conflict, text)
-                    .hint(format!("To remove it: muster assignments rm {}", assignment.id)))
-            }
-            Self::Previous => {
-                Ok(assignment.settled_revision.unwrap_or(u32::MAX).min(assignment.revision - 1))
-            }
+            Self::Previous => assignment.rollback_revision.ok_or_else(|| no_rollback_target(assignment)),
         }
     }
+}
+
+fn no_rollback_target(assignment: &Assignment) -> Failure {
+    let Assignment { id, revision, .. } = assignment;
+    if *revision <= 1 {
+        let text = format!("assignment {id} is at revision 1; there is no earlier revision");
+        return Failure::new(Kind::Conflict, text).hint(format!("To remove it: muster assignments rm {id}"));
+    }
+    let text =
+        format!("assignment {id} is at revision {revision}, and no earlier revision is known to have run");
+    Failure::new(Kind::Conflict, text).hint(format!("Choose one: muster assignments rollback {id} REVISION"))
 }
 
 pub(super) async fn set_revision(
@@ -141,15 +144,8 @@ pub(super) async fn set_revision(
     let limit = rollout::wait_timeout(&args.waiting)?;
     let assignment = ensure_changeable(find(&client, &args.id).await?.value)?;
     let versions = versions(&client, &assignment.config).await?;
-    let (from, mut revision) = (assignment.revision, target.resolve(&assignment)?);
-    if target == TargetRevision::Previous {
-        // Deleted versions leave gaps in a package's revisions.
-        revision = versions
-            .iter()
-            .map(|version| version.revision)
-            .find(|number| *number <= revision)
-            .unwrap_or(revision);
-    }
+    let from = assignment.revision;
+    let revision = target.resolve(&assignment)?;
     // The server rolls back in a single batch by default.
     let is_rollback = revision < from;
     let strategy = args.strategy.request();

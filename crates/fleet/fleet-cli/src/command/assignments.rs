@@ -199,10 +199,7 @@ fn detail_text(assignment: &Assignment) -> String {
     if let Some(pause) = &assignment.pause {
         lines.insert(
             6,
-            (
-                if assignment.state.ends_with(" back") { "reason" } else { "paused" },
-                rollout::pause_text(pause),
-            ),
+            (if assignment.is_reverted() { "reason" } else { "paused" }, rollout::pause_text(pause)),
         );
     }
     if let Some(stage) = rollout::stages::stage(assignment) {

@@ -368,7 +368,7 @@ pub fn sanitize_text(text: &str) -> String {
 
 /// Returns no attributes if decoding fails. The session validates descriptions before passing them on.
 fn attributes(description: &[u8]) -> Attributes {
-    AgentDescription::decode(description).map(Attributes::from).unwrap_or_default()
+    AgentDescription::decode(description).map(fleet_model::attribute::from_description).unwrap_or_default()
 }
 
 #[cfg(test)]

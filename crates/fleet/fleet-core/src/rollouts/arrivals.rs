@@ -81,7 +81,8 @@ impl Rollouts {
     ) -> Result<Option<AssignmentChange>, StoreError> {
         let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok(None) };
         if assignment.settled == Some(target) || self.is_proven(plan, assignment, rollout, now).await? {
-            return Ok(Some(finish(assignment, target, now)));
+            let ran = rollout.has_working_agent().then_some(target);
+            return Ok(Some(AssignmentChange { ran, ..finish(assignment, target, now) }));
         }
         let is_reconnecting = assignment.batches > 0
             && assignment.updated_at < self.started

@@ -124,6 +124,7 @@ pub(crate) struct AssignmentStats {
     matches: HashMap<AssignmentId, MatchCounts>,
     agents: HashMap<InstanceUid, AgentName>,
     statuses: HashMap<AssignmentId, Status>,
+    rollback_revisions: HashMap<AssignmentId, u32>,
     evidence: Evidence,
     base: server_base::Context,
 }
@@ -138,7 +139,8 @@ impl AssignmentStats {
         let assignments: Vec<_> = assignments.into_iter().collect();
         let counts = context.store.assignment_counts().await?;
         let statuses = server_base::lock(&context.configs.statuses).clone();
-        Self::load_with(context, plan, assignments, counts, statuses).await
+        let stats = Self::load_with(context, plan, assignments, counts, statuses).await?;
+        Ok(Self { rollback_revisions: context.store.rollback_revisions().await?, ..stats })
     }
 
     /// Loads only what the conditions of all assignments depend on.
@@ -165,6 +167,7 @@ impl AssignmentStats {
             agents: context.store.agent_names(stopped_by).await?,
             evidence: Evidence::load(context, plan, &counts, &statuses).await?,
             base: context.base.clone(),
+            rollback_revisions: HashMap::new(),
             counts,
             statuses,
         })
@@ -197,12 +200,13 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
         state: one.state.as_str().to_owned(),
         revision: loaded.map_or(0, |loaded| loaded.number),
         settled_revision: number(one.settled),
+        rollback_revision: stats.rollback_revisions.get(&one.id).copied(),
         batch_percent: one.batch_percent.into(),
         pause: one.pause.as_ref().map(|fault| Pause {
             kind: fault.kind.as_str().to_owned(),
             agent: fault.agent.map(|uid| uid.to_string()),
-            agent_name: stopped_by.and_then(|it| non_empty(&it.name)),
-            host: stopped_by.and_then(|it| non_empty(&it.host)),
+            agent_name: stopped_by.and_then(|agent| non_empty(&agent.name)),
+            host: stopped_by.and_then(|agent| non_empty(&agent.host)),
             text: plan.secrets.mask(&fault.text),
         }),
         progress: progress(one, counts, matches.get(&one.id).copied().unwrap_or_default()),

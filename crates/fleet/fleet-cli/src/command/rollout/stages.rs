@@ -87,7 +87,7 @@ pub(crate) fn warn_of_uncovered_gates(gates: &GateCoverage) {
 /// What the current stage waits for, or what a rollback did.
 pub(crate) fn stage(assignment: &Assignment) -> Option<String> {
     let stage = &assignment.stage;
-    if assignment.state.ends_with(" back") {
+    if assignment.is_reverted() {
         let reverted = pluralize(stage.reverted, "agent", "agents");
         let not_reverted = super::count_suffix(
             stage.not_reverted,

@@ -130,6 +130,7 @@ fn releases_one_agent_at_a_time_while_none_survives_the_soak() {
 
 mod full {
     #[test]
+    #[ignore = "runs in make test-full"]
     fn of_10_000_agents_under_churn_20_good_revisions_finish_and_20_bad_ones_stop() {
         super::good_revisions_finish_and_bad_ones_stop(10_000, 20);
     }

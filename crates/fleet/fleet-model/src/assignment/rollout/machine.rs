@@ -394,6 +394,14 @@ impl Rollout {
         left
     }
 
+    /// Whether an agent has applied the revision without losing its health. A rollout can finish without one, if it has no
+    /// agents or an operator has ignored every failure.
+    pub fn has_working_agent(&self) -> bool {
+        self.released
+            .values()
+            .any(|agent| agent.apply_status == ApplyStatus::Applied && !agent.has_lost_health())
+    }
+
     /// Whether an agent was released.
     pub fn has(&self, uid: InstanceUid) -> bool {
         self.released.contains_key(&uid)

@@ -128,7 +128,7 @@ impl Released {
         match self.apply_status {
             ApplyStatus::Held => None,
             ApplyStatus::Failed => Some(FaultKind::Failed),
-            ApplyStatus::Applied if self.was_healthy && self.healthy == Some(false) => {
+            ApplyStatus::Applied if self.has_lost_health() => {
                 self.recovers_by(now).is_none_or(|due| now >= due).then_some(FaultKind::HealthLost)
             }
             ApplyStatus::Applied if watched && self.component_recovers_by().is_some_and(|due| now >= due) => {
@@ -150,9 +150,13 @@ impl Released {
         }
     }
 
+    pub(super) fn has_lost_health(&self) -> bool {
+        self.was_healthy && self.healthy == Some(false)
+    }
+
     /// Returns the recovery deadline, if the agent is unhealthy and has a grace period.
     pub(super) fn recovers_by(&self, now: RunningTime) -> Option<RunningTime> {
-        let may_be_restarting = self.assumed && self.was_healthy && self.healthy == Some(false);
+        let may_be_restarting = self.assumed && self.has_lost_health();
         may_be_restarting.then(|| self.unhealthy_since.unwrap_or(now).after(RESTART_GRACE))
     }
 

@@ -1,0 +1,41 @@
+//! The revisions that each assignment has run, from which a rollback takes its target. The IDs of a resource's
+//! revisions grow with their numbers.
+
+use std::collections::HashMap;
+
+use model::AssignmentId;
+use store::error::StoreError;
+use store::sql::Connection;
+
+use super::AssignmentChange;
+use crate::Store;
+
+impl Store {
+    /// For each assignment, the number of the last revision that it ran before its current one, if any is on record.
+    pub async fn rollback_revisions(&self) -> Result<HashMap<AssignmentId, u32>, StoreError> {
+        self.read(|reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT a.id, r.number FROM assignment a JOIN config_revision r ON r.id = (
+                     SELECT max(h.revision_id) FROM assignment_history h
+                     WHERE h.assignment_id = a.id AND h.revision_id < coalesce(a.target_revision, a.settled_revision))",
+            )?;
+            let rows = statement.query_map([], |row| Ok((AssignmentId(row.get(0)?), row.get::<_, u32>(1)?)))?;
+            Ok(rows.collect::<Result<_, _>>()?)
+        })
+        .await
+    }
+}
+
+pub(super) fn write(conn: &Connection, change: &AssignmentChange) -> Result<(), StoreError> {
+    let id = change.assignment.id;
+    if let Some(revision) = change.ran {
+        let sql = "INSERT INTO assignment_history (assignment_id, revision_id) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
+        conn.execute(sql, (id.0, revision.0))?;
+    }
+    // No later rollback may return to a revision that the assignment has gone back from.
+    if let Some(goal) = change.assignment.goal() {
+        let sql = "DELETE FROM assignment_history WHERE assignment_id = ?1 AND revision_id > ?2";
+        conn.execute(sql, (id.0, goal.0))?;
+    }
+    Ok(())
+}
