@@ -39,7 +39,7 @@ pub enum Method {
 
 /// One signal of a receiver that both configurations use.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Source {
+pub struct SharedInput {
     pub method: Method,
     /// Its ID in the old configuration and in the new.
     pub ids: [String; 2],
@@ -51,7 +51,7 @@ pub struct Source {
 pub struct Setup {
     /// The old configuration and the new.
     pub roots: [Arc<Node>; 2],
-    pub sources: Vec<Source>,
+    pub sources: Vec<SharedInput>,
     pub not_compared: BTreeSet<String>,
 }
 
@@ -149,7 +149,7 @@ impl Setup {
             let kind = ids[0].split('/').next().unwrap_or_default();
             streams[0].component = format!("{kind}/{TAP}-{}", self.sources.len());
         }
-        self.sources.push(Source { method, ids: ids.map(str::to_owned), streams });
+        self.sources.push(SharedInput { method, ids: ids.map(str::to_owned), streams });
     }
 
     pub fn keeps_exporter(&self, id: &str) -> bool {

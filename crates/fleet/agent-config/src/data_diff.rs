@@ -12,7 +12,7 @@ pub use effects::{Precision, volume_drop};
 pub use flatten::records;
 use fleet_model::assignment::delivery::Comparison;
 use fleet_model::data_diff::{
-    AttributeDiff, BeforeAfter, DataDiff, ExporterDiff, Record, RecordPair, SeverityDiff, Source,
+    AttributeDiff, BeforeAfter, DataDiff, ExporterDiff, Record, RecordPair, SeverityDiff, VolumeSource,
 };
 use pairing::Pair;
 
@@ -234,11 +234,11 @@ fn attribute_changes(pairs: &[Pair<'_>]) -> Vec<AttributeDiff> {
 }
 
 /// The largest sources of a sample by bytes, for each key that tells its records apart.
-pub fn volume(sample: &Telemetry) -> Vec<Source> {
+pub fn volume(sample: &Telemetry) -> Vec<VolumeSource> {
     sources(&records(sample))
 }
 
-fn sources(records: &[Record]) -> Vec<Source> {
+fn sources(records: &[Record]) -> Vec<VolumeSource> {
     let mut all = Vec::new();
     for (signal, own) in SIGNALS.into_iter().zip(["severity", "span", "metric"]) {
         for key in SOURCE_KEYS.into_iter().chain([own]) {
@@ -258,7 +258,7 @@ fn sources(records: &[Record]) -> Vec<Source> {
             }
             let mut totals = Vec::from_iter(totals);
             totals.sort_by_key(|(_, (_, bytes))| std::cmp::Reverse(*bytes));
-            all.extend(totals.into_iter().take(MAX_SOURCES).map(|(value, (records, bytes))| Source {
+            all.extend(totals.into_iter().take(MAX_SOURCES).map(|(value, (records, bytes))| VolumeSource {
                 signal: signal.to_owned(),
                 key: key.to_owned(),
                 value: value.to_owned(),

@@ -255,6 +255,9 @@ pub struct AgentConfig {
     /// Why it failed or cannot be configured.
     #[schema(required)]
     pub reason: Option<String>,
+    /// The layers that caused the failure, separated by commas; absent if the base may have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_layers: Option<String>,
 }
 
 /// An agent's reported remote configuration status.

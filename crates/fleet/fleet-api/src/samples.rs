@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::configs::NewFile;
-use crate::data_diff::{Record, Source};
+use crate::data_diff::{Record, VolumeSource};
 
 /// The largest OTLP JSON input of a preview, in bytes.
 pub const MAX_OTLP_BYTES: usize = 6 << 20;
@@ -78,7 +78,7 @@ pub struct SampleContent {
     pub sample: Sample,
     pub records: Vec<Record>,
     /// The sources that make up its volume.
-    pub volume: Vec<Source>,
+    pub volume: Vec<VolumeSource>,
 }
 
 /// Body of `PATCH /agents/{uid}/samples/{id}`.

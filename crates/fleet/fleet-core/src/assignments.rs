@@ -21,7 +21,7 @@ use store::{ActorKind, AuditEntry, Expected, StoreError};
 
 use super::preview::Proposal;
 use crate::configs::Configs;
-use crate::configs::error::ChangeError;
+use crate::configs::error::{ChangeError, Refusal};
 use crate::configs::live::live_agents;
 use crate::configs::offers::retry_package;
 use crate::opamp::Endpoint;
@@ -100,7 +100,7 @@ impl Configs {
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
         if current.state == AssignmentState::Clearing {
-            return Err(ChangeError::State("the assignment is being cleared; create a new one"));
+            return Err(ChangeError::State(Refusal::Clearing));
         }
         self.require_secrets(&plan, revision).await?;
         let eligible = self.eligible(current.into(), revision).await?;
@@ -202,7 +202,7 @@ impl Configs {
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
         if current.state != AssignmentState::Rolling {
-            return Err(ChangeError::State("only a rollout in progress can be paused"));
+            return Err(ChangeError::State(Refusal::NotRolling));
         }
         let pause = Some(Fault { kind: FaultKind::Operator, agent: None, text: reason });
         let updated =
@@ -222,7 +222,7 @@ impl Configs {
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
         if current.state != AssignmentState::Paused {
-            return Err(ChangeError::State("only a paused rollout can be resumed"));
+            return Err(ChangeError::State(Refusal::NotPaused));
         }
         let faulty_agents = self.faulty(server, &plan, current);
         let mut updated = Assignment {
@@ -254,7 +254,7 @@ impl Configs {
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
         if (current.state, current.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
-            return Err(ChangeError::State("the rollout is not awaiting approval"));
+            return Err(ChangeError::State(Refusal::NotAwaitingApproval));
         }
         let mut updated =
             Assignment { approval: ApprovalState::Approved, updated_at: clock::now(), ..current.clone() };
@@ -275,7 +275,7 @@ impl Configs {
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
         if !current.is_open() {
-            return Err(ChangeError::State("no rollout is in progress"));
+            return Err(ChangeError::State(Refusal::NoRollout));
         }
         let (state, updated_at) = (AssignmentState::Aborted, clock::now());
         // Keep the original fault, which is more informative than the abort.
@@ -301,9 +301,7 @@ impl Configs {
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
         if clear && matches!(current.slot, Slot::Opamp | Slot::Other) {
-            return Err(ChangeError::State(
-                "OpAMP cannot withdraw these connection settings; roll out other settings, or remove the assignment without clearing",
-            ));
+            return Err(ChangeError::State(Refusal::CannotWithdraw));
         }
         if clear {
             let (state, updated_at) = (AssignmentState::Clearing, clock::now());
@@ -321,9 +319,7 @@ impl Configs {
             return Ok(());
         }
         if is_merged_layer(&plan, current) {
-            return Err(ChangeError::State(
-                "agents cannot keep a layer without its assignment; remove it with --clear, which takes it off them",
-            ));
+            return Err(ChangeError::State(Refusal::LayerInUse));
         }
         self.store.delete_assignment(id, audit.with(Some(audit_json(&plan, current)), None)).await?;
         let mut next = Plan::clone(&plan);

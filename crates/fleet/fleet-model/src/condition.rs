@@ -95,9 +95,9 @@ impl ConditionFilter {
     }
 
     pub fn matches(self, conditions: &[Condition]) -> bool {
-        conditions.iter().any(|it| match self {
-            Self::Any => it.health().needs_attention(),
-            Self::Type(rule) => it.rule == rule && it.health() > Health::Inactive,
+        conditions.iter().any(|condition| match self {
+            Self::Any => condition.health().needs_attention(),
+            Self::Type(rule) => condition.rule == rule && condition.health() > Health::Inactive,
         })
     }
 }
@@ -132,12 +132,12 @@ pub fn conditions(agent: &Agent) -> Vec<Condition> {
     agent.inhibit(&mut configured, healthy.as_ref());
     agent.inhibit(&mut healthy, delivering.as_ref());
     let reported = [healthy, delivering, configured, agent.in_sync(name)].into_iter().flatten();
-    let reported = reported.filter_map(|it| match agent.state {
-        ConnectionState::Connected => Some(it),
+    let reported = reported.filter_map(|condition| match agent.state {
+        ConnectionState::Connected => Some(condition),
         // An absent agent's reports are stale, but its absence has not ended a fault either.
-        _ => it.health().needs_attention().then(|| {
-            let message = format!("When last seen: {}", it.message);
-            Condition::unknown(it.rule, "not_connected", message)
+        _ => condition.health().needs_attention().then(|| {
+            let message = format!("When last seen: {}", condition.message);
+            Condition::unknown(condition.rule, "not_connected", message)
                 .since(agent.absent_since)
                 .next_step(agent.command("agents timeline"))
         }),
@@ -208,11 +208,13 @@ impl Agent {
         let not_running = |cause: &str| {
             Condition::unmet(rule, "not_running", format!("{name} is not running, because {cause}."))
         };
-        let blocked = configured.filter(|it| self.is_idle && (is_fault(it) || self.config.is_held()));
-        if let Some(blocked) = blocked {
-            let cause = blocked.message.strip_prefix(name).unwrap_or_default().trim_end_matches('.');
-            let (detail, next_step) = (blocked.detail.clone(), blocked.next_step.clone());
-            return Some(Condition { detail, next_step, ..not_running(&format!("it{cause}")) });
+        let is_blocked = configured.is_some_and(|condition| is_fault(condition) || self.config.is_held());
+        if self.is_idle
+            && is_blocked
+            && let Some(cause) = self.configured(&format!("{name} is not running, because it"))
+        {
+            let Condition { message, detail, next_step, .. } = cause;
+            return Some(Condition { detail, next_step, ..Condition::unmet(rule, "not_running", message) });
         }
         if let (Some(DeliveryState::Unready(names)), Some(true)) = (&self.findings.delivery, self.healthy) {
             let message =
@@ -275,14 +277,17 @@ impl Agent {
                 });
             }
             DeliveryState::Failing(all) => {
-                let is_dropping = all.iter().any(|it| it.cause != Cause::Stalled);
+                let is_dropping = all.iter().any(|failure| failure.cause != Cause::Stalled);
                 let causes = summarize(&Vec::from_iter(all.iter().map(Failure::to_string)), "; ");
                 let reason = if is_dropping { "dropping_data" } else { "not_delivering" };
                 Condition::unmet(rule, reason, format!("{name} is not delivering: {causes}."))
                     .detail(
-                        all.iter().map(|it| it.error.as_str()).find(|it| !it.is_empty()).unwrap_or_default(),
+                        all.iter()
+                            .map(|failure| failure.error.as_str())
+                            .find(|error| !error.is_empty())
+                            .unwrap_or_default(),
                     )
-                    .since(all.iter().map(|it| it.since).min())
+                    .since(all.iter().map(|failure| failure.since).min())
             }
             DeliveryState::Stale(since) => {
                 let cause = match self.healthy {
@@ -296,7 +301,7 @@ impl Agent {
         Some(condition.next_step(self.command("agents show")))
     }
 
-    /// Every message continues the agent's name with a verb, so that `healthy` can quote it.
+    /// Every message continues `name` with a verb, so that `healthy` can pass the start of its own sentence.
     fn configured(&self, name: &str) -> Option<Condition> {
         let (rule, config) = (Rule::AgentsNotConfigured, &self.config);
         let unmet = |reason, text: &str| Condition::unmet(rule, reason, format!("{name} {text}."));

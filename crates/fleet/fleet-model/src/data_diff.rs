@@ -29,8 +29,7 @@ pub struct Record {
 
 /// The records of one signal that come from one source.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = VolumeSource)]
-pub struct Source {
+pub struct VolumeSource {
     pub signal: String,
     /// What tells the sources apart: an attribute such as `service.name`, or `severity`, `span` or `metric`.
     pub key: String,
@@ -149,17 +148,28 @@ impl DataDiff {
 
 impl ExporterDiff {
     fn lines(&self) -> Vec<String> {
-        let arrow = |it: BeforeAfter| format!("{} -> {}", it.before, it.after);
+        let arrow = |count: BeforeAfter| format!("{} -> {}", count.before, count.after);
         let (records, bytes, noun) = (arrow(self.records), arrow(self.bytes), noun(&self.signal));
-        let series = self.series.map(|it| format!(", {} series", arrow(it))).unwrap_or_default();
+        let series = self.series.map(|count| format!(", {} series", arrow(count))).unwrap_or_default();
         let mut lines = vec![format!("{}: {records} {noun}, {bytes} bytes{series}", self.exporter)];
-        for it in self.severities.iter().filter(|it| self.severities.len() > 1 || it.severity != "none") {
-            lines.push(format!("  {:<5}  {}, {} bytes", it.severity, arrow(it.records), arrow(it.bytes)));
+        for level in
+            self.severities.iter().filter(|level| self.severities.len() > 1 || level.severity != "none")
+        {
+            lines.push(format!(
+                "  {:<5}  {}, {} bytes",
+                level.severity,
+                arrow(level.records),
+                arrow(level.bytes)
+            ));
         }
-        for it in &self.attributes {
-            let counts = [("+", it.added), ("-", it.removed), ("~", it.changed)];
+        for attribute in &self.attributes {
+            let counts = [("+", attribute.added), ("-", attribute.removed), ("~", attribute.changed)];
             let changes = counts.into_iter().filter(|(_, count)| *count > 0);
-            lines.extend(changes.map(|(sign, count)| format!("  {sign} {} {} in {count}", it.place, it.key)));
+            lines.extend(
+                changes.map(|(sign, count)| {
+                    format!("  {sign} {} {} in {count}", attribute.place, attribute.key)
+                }),
+            );
         }
         lines
     }

@@ -146,7 +146,7 @@ impl Review {
     /// The drop in volume of the open findings.
     pub fn volume_drop(&self) -> VolumeDrop {
         let mut drop = VolumeDrop::default();
-        for finding in self.open().filter(|it| it.change.is_fall()) {
+        for finding in self.open().filter(|finding| finding.change.is_fall()) {
             let percent = &mut drop.0[finding.signal as usize];
             *percent = (*percent).max(100u32.saturating_sub(finding.percent) as u8);
         }

@@ -13,7 +13,7 @@ use agent_config::secret::template::{Placeholder, Reference, Substitution, Templ
 use agent_config::{ConfigFile, ConfigFiles};
 use bytes::Bytes;
 use fleet_model::assignment::Desired;
-use fleet_model::states::VariableSource as Source;
+use fleet_model::states::VariableSource;
 use fleet_model::{Reason, ReasonKind};
 use model::{Attributes, Labels, RevisionId};
 use opamp_proto::hash::sha256;
@@ -168,16 +168,18 @@ impl Composition {
         variable: &Variable,
         labels: Option<&Labels>,
         attributes: &Attributes,
-    ) -> Option<(String, Source)> {
+    ) -> Option<(String, VariableSource)> {
         let key = &variable.key;
         let own = match variable.is_attribute {
-            true => attributes.text(key).map(|value| (value, Source::Attribute)),
+            true => attributes.text(key).map(|value| (value, VariableSource::Attribute)),
             false => match self.values.variables.get(key) {
-                Some(value) => Some((value.clone(), Source::File)),
-                None => labels.and_then(|all| all.get(key)).map(|value| (value.clone(), Source::Label)),
+                Some(value) => Some((value.clone(), VariableSource::File)),
+                None => {
+                    labels.and_then(|all| all.get(key)).map(|value| (value.clone(), VariableSource::Label))
+                }
             },
         };
-        own.or_else(|| Some((variable.default.clone()?, Source::Default)))
+        own.or_else(|| Some((variable.default.clone()?, VariableSource::Default)))
     }
 
     /// Finds an agent's values. The error says which is missing or unusable, and never contains a secret.

@@ -47,7 +47,7 @@ impl Store {
                 "INSERT INTO restart_agent (restart_id, uid, state, started_before) VALUES (?1, ?2, ?3, ?4)",
             )?;
             for (uid, state) in &agents {
-                let started = observe(conn, uid.as_bytes(), entry.at.0)?.started;
+                let started = observe(conn, uid.as_bytes(), entry.at)?.started;
                 insert.submit((id, uid.as_bytes(), state, signed(started)))?;
             }
             audit::record(db, &entry.with_object(format!("restart/{id}")))?;
@@ -66,7 +66,7 @@ impl Store {
             let (mut rows, mut settled, mut pending) = (statement.query((now.0, REQUESTED))?, Vec::new(), 0);
             while let Some(row) = rows.next_row()? {
                 let uid: [u8; 16] = row.get(1)?;
-                let observation = observe(&reader.conn, &uid, row.get(2)?)?;
+                let observation = observe(&reader.conn, &uid, RunningTime(row.get(2)?))?;
                 let observation = Observation {
                     started_before: unsigned(row.get(3)?),
                     overdue: row.get(4)?,
@@ -111,12 +111,12 @@ impl Store {
 }
 
 /// The last report of an agent, or of its replacement if it came back under a new instance_uid.
-fn observe(conn: &Connection, uid: &[u8; 16], since: i64) -> Result<Observation, StoreError> {
+fn observe(conn: &Connection, uid: &[u8; 16], since: RunningTime) -> Result<Observation, StoreError> {
     let mut statement = conn.prepare_cached(
         "SELECT r.health, a.connected_since > ?2 FROM agent o JOIN agent a ON a.uid = coalesce(o.replaced_by, o.uid)
          JOIN agent_report r ON r.agent_id = a.id WHERE o.uid = ?1",
     )?;
-    let found = statement.query_row((uid, since), |row| Ok((row.get(0)?, row.get(1)?))).optional()?;
+    let found = statement.query_row((uid, since.0), |row| Ok((row.get(0)?, row.get(1)?))).optional()?;
     let (health, reconnected): (Option<Vec<u8>>, bool) = found.unwrap_or_default();
     let health = health.and_then(|bytes| ComponentHealth::decode(&bytes[..]).ok());
     let (started, unhealthy) =

@@ -6,10 +6,10 @@
 //! supervisor waits until the old agent has released its ports.
 
 use std::fs::File;
-use std::io;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
+use std::{fmt, io};
 
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
@@ -26,8 +26,7 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An event from one process.
 pub(crate) enum Event {
-    /// `Err` describes a non-zero exit.
-    Exited(Result<(), String>),
+    Exited(Result<(), ExitError>),
     Report(Box<Report>),
     Checked(Result<(), String>),
     ReloadFailed(String),
@@ -69,7 +68,7 @@ impl Process {
         tokio::spawn(async move {
             let status = supervise(child, watchdog, requested).await;
             let _ = timeout(CLEANUP_TIMEOUT, output_closed).await;
-            let _ = events.send(Event::Exited(status.map_err(|error| error.to_string()).and_then(describe)));
+            let _ = events.send(Event::Exited(status.map_err(ExitError::Wait).and_then(exit_result)));
         });
         Ok(Self { signals, tail, pid })
     }
@@ -125,11 +124,30 @@ async fn supervise(
     status
 }
 
-fn describe(status: ExitStatus) -> Result<(), String> {
+/// How a process ended, other than with code 0.
+pub(crate) enum ExitError {
+    Code(i32),
+    Killed(Signal),
+    Unknown(ExitStatus),
+    Wait(io::Error),
+}
+
+impl fmt::Display for ExitError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Code(code) => write!(f, "exited with code {code}"),
+            Self::Killed(signal) => write!(f, "was killed by {signal}"),
+            Self::Unknown(status) => write!(f, "ended with {status}"),
+            Self::Wait(error) => write!(f, "{error}"),
+        }
+    }
+}
+
+fn exit_result(status: ExitStatus) -> Result<(), ExitError> {
     match (status.code(), status.signal().and_then(|number| Signal::try_from(number).ok())) {
         (Some(0), _) => Ok(()),
-        (Some(code), _) => Err(format!("exited with code {code}")),
-        (None, Some(signal)) => Err(format!("was killed by {signal}")),
-        (None, None) => Err(format!("ended with {status}")),
+        (Some(code), _) => Err(ExitError::Code(code)),
+        (None, Some(signal)) => Err(ExitError::Killed(signal)),
+        (None, None) => Err(ExitError::Unknown(status)),
     }
 }

@@ -7,11 +7,12 @@ use agent_config::records::Telemetry;
 use agent_config::replay::{Feed, Input, Replay, Replayed};
 use agent_config::sampling::wire::MAX_OUTPUT_BYTES;
 use model::document::tree::Node;
+use nix::sys::signal::Signal;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::sidecar::{Export, Listener, Program, Sidecar, exporter_type};
+use crate::sidecar::{Export, Listener, Program, Sidecar, SidecarError, exporter_type};
 
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 /// The least time between "ready" and SIGTERM, at first and after an attempt in which it came too early.
@@ -76,17 +77,22 @@ pub(crate) async fn run(program: &Program, replay: Replay<'_>) -> Result<Replaye
     for _ in 1..MAX_ATTEMPTS {
         match attempt(program, &replay, stop_delay).await {
             // A Collector handles the signal only a moment after it says that it is ready. Until then it dies unflushed.
-            Err(reason) if reason.ends_with("SIGTERM") && stop_delay < STOP_DELAYS[1] => {
+            Err(error) if error.killed_by == Some(Signal::SIGTERM) && stop_delay < STOP_DELAYS[1] => {
                 stop_delay = STOP_DELAYS[1];
             }
-            Err(reason) if reason.contains("address already in use") => {}
-            outcome => return outcome,
+            // Only the Collector's output shows that another process has taken one of its ports.
+            Err(error) if error.message.contains("address already in use") => {}
+            outcome => return outcome.map_err(|error| error.message),
         }
     }
-    attempt(program, &replay, stop_delay).await
+    attempt(program, &replay, stop_delay).await.map_err(|error| error.message)
 }
 
-async fn attempt(program: &Program, replay: &Replay<'_>, stop_delay: Duration) -> Result<Replayed, String> {
+async fn attempt(
+    program: &Program,
+    replay: &Replay<'_>,
+    stop_delay: Duration,
+) -> Result<Replayed, SidecarError> {
     let listener = Listener::bind(program.exporter_type)?;
     let mut exports = listener.subscribe();
     let ports =
@@ -102,7 +108,7 @@ async fn attempt(program: &Program, replay: &Replay<'_>, stop_delay: Duration) -
             })?;
         let refusals = tokio::select! {
             refusals = feed_all(replay, &ports, stop_delay) => refusals?,
-            reason = sidecar.failure() => return Err(reason),
+            reason = sidecar.failure() => return Err(SidecarError::from(reason)),
         };
         let errors = sidecar.errors.clone();
         sidecar.stop().await.map(|()| [refusals, errors.summary()].concat())

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::collector::CONFIG_FILE;
 use crate::collector::link::{Endpoint, token};
 use crate::component_errors::ComponentErrors;
-use crate::process::{Event, Process};
+use crate::process::{Event, ExitError, Process};
 
 /// Resident memory, without the pages of the binary.
 const MAX_MEMORY_MIB: u64 = 512;
@@ -42,6 +42,18 @@ pub(crate) struct Program {
 /// The name of the OTLP/HTTP exporter in a Collector, given a test for the components that it has.
 pub(crate) fn exporter_type(has: impl Fn(&str) -> bool) -> &'static str {
     if has("otlp_http") { "otlp_http" } else { "otlphttp" }
+}
+
+/// Why a sidecar did not finish its work.
+pub(crate) struct SidecarError {
+    pub(crate) message: String,
+    pub(crate) killed_by: Option<Signal>,
+}
+
+impl From<String> for SidecarError {
+    fn from(message: String) -> Self {
+        Self { message, killed_by: None }
+    }
 }
 
 /// Dropping it kills the process and deletes its configuration.
@@ -98,18 +110,20 @@ impl Sidecar {
 
     /// Returns only if the process ends or exceeds its memory. Safe to cancel.
     pub(crate) async fn failure(&mut self) -> String {
-        self.exit().await.err().unwrap_or_else(|| "the Collector exited early".to_owned())
+        self.exit().await.err().map_or_else(|| "the Collector exited early".to_owned(), |error| error.message)
     }
 
-    async fn exit(&mut self) -> Result<(), String> {
-        match self.next_event().await? {
-            Event::Exited(Err(reason)) => Err(format!("the Collector {reason}")),
-            _ => Ok(()),
-        }
+    async fn exit(&mut self) -> Result<(), SidecarError> {
+        let Event::Exited(Err(error)) = self.next_event().await? else { return Ok(()) };
+        let killed_by = match error {
+            ExitError::Killed(signal) => Some(signal),
+            _ => None,
+        };
+        Err(SidecarError { message: format!("the Collector {error}"), killed_by })
     }
 
     /// Shuts the Collector down, which flushes its processors.
-    pub(crate) async fn stop(mut self) -> Result<(), String> {
+    pub(crate) async fn stop(mut self) -> Result<(), SidecarError> {
         self.process.signal(Signal::SIGTERM);
         self.exit().await
     }

@@ -138,9 +138,7 @@ fn row(agent: &AgentSummary) -> Vec<String> {
 
 /// Formats an agent's assigned configuration and its state.
 fn config_text(config: &AgentConfig) -> String {
-    let blamed = config.reason.as_deref().filter(|_| config.state == "failed");
-    let layers = blamed.and_then(|reason| reason.strip_prefix("layer ")?.split_once(": "));
-    if let Some((layers, _)) = layers {
+    if let Some(layers) = &config.failed_layers {
         return format!("layer {} failed", sanitize(layers));
     }
     match (&config.config, config.revision) {
@@ -311,16 +309,17 @@ mod tests {
 
     #[test]
     fn a_failure_is_shown_against_the_layer_that_caused_it() {
-        let failed = |reason: &str| {
+        let failed = |layers: Option<&str>| {
             config_text(&AgentConfig {
                 state: "failed".to_owned(),
                 config: Some("base".to_owned()),
                 revision: Some(3),
-                reason: Some(reason.to_owned()),
+                reason: Some("layer 7: unknown type: x".to_owned()),
+                failed_layers: layers.map(str::to_owned),
                 ..AgentConfig::default()
             })
         };
-        assert_eq!(failed("layer shop: unknown type: x"), "layer shop failed");
-        assert_eq!(failed("unknown type: x"), "base 3 failed");
+        assert_eq!(failed(Some("shop")), "layer shop failed");
+        assert_eq!(failed(None), "base 3 failed");
     }
 }

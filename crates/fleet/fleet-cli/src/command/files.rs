@@ -15,18 +15,18 @@ const MAX_DEPTH: usize = 16;
 /// A configuration to be written.
 pub(super) struct LocalConfig {
     pub(super) name: String,
-    pub(super) source: Source,
+    pub(super) source: LocalFiles,
 }
 
 /// The local files of one configuration.
-pub(super) struct Source {
+pub(super) struct LocalFiles {
     files: Vec<NewFile>,
     /// Whether this is a single file that was passed directly. If so, its local name need not match its name on the
     /// server, whereas names in a directory are used as they are.
     is_single_file: bool,
 }
 
-impl Source {
+impl LocalFiles {
     /// Returns the files to send. A single file replaces the only stored file, regardless of their names;
     /// `name_override` renames it. The stored content type is kept unless `renamed_type` returns one.
     pub(super) fn into_request_files(
@@ -87,7 +87,7 @@ fn renamed_type(
 }
 
 /// Reads all paths as one configuration. A file keeps its name; files in a directory are named by their relative path.
-pub(super) fn read_all(paths: &[PathBuf]) -> Result<Source, Failure> {
+pub(super) fn read_all(paths: &[PathBuf]) -> Result<LocalFiles, Failure> {
     let is_single_file = matches!(paths, [path] if !path.is_dir());
     let mut files = Vec::new();
     for path in paths {
@@ -99,7 +99,7 @@ pub(super) fn read_all(paths: &[PathBuf]) -> Result<Source, Failure> {
             files.push(read_file(path, &base_name(path)?)?);
         }
     }
-    Ok(Source { files, is_single_file })
+    Ok(LocalFiles { files, is_single_file })
 }
 
 /// Reads the paths as separate configurations: one per file, and one per entry of each directory.
@@ -174,16 +174,16 @@ pub(super) fn read_file(path: &Path, name: &str) -> Result<NewFile, Failure> {
 mod tests {
     use super::*;
 
-    fn names(source: &Source) -> Vec<&str> {
+    fn names(source: &LocalFiles) -> Vec<&str> {
         source.files.iter().map(|file| file.name.as_str()).collect()
     }
 
-    fn source(names: &[&str], is_single_file: bool) -> Source {
+    fn source(names: &[&str], is_single_file: bool) -> LocalFiles {
         let file = |name: &&str| NewFile { name: (*name).to_owned(), ..NewFile::default() };
-        Source { files: names.iter().map(file).collect(), is_single_file }
+        LocalFiles { files: names.iter().map(file).collect(), is_single_file }
     }
 
-    fn request_file_names(source: Source, before: &[&str], name_override: Option<&str>) -> Vec<String> {
+    fn request_file_names(source: LocalFiles, before: &[&str], name_override: Option<&str>) -> Vec<String> {
         let old = |name: &&str| File { name: (*name).to_owned(), ..File::default() };
         let before: Vec<_> = before.iter().map(old).collect();
         source.into_request_files(&before, name_override).unwrap().into_iter().map(|file| file.name).collect()

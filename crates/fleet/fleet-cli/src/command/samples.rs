@@ -6,7 +6,7 @@ use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output::{self, sanitize};
 use fleet_api::Client;
-use fleet_api::data_diff::{Record, Source};
+use fleet_api::data_diff::{Record, VolumeSource};
 use fleet_api::samples::{Sample, SampleContent, SampleRequest};
 use fleet_model::data_diff::noun;
 
@@ -151,8 +151,9 @@ fn describe(SampleContent { sample, records, volume }: &SampleContent, show: usi
         let attributes = Vec::from_iter(attributes.map(|(key, value)| format!("{key}={value}"))).join(" ");
         vec![sanitize(&it.severity), cell(&it.body), cell(&attributes)]
     };
-    let source =
-        |it: &Source| vec![cell(&it.key), cell(&it.value), it.records.to_string(), output::bytes(it.bytes)];
+    let source = |it: &VolumeSource| {
+        vec![cell(&it.key), cell(&it.value), it.records.to_string(), output::bytes(it.bytes)]
+    };
     let mut parts = vec![
         title,
         output::table(&["severity", "body", "attributes"], records.iter().take(show).map(record)),

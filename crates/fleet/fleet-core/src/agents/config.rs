@@ -6,7 +6,7 @@ use agent_config::scrub;
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
 use fleet_api::agents::{AgentConfig, Drift, Offered};
-use fleet_model::{ConfigPlacement, ConfigState};
+use fleet_model::{ConfigPlacement, ConfigState, ReasonKind};
 use fleet_store::{RevisionRow, StoredFile};
 use opamp_proto::InstanceUid;
 
@@ -30,7 +30,7 @@ pub(super) fn current(
 
 /// Converts a placement to its API representation.
 pub(super) fn to_api(plan: &Plan, uid: InstanceUid, placement: ConfigPlacement) -> AgentConfig {
-    let ConfigPlacement { state, assignment, revision, reason, .. } = placement;
+    let ConfigPlacement { state, assignment, revision, reason, cause, .. } = placement;
     let revision_info = revision.and_then(|id| plan.revision(id));
     AgentConfig {
         state: state.as_str().to_owned(),
@@ -40,6 +40,10 @@ pub(super) fn to_api(plan: &Plan, uid: InstanceUid, placement: ConfigPlacement) 
         pinned: state != ConfigState::Unmanaged && plan.pinned(uid).is_some(),
         reason: (!reason.is_empty())
             .then(|| if state == ConfigState::Failed { plan.secrets.mask(&reason) } else { reason }),
+        failed_layers: match cause {
+            ReasonKind::FailedLayers(names) => Some(names.into()),
+            _ => None,
+        },
     }
 }
 

@@ -268,6 +268,7 @@ impl ConfigTracker {
                 (state == ConfigState::Failed).then(|| stack.blamed_layers(plan)).flatten()
             {
                 reason.text = format!("layer {names}: {}", reason.text);
+                reason.cause = ReasonKind::FailedLayers(names.into());
             }
         }
         ConfigPlacement {
@@ -297,12 +298,16 @@ impl ConfigTracker {
             (_, Some(Withheld::Unsuitable(_))) if self.is_refused_base() => {
                 (ConfigState::Unmanaged, Reason::default())
             }
-            (_, Some(Withheld::Unsuitable(cause))) => (ConfigState::NotConfigurable, cause.into()),
+            (_, Some(Withheld::Unsuitable(cause))) => {
+                (ConfigState::NotConfigurable, cause.to_string().into())
+            }
             (_, Some(Withheld::Unneeded)) => {
                 (ConfigState::Unmanaged, "it runs nothing from this assignment".into())
             }
-            (_, Some(Withheld::Held(cause))) => (ConfigState::Offered, ReasonKind::Held.saying(cause)),
-            (ConfigState::Offered, Some(Withheld::Pending(cause))) => (state, cause.into()),
+            (_, Some(Withheld::Held(cause))) => {
+                (ConfigState::Offered, ReasonKind::Held.saying(cause.to_string()))
+            }
+            (ConfigState::Offered, Some(Withheld::Pending(cause))) => (state, cause.to_string().into()),
             _ => (state, self.reason(plan, state, session)),
         }
     }

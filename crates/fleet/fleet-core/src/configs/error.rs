@@ -1,5 +1,6 @@
 //! Why a change to a configuration or an assignment was refused.
 
+use agent_config::Problem;
 use model::AssignmentId;
 use server_base::http::problem::ApiError;
 use server_base::secrets::SealError;
@@ -17,13 +18,38 @@ pub enum ChangeError {
     Conflict,
     /// The operation is not valid in the assignment's current state.
     #[error("{0}")]
-    State(&'static str),
-    /// A secret is missing, unusable or still in use.
-    #[error("{0}")]
-    Secret(String),
+    State(Refusal),
+    #[error("secret {name:?} is used by {}; save and roll out a revision without it first", .users.join(", "))]
+    SecretInUse { name: String, users: Vec<String> },
+    /// A revision refers to a secret that is missing or unusable.
+    #[error("{config} revision {revision}: {}", describe(.problem))]
+    UnusableSecret { config: String, revision: u32, problem: Box<Problem> },
     /// A secret cannot be sealed.
     #[error(transparent)]
     Seal(#[from] SealError),
+}
+
+/// Why an assignment's state does not allow a change.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("the assignment is being cleared; create a new one")]
+    Clearing,
+    #[error("only a rollout in progress can be paused")]
+    NotRolling,
+    #[error("only a paused rollout can be resumed")]
+    NotPaused,
+    #[error("the rollout is not awaiting approval")]
+    NotAwaitingApproval,
+    #[error("no rollout is in progress")]
+    NoRollout,
+    #[error(
+        "OpAMP cannot withdraw these connection settings; roll out other settings, or remove the assignment without clearing"
+    )]
+    CannotWithdraw,
+    #[error(
+        "agents cannot keep a layer without its assignment; remove it with --clear, which takes it off them"
+    )]
+    LayerInUse,
 }
 
 impl From<ChangeError> for ApiError {
@@ -33,7 +59,15 @@ impl From<ChangeError> for ApiError {
             ChangeError::Unknown(_) => Self::not_found(error.to_string()),
             ChangeError::Conflict => Self::changed(error.to_string()),
             ChangeError::Seal(error) => Self::internal(&error),
-            ChangeError::State(_) | ChangeError::Secret(_) => Self::conflict(error.to_string()),
+            ChangeError::State(_) | ChangeError::SecretInUse { .. } | ChangeError::UnusableSecret { .. } => {
+                Self::conflict(error.to_string())
+            }
         }
     }
+}
+
+fn describe(problem: &Problem) -> String {
+    let Problem { file, line, column, message, .. } = problem;
+    let position = if *line == 0 { String::new() } else { format!(":{line}:{column}") };
+    format!("{file}{position}: {message}")
 }

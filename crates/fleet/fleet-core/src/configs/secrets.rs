@@ -72,10 +72,7 @@ impl Configs {
         let plan = self.plan();
         let Some((row, _)) = plan.secrets.get(name) else { return Ok(false) };
         if let Some(users) = self.secret_users().await?.remove(name) {
-            let users = Vec::from_iter(users).join(", ");
-            return Err(ChangeError::Secret(format!(
-                "secret {name:?} is used by {users}; save and roll out a revision without it first"
-            )));
+            return Err(ChangeError::SecretInUse { name: name.to_owned(), users: Vec::from_iter(users) });
         }
         let next = plan.with_secrets(plan.secrets.replacing(name, None), &self.store).await?;
         let entry = audit.with(Some(json!({ "version": row.version })), None);
@@ -142,7 +139,9 @@ fn used_secrets(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
 }
 
 fn unusable(config: &str, number: u32, problem: &Problem) -> ChangeError {
-    let Problem { file, line, column, message, .. } = problem;
-    let position = if *line == 0 { String::new() } else { format!(":{line}:{column}") };
-    ChangeError::Secret(format!("{config} revision {number}: {file}{position}: {message}"))
+    ChangeError::UnusableSecret {
+        config: config.to_owned(),
+        revision: number,
+        problem: Box::new(problem.clone()),
+    }
 }

@@ -19,6 +19,8 @@ pub enum ReasonKind {
     MissingVariable(Box<str>),
     MissingAttribute,
     UnusableSecret,
+    /// It could not apply these layers, whose names are joined by commas.
+    FailedLayers(Box<str>),
 }
 
 impl ReasonKind {
@@ -32,9 +34,11 @@ impl ReasonKind {
             "base" => Self::NoBase,
             "attribute" => Self::MissingAttribute,
             "secret" => Self::UnusableSecret,
-            _ => {
-                stored.strip_prefix("variable:").map_or(Self::Other, |key| Self::MissingVariable(key.into()))
-            }
+            _ => match stored.split_once(':') {
+                Some(("variable", key)) => Self::MissingVariable(key.into()),
+                Some(("layers", names)) => Self::FailedLayers(names.into()),
+                _ => Self::Other,
+            },
         }
     }
 
@@ -55,6 +59,7 @@ impl fmt::Display for ReasonKind {
             Self::MissingAttribute => "attribute",
             Self::UnusableSecret => "secret",
             Self::MissingVariable(key) => return write!(formatter, "variable:{key}"),
+            Self::FailedLayers(names) => return write!(formatter, "layers:{names}"),
         })
     }
 }

@@ -28,7 +28,7 @@ fn selector(labels: &Labels) -> String {
     let requirement = |(key, value): (&String, &String)| {
         Requirement::try_new(format!("{LABEL_PREFIX}{key}"), Predicate::Is(value.clone())).ok()
     };
-    let all = labels.iter().filter_map(requirement).take(MAX_REQUIREMENTS).map(|it| it.to_string());
+    let all = labels.iter().filter_map(requirement).take(MAX_REQUIREMENTS).map(|term| term.to_string());
     all.collect::<Vec<_>>().join(",")
 }
 
@@ -80,9 +80,12 @@ impl Groups {
     }
 
     pub fn add(&mut self, agent: &Agent) {
-        for condition in conditions(agent).into_iter().filter(|it| it.health() > Health::Inactive) {
+        for condition in
+            conditions(agent).into_iter().filter(|condition| condition.health() > Health::Inactive)
+        {
             let key = (condition.rule, agent.labels.clone());
-            let is_worst = self.found.get(&key).is_none_or(|it| it.condition.health() < condition.health());
+            let is_worst =
+                self.found.get(&key).is_none_or(|group| group.condition.health() < condition.health());
             if is_worst && self.admit(&key, is_fault(&condition)) {
                 let group = Group {
                     condition: condition.clone(),
@@ -93,7 +96,8 @@ impl Groups {
                 };
                 self.found.insert(key.clone(), group);
             }
-            let group = self.found.get_mut(&key).filter(|it| it.condition.health() == condition.health());
+            let group =
+                self.found.get_mut(&key).filter(|group| group.condition.health() == condition.health());
             let Some(group) = group else { continue };
             group.count += 1;
             group.since = group.since.into_iter().chain(condition.since).min();

@@ -40,7 +40,7 @@ impl Findings {
     /// Whether they can make a condition false or unknown.
     pub fn is_adverse(&self) -> bool {
         self.unapplied_since.is_some()
-            || self.delivery.as_ref().is_some_and(|it| *it != DeliveryState::Delivering)
+            || self.delivery.as_ref().is_some_and(|state| *state != DeliveryState::Delivering)
     }
 }
 
@@ -86,7 +86,7 @@ impl Monitor {
     /// Returns the findings to store, if they differ from the stored ones.
     pub fn observe(&mut self, reading: Reading, now: RunningTime) -> Option<Findings> {
         self.unapplied_since =
-            reading.is_unapplied.then(|| self.unapplied_since.map_or(now, |it| it.min(now)));
+            reading.is_unapplied.then(|| self.unapplied_since.map_or(now, |since| since.min(now)));
         let unapplied_since = self.unapplied_since.filter(|since| now.since(*since) >= APPLY_TIMEOUT);
         let findings = Findings { delivery: self.delivery(reading, now), unapplied_since };
         self.warm_connection.take_if(|_| findings.delivery.is_none());
@@ -102,23 +102,26 @@ impl Monitor {
             return Some(DeliveryState::Unmeasured);
         }
         let is_measured =
-            |it: &&DeliveryState| !matches!(it, DeliveryState::Unmeasured | DeliveryState::Unready(_));
+            |state: &&DeliveryState| !matches!(state, DeliveryState::Unmeasured | DeliveryState::Unready(_));
         let stored = self.stored.delivery.as_ref().filter(is_measured);
         let is_warming_up = reading.connected_for < WARM_UP;
         let is_warm = self.warm_connection == Some(reading.connected_since);
         // A Collector that fails at every start still exports its own metrics, without any traffic.
-        let delivery = reading.delivery.filter(|it| !(reading.is_unhealthy && matches!(it, Delivery::Idle)));
+        let delivery =
+            reading.delivery.filter(|delivery| !(reading.is_unhealthy && matches!(delivery, Delivery::Idle)));
         match (delivery, stored) {
             (Some(Delivery::Failing(mut failures)), _) => {
                 self.has_seen_failure = true;
                 if let Some(DeliveryState::Failing(known)) = stored {
                     for new in &mut failures {
                         let same =
-                            known.iter().find(|it| it.exporter == new.exporter && it.signal == new.signal);
-                        new.since = same.map_or(new.since, |it| it.since);
+                            known.iter().find(|old| old.exporter == new.exporter && old.signal == new.signal);
+                        new.since = same.map_or(new.since, |old| old.since);
                         // An error may name another port or count each time, which is not worth a write.
-                        let words = |it: &Failure| it.error.replace(|c: char| c.is_ascii_digit(), "");
-                        if let Some(same) = same.filter(|it| it.cause == new.cause && words(it) == words(new))
+                        let words =
+                            |failure: &Failure| failure.error.replace(|c: char| c.is_ascii_digit(), "");
+                        if let Some(same) =
+                            same.filter(|old| old.cause == new.cause && words(old) == words(new))
                         {
                             new.error.clone_from(&same.error);
                         }

@@ -211,14 +211,14 @@ fn is_stale(write: &AgentWrite, stored: &HotColumns, live: &LiveEpochs) -> bool 
         // The second condition holds however much the servers' clocks differ.
         Some(session) => {
             let is_free = !is_owner_live || stored.disconnected_at.is_some();
-            session.since.0 >= stored.connected_since
+            session.since >= stored.connected_since
                 || (is_free
                     && !matches!(
                         write.mark,
                         Some(PresenceChange::Disconnected(_) | PresenceChange::Departed(_))
                     ))
         }
-        None => !write.parts.is_empty() && write.last_seen.0 > stored.last_seen.0.max(stored.connected_since),
+        None => !write.parts.is_empty() && write.last_seen > stored.last_seen.max(stored.connected_since),
     };
     !(takes_over && live.contains(writer.0))
 }

@@ -18,9 +18,9 @@ pub(super) const MAX_ERROR: usize = 1024;
 pub(super) struct HotColumns {
     pub(super) epoch: SessionEpoch,
     pub(super) last_seen: RunningTime,
-    pub(super) connected_since: i64,
-    pub(super) silent_since: Option<i64>,
-    pub(super) disconnected_at: Option<i64>,
+    pub(super) connected_since: RunningTime,
+    pub(super) silent_since: Option<RunningTime>,
+    pub(super) disconnected_at: Option<RunningTime>,
     pub(super) departed: bool,
     pub(super) transport: i64,
     pub(super) peer_address: String,
@@ -58,7 +58,7 @@ impl HotColumns {
         Self {
             epoch,
             last_seen,
-            connected_since: last_seen.0,
+            connected_since: last_seen,
             silent_since: None,
             disconnected_at: None,
             departed: false,
@@ -90,17 +90,20 @@ impl HotColumns {
         if let Some(session) = session {
             self.transport = transport_number(session.transport);
             self.peer_address.clone_from(&session.peer_address);
-            self.connected_since = session.since.0;
+            self.connected_since = session.since;
             self.silent_since = None;
             self.disconnected_at = None;
             self.departed = false;
         }
         match mark {
             None => {}
-            Some(PresenceChange::Silent(at)) => self.silent_since = Some(at.0),
+            Some(PresenceChange::Silent(at)) => self.silent_since = Some(*at),
             Some(PresenceChange::Resumed) => self.silent_since = None,
-            Some(PresenceChange::Disconnected(at)) => self.disconnected_at = Some(at.0),
-            Some(PresenceChange::Departed(at)) => (self.disconnected_at, self.departed) = (Some(at.0), true),
+            Some(PresenceChange::Disconnected(at)) => self.disconnected_at = Some(*at),
+            Some(PresenceChange::Departed(at)) => {
+                self.disconnected_at = Some(*at);
+                self.departed = true;
+            }
         }
         if let Some(capabilities) = capabilities {
             self.capabilities = capabilities.bits();

@@ -176,7 +176,7 @@ impl Driver {
         let Some(run) = &mut self.run else { return };
         match event {
             Event::Exited(result) => {
-                let exit_reason = result.err().unwrap_or_else(|| "exited with code 0".to_owned());
+                let exit_reason = result.err().unwrap_or(crate::process::ExitError::Code(0));
                 tracing::info!("the agent {exit_reason}");
                 run.started = 0;
                 run.connection = None;

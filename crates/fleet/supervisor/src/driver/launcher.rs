@@ -182,7 +182,7 @@ impl Launcher {
 async fn wait_for_exit(events: &mut mpsc::UnboundedReceiver<Event>) -> Result<(), String> {
     while let Some(event) = events.recv().await {
         if let Event::Exited(result) = event {
-            return result;
+            return result.map_err(|error| error.to_string());
         }
     }
     Err("was lost".to_owned())
@@ -197,7 +197,7 @@ async fn identify(events: &mut mpsc::UnboundedReceiver<Event>) -> Result<Identit
                 Report::Components(components) => return Ok(Identity { description, components }),
                 _ => {}
             },
-            Some(Event::Exited(Err(reason))) => return Err(reason),
+            Some(Event::Exited(Err(error))) => return Err(error.to_string()),
             _ => return Err("exited with code 0".to_owned()),
         }
     }
