@@ -1,12 +1,10 @@
 //! Writes Compose files for people who have none: a service for a Dockerfile or an image, and an override file that
 //! adds a domain and databases to any project. Everything after this module treats them as ordinary files.
 
-mod database;
-
 use std::cell::RefCell;
 
-pub use database::Database;
 use hosting_model::ImageRef;
+use hosting_model::database::AppDatabase;
 use hosting_model::service::{domain, is_resource_name};
 use serde_json::{Value, json};
 
@@ -30,7 +28,7 @@ pub struct Settings {
     /// Its HTTP port.
     pub port: Option<u16>,
     pub domain: Option<String>,
-    pub databases: Vec<Database>,
+    pub databases: Vec<AppDatabase>,
     /// Where the backups of the databases go.
     pub backup_target: Option<String>,
 }
@@ -82,9 +80,12 @@ impl Lines {
 impl Settings {
     /// Adds a database by its name.
     pub fn add_database(&mut self, name: &str) -> Result<(), String> {
-        let found = Database::ALL.into_iter().find(|it| it.name() == name);
-        let unknown = || format!("unknown database \"{name:.40}\"; use postgres, mariadb or valkey");
-        self.databases.push(found.ok_or_else(unknown)?);
+        let Some(database) = AppDatabase::named(name) else {
+            let mut names: Vec<_> = AppDatabase::all().map(AppDatabase::name).collect();
+            let last = names.pop().unwrap_or_default();
+            return Err(format!("unknown database \"{name:.40}\"; use {} or {last}", names.join(", ")));
+        };
+        self.databases.push(database);
         self.databases.sort();
         self.databases.dedup();
         Ok(())
@@ -103,8 +104,16 @@ impl Settings {
                 "invalid name \"{name:.40}\"; use letters, digits, dots, underscores and hyphens"
             ));
         }
-        if self.databases.contains(&Database::Postgres) && self.databases.contains(&Database::MariaDb) {
-            return Err("postgres and mariadb both set DATABASE_URL; choose one".to_owned());
+        for first in &self.databases {
+            let variable = first.url_variable;
+            let rival = self.databases.iter().find(|other| *other > first && other.url_variable == variable);
+            if let Some(second) = rival {
+                return Err(format!(
+                    "{} and {} both set {variable}; choose one",
+                    first.name(),
+                    second.name()
+                ));
+            }
         }
         Ok(())
     }
@@ -138,7 +147,7 @@ impl Settings {
         }
         let services = services_of(input)?;
         let app = self.choose_service(&services)?;
-        let (defined, added): (Vec<Database>, Vec<Database>) =
+        let (defined, added): (Vec<AppDatabase>, Vec<AppDatabase>) =
             self.databases.iter().partition(|it| services.iter().any(|service| service.name == it.name()));
         let warnings = defined.iter().map(|it| {
             format!(
@@ -238,7 +247,7 @@ impl Settings {
         Ok(Some(own.chain([json!({ "name": new.to_string(), "port": new.port })]).collect()))
     }
 
-    fn write(&self, service: &str, mut lines: Lines, databases: &[Database], networks: &[&str]) -> String {
+    fn write(&self, service: &str, mut lines: Lines, databases: &[AppDatabase], networks: &[&str]) -> String {
         for database in databases {
             lines.environment.push(database.connection());
             lines.depends_on.push(format!("{}: {{condition: service_healthy}}", database.name()));
@@ -263,7 +272,7 @@ impl Settings {
         }
         if !databases.is_empty() {
             text.push_str("\nsecrets:\n");
-            let secret = |it: &Database| {
+            let secret = |it: &AppDatabase| {
                 format!("  {}-password: {{environment: {}}}\n", it.name(), it.password_variable())
             };
             text.extend(databases.iter().map(secret));
@@ -271,8 +280,9 @@ impl Settings {
         text
     }
 
-    fn database_service(&self, database: Database, networks: &[&str]) -> String {
-        let (name, keys) = (database.name(), database.keys());
+    fn database_service(&self, database: AppDatabase, networks: &[&str]) -> String {
+        let name = database.name();
+        let keys = database.service_keys;
         let networks = match networks {
             [] | ["default"] => String::new(),
             _ => format!("    networks: {}\n", quote(&json!(networks))),

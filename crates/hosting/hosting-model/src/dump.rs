@@ -1,11 +1,6 @@
 //! Makes dump and restore commands fail when any part of them does, and recognises a dump without content. The server
-//! does both, so they apply with a host agent of any version. The scripts in `dump/` dump, load and check the engines
-//! that Muster recognises.
+//! does both, so they apply with a host agent of any version.
 
-use crate::service::backup::Engine;
-
-/// The action of a [`script`] that loads a dump from standard input.
-pub const LOAD: &str = "is_loading=true; await 300; load";
 /// Words that begin a compound command, which `report_stages` cannot rewrite.
 const RESERVED_WORDS: [&str; 7] = ["!", "case", "for", "if", "until", "while", "{"];
 const UNCHECKED: &str = "echo 'a failure in this pipeline would go unnoticed, because /bin/sh has no pipefail option \
@@ -28,21 +23,7 @@ pub fn with_pipefail(command: &str) -> String {
     )
 }
 
-/// A script that sets `variables`, and runs `action` with the functions for an engine.
-pub fn script(engine: Engine, variables: &str, action: &str) -> String {
-    let functions = match engine {
-        Engine::Postgres => include_str!("dump/postgres.sh"),
-        Engine::MySql | Engine::MariaDb => include_str!("dump/mysql.sh"),
-        Engine::MongoDb => include_str!("dump/mongodb.sh"),
-        Engine::Redis | Engine::Valkey => include_str!("dump/redis.sh"),
-        Engine::ClickHouse => include_str!("dump/clickhouse.sh"),
-    };
-    let lines = include_str!("dump/common.sh").lines().chain(functions.lines());
-    let code: Vec<_> = lines.filter(|it| !it.trim_start().starts_with('#')).collect();
-    format!("{variables}{}\n{action}", code.join("\n"))
-}
-
-/// Whether a command was built by [`script`].
+/// Whether a command is one of Muster's own for a [`crate::database::Engine`].
 pub fn is_script(command: &str) -> bool {
     command.contains("\ninitialising() {\n")
 }
@@ -58,9 +39,12 @@ fn report_stages(command: &str) -> Option<String> {
     if !lists.has_pipe {
         return Some(command.to_owned());
     }
-    let mut first_words =
-        lists.pipelines.iter().flat_map(|it| &it.0).filter_map(|it| it.split_whitespace().next());
-    if lists.is_complex || first_words.any(|it| RESERVED_WORDS.contains(&it)) {
+    let mut first_words = lists
+        .pipelines
+        .iter()
+        .flat_map(|(stages, _)| stages)
+        .filter_map(|stage| stage.split_whitespace().next());
+    if lists.is_complex || first_words.any(|word| RESERVED_WORDS.contains(&word)) {
         return None;
     }
     let rewrite = |(stages, separator): &(Vec<&str>, &str)| {
@@ -69,7 +53,7 @@ fn report_stages(command: &str) -> Option<String> {
         }
         // A failed stage writes its status to descriptor 8, and the output leaves through descriptor 9.
         let stages: Vec<_> =
-            stages.iter().map(|it| format!("{{ ({it}\n) 8>&- 9>&- || echo $? >&8; }}")).collect();
+            stages.iter().map(|stage| format!("{{ ({stage}\n) 8>&- 9>&- || echo $? >&8; }}")).collect();
         format!(
             " {{ {{ muster_failed=$({{ {}; }} 8>&1 >&9); }} 9>&1; \
              (for status in $muster_failed; do exit \"$status\"; done); }}{separator}",
@@ -95,8 +79,8 @@ impl<'a> Lists<'a> {
         // The open quotes and parentheses.
         let mut open = Vec::new();
         let (bytes, mut start, mut index) = (command.as_bytes(), 0, 0);
-        while let Some(rest) = bytes.get(index..).filter(|it| !it.is_empty()) {
-            let previous = index.checked_sub(1).and_then(|it| bytes.get(it)).copied().unwrap_or(b' ');
+        while let Some(rest) = bytes.get(index..).filter(|rest| !rest.is_empty()) {
+            let previous = index.checked_sub(1).and_then(|before| bytes.get(before)).copied().unwrap_or(b' ');
             let mut length = 1;
             match (open.last(), rest) {
                 (Some(b'\''), [b'\'', ..]) | (Some(b'"'), [b'"', ..]) | (Some(b'('), [b')', ..]) => {
@@ -148,6 +132,6 @@ pub fn is_empty(dump: &[u8]) -> bool {
         [b'B', b'Z', b'h', ..] => dump.len() == 14,
         [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => dump.len() == 32,
         [0x04, 0x22, 0x4d, 0x18, ..] => dump.len() <= 15,
-        _ => dump.iter().all(|it| *it == 0 || it.is_ascii_whitespace()),
+        _ => dump.iter().all(|byte| *byte == 0 || byte.is_ascii_whitespace()),
     }
 }

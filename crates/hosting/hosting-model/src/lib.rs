@@ -3,13 +3,14 @@
 #[macro_use]
 extern crate model;
 
+pub mod database;
 pub mod dump;
 pub mod hosting;
 pub mod lineage;
 pub mod schedule;
 pub mod service;
 pub mod states;
-pub mod wal;
 
+pub use database::postgres::wal;
 pub use service::image::ImageRef;
 pub use service::{ContainerSpec, ServiceSpec};

@@ -1,12 +1,15 @@
 //! Dockerfiles, and the Compose files that are generated for them.
 
+use hosting_model::database::AppDatabase;
+
 use super::*;
-use crate::app::{Database, Generated, Settings, Workload};
+use crate::app::{Generated, Settings, Workload};
 use crate::dockerfile::Dockerfile;
 
 fn with_input<T>(texts: &[&str], callback: impl FnOnce(&Input<'_>) -> T) -> T {
     let files: Vec<_> = texts.iter().map(|text| SourceFile { name: "compose.yaml", text }).collect();
-    let env: BTreeMap<_, _> = Database::ALL.map(|it| (it.password_variable(), "pw".to_owned())).into();
+    let env: BTreeMap<_, _> =
+        AppDatabase::all().map(|it| (it.password_variable(), "pw".to_owned())).collect();
     callback(&Input { files: &files, env: &env, profiles: &[], project: Some("shop"), env_files: &env })
 }
 
@@ -23,7 +26,7 @@ fn override_of(settings: &Settings, text: &str) -> Result<Generated, String> {
 fn with_postgres() -> Settings {
     Settings {
         domain: Some("shop.test".to_owned()),
-        databases: vec![Database::Postgres],
+        databases: vec![AppDatabase::named("postgres").unwrap()],
         ..Settings::default()
     }
 }
@@ -76,9 +79,19 @@ fn a_port_is_published_only_without_a_domain_and_checked_only_without_a_healthch
 #[test]
 fn each_database_has_a_secret_a_check_a_volume_a_backup_and_a_connection_variable() {
     for (database, variable, url, directory) in [
-        (Database::Postgres, "DATABASE_URL", "postgresql://app:pw@postgres:5432/app", "/var/lib/postgresql"),
-        (Database::MariaDb, "DATABASE_URL", "mysql://app:pw@mariadb:3306/app", "/var/lib/mysql"),
-        (Database::Valkey, "REDIS_URL", "redis://default:pw@valkey:6379", "/data"),
+        (
+            AppDatabase::named("postgres").unwrap(),
+            "DATABASE_URL",
+            "postgresql://app:pw@postgres:5432/app",
+            "/var/lib/postgresql",
+        ),
+        (
+            AppDatabase::named("mariadb").unwrap(),
+            "DATABASE_URL",
+            "mysql://app:pw@mariadb:3306/app",
+            "/var/lib/mysql",
+        ),
+        (AppDatabase::named("valkey").unwrap(), "REDIS_URL", "redis://default:pw@valkey:6379", "/data"),
     ] {
         let settings = Settings {
             databases: vec![database],

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
+use hosting_model::database::AppDatabase;
 
 /// Flags that add a domain and databases to a project.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
@@ -14,7 +16,7 @@ pub(crate) struct AppFlags {
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: Option<u16>,
     /// Add a database with a daily backup and a connection variable (repeatable)
-    #[arg(long, value_name = "NAME", value_parser = ["postgres", "mariadb", "valkey", "none"])]
+    #[arg(long, value_name = "NAME", value_parser = database_names())]
     pub(crate) database: Vec<String>,
     /// Target of the databases' backups [default: server]
     #[arg(long, value_name = "NAME")]
@@ -35,4 +37,8 @@ pub struct InitArgs {
     pub(crate) image: Option<String>,
     #[command(flatten)]
     pub(crate) app: AppFlags,
+}
+
+fn database_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(AppDatabase::all().map(AppDatabase::name).chain(["none"]))
 }

@@ -1,6 +1,8 @@
-//! `x-muster.backup`: a service's own backup schedule, and the database engines that Muster can dump.
+//! `x-muster.backup`: a service's own backup schedule.
 
 use serde::{Deserialize, Serialize};
+
+pub use crate::database::Engine;
 
 /// Maximum length of a dump, restore or check command, in bytes.
 pub const MAX_COMMAND_BYTES: usize = 8192;
@@ -83,42 +85,6 @@ stored_states! {
         Dump = "dump",
         Stop = "stop",
         Live = "live",
-    }
-
-    /// A database server that Muster can dump with its own tools.
-    pub enum Engine {
-        Postgres = "postgres",
-        MySql = "mysql",
-        MariaDb = "mariadb",
-        MongoDb = "mongodb",
-        Redis = "redis",
-        Valkey = "valkey",
-        ClickHouse = "clickhouse",
-    }
-}
-
-impl Engine {
-    /// The product's name.
-    pub const fn title(self) -> &'static str {
-        match self {
-            Self::Postgres => "PostgreSQL",
-            Self::MySql => "MySQL",
-            Self::MariaDb => "MariaDB",
-            Self::MongoDb => "MongoDB",
-            Self::Redis => "Redis",
-            Self::Valkey => "Valkey",
-            Self::ClickHouse => "ClickHouse",
-        }
-    }
-
-    /// Whether its dump is an archive of a volume, which is unpacked and not loaded.
-    pub const fn dumps_archive(self) -> bool {
-        matches!(self, Self::Redis | Self::Valkey | Self::ClickHouse)
-    }
-
-    /// A command that loads a dump from standard input.
-    pub fn load_command(self) -> Option<String> {
-        (!self.dumps_archive()).then(|| crate::dump::script(self, "", crate::dump::LOAD))
     }
 }
 

@@ -1,15 +1,15 @@
 //! Which services can have `backup: continuous`, and what the state of their log means.
 
+use std::fmt;
 use std::time::Duration;
 
+use hosting_model::database::{Database, Engine};
 use hosting_model::hosting::ProjectSnapshot;
-use hosting_model::service::backup::Engine;
 use hosting_model::wal::format_time;
 use model::alert::Rule;
 use model::condition::Condition;
 use model::{RunningTime, WallTime};
 
-use super::database::Database;
 use super::declared::{data_volumes, database_in, database_volume};
 
 /// How old the last stored restore point may be. One is due every 30 s.
@@ -18,24 +18,60 @@ const MAX_LAG: Duration = Duration::from_secs(90);
 const BASE_TIME: Duration = Duration::from_hours(1);
 
 /// Why a service's log cannot be streamed, or could not be restored.
-pub fn refusal(snapshot: &ProjectSnapshot, service: &str) -> Option<String> {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Refusal {
+    UnsupportedEngine,
+    OldVersion {
+        engine: Engine,
+        oldest: u32,
+    },
+    /// The container is an app with the database inside.
+    SharedContainer(Engine),
+    /// The database cannot be dumped, or has no whole volume to itself.
+    UnsuitableVolume,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let need = match self {
+            Self::UnsupportedEngine => {
+                let supported = Engine::ALL.into_iter().filter(|engine| engine.continuous_since().is_some());
+                let titles: Vec<_> = supported.map(Engine::title).collect();
+                return write!(
+                    f,
+                    "continuous backups are for {}; this service supports hourly, daily, weekly, monthly or a \
+                     cron expression",
+                    titles.join(" and ")
+                );
+            }
+            Self::OldVersion { engine, oldest } => format!("{} {oldest} or newer", engine.title()),
+            Self::SharedContainer(engine) => format!("a container that runs only {}", engine.title()),
+            Self::UnsuitableVolume => {
+                "a database that Muster can dump, alone in a whole volume or directory".to_owned()
+            }
+        };
+        write!(f, "continuous backups need {need}; use backup: daily")
+    }
+}
+
+pub fn refusal(snapshot: &ProjectSnapshot, service: &str) -> Option<Refusal> {
     let release = snapshot.desired(snapshot.service(service)?).release?;
-    let Some(database) = Database::of(&release.spec.container).filter(|it| it.engine == Engine::Postgres)
-    else {
-        return Some("continuous backups are for PostgreSQL; this service supports hourly, daily, weekly, monthly or a cron expression".to_owned());
+    let Some(database) = Database::of(&release.spec.container) else {
+        return Some(Refusal::UnsupportedEngine);
     };
-    let is_whole =
-        |volume: String| database_in(snapshot, &volume).is_some_and(|it| !it.1.subpaths.contains_key(it.2));
-    let cause = if database.major.is_some_and(|it| it < 13) {
-        "PostgreSQL 13 or newer"
-    } else if !database.is_stock_image && data_volumes(snapshot, service).len() > 1 {
-        "a container that runs only PostgreSQL"
-    } else if !database_volume(snapshot, service).is_none_or(is_whole) {
-        "a database that Muster can dump, alone in a whole volume or directory"
-    } else {
-        return None;
-    };
-    Some(format!("continuous backups need {cause}; use backup: daily"))
+    let engine = database.engine;
+    let Some(oldest) = engine.continuous_since() else { return Some(Refusal::UnsupportedEngine) };
+    if database.major.is_some_and(|major| major < oldest) {
+        return Some(Refusal::OldVersion { engine, oldest });
+    }
+    // A restore replays the log in a second container that has only the new volume. An app may not start like that.
+    if !database.is_stock_image && data_volumes(snapshot, service).len() > 1 {
+        return Some(Refusal::SharedContainer(engine));
+    }
+    let volume = database_volume(snapshot, service)?;
+    let Some(found) = database_in(snapshot, &volume) else { return Some(Refusal::UnsuitableVolume) };
+    let mounts_subpath = found.database.subpaths.contains_key(found.mount_point);
+    mounts_subpath.then_some(Refusal::UnsuitableVolume)
 }
 
 /// The state of a volume's newest log.
@@ -60,7 +96,8 @@ pub enum Flow {
 impl LogStatus {
     /// `BackedUp` of a volume whose database should run. Even a true one says what would be lost.
     pub fn condition(&self, name: &str, now: RunningTime) -> Condition {
-        let (rule, lag) = (Rule::BackupOverdue, now.since(self.saved_at));
+        let rule = Rule::BackupOverdue;
+        let lag = now.since(self.saved_at);
         let loss =
             format!("Losing its host now would lose the writes since {:.19}Z.", format_time(self.until));
         let message = |state: &str| format!("The continuous backup of volume {name} {state}. {loss}");

@@ -1,4 +1,4 @@
-//! PostgreSQL's write-ahead log in a continuous backup: the commands of `dump/wal.sh`, the pieces in which a log is
+//! PostgreSQL's write-ahead log in a continuous backup: the commands of `wal.sh`, the pieces in which a log is
 //! stored, and the times that it can restore. Pure.
 
 use std::fmt;
@@ -8,8 +8,8 @@ use jiff::{Span, Timestamp, ZonedDateTime};
 use model::WallTime;
 use serde::{Deserialize, Serialize};
 
-use crate::dump::{quote, script};
-use crate::service::backup::Engine;
+use crate::database::Engine;
+use crate::dump::quote;
 
 /// The exit code of [`read_command`] if PostgreSQL has deleted that part of its log.
 pub const GONE: i32 = 80;
@@ -30,7 +30,7 @@ pub struct Mark {
 }
 
 fn command(wait_seconds: u32, action: &str) -> String {
-    script(Engine::Postgres, "", &format!("{}\nawait {wait_seconds}; {action}", include_str!("dump/wal.sh")))
+    Engine::Postgres.script("", &format!("{}\nawait {wait_seconds}; {action}", include_str!("wal.sh")))
 }
 
 /// Writes a base backup, and then its [`Mark`] to standard error.

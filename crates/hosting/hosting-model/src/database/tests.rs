@@ -1,8 +1,8 @@
 //! Recognition of databases, and the options that their commands take from the container.
 
-use hosting_model::service::{Mount, MountSource};
-
 use super::*;
+use crate::ContainerSpec;
+use crate::service::{Mount, MountSource};
 
 #[test]
 fn a_database_is_known_by_its_image_or_its_directory_and_its_tools_are_not() {
@@ -87,5 +87,32 @@ fn a_password_in_the_command_stays_text_unless_a_shell_expands_it() {
     for (command, expected) in cases {
         let database = Database::of(&container("redis:7", "/data", command)).unwrap();
         assert_eq!(database.variables, format!("port=\npassword={expected}\nconfig=\n"));
+    }
+}
+
+#[test]
+fn only_the_next_series_of_mysql_and_mongodb_is_one_step_away() {
+    let series = |(major, minor)| Series { major, minor };
+    let mysql = [(5, Some(6)), (5, Some(7)), (8, Some(0)), (8, None), (9, None)];
+    assert_eq!(mysql.map(series).map(mysql::upgrade_step), [6, 7, 8, 9, 10]);
+    let mongo = [(3, Some(6)), (4, Some(0)), (4, Some(4)), (5, None), (6, Some(0))];
+    assert_eq!(mongo.map(series).map(mongodb::upgrade_step), [11, 12, 14, 15, 16]);
+}
+
+#[test]
+fn every_engine_is_found_in_its_images_and_has_a_whole_script() {
+    for engine in Engine::ALL {
+        let profile = engine.profile();
+        let volume = (profile.image_volume)(None);
+        assert!(!profile.images.is_empty(), "{engine:?}");
+        for image in profile.images {
+            let database = Database::of(&container(image, volume, &[])).unwrap();
+            assert_eq!(database.engine, engine);
+            assert!(database.is_below(volume) && holds_database(image, volume), "{image}");
+        }
+        for function in ["connect", "dump", "check"] {
+            assert!(profile.script.contains(&format!("\n{function}() ")), "{engine:?} lacks {function}");
+        }
+        assert!(profile.app.is_none_or(|app| app.engine == engine));
     }
 }

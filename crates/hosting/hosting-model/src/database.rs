@@ -1,0 +1,90 @@
+//! What Muster knows about database servers. Each [`Engine`] has a module with its `Profile`, beside the script that
+//! dumps, loads and checks it. To add one, write those two files, and list it here.
+
+mod app;
+mod clickhouse;
+mod detect;
+mod mariadb;
+mod mongodb;
+mod mysql;
+mod options;
+pub(crate) mod postgres;
+mod profile;
+mod redis;
+mod server;
+#[cfg(test)]
+mod tests;
+mod valkey;
+mod version;
+
+pub use app::AppDatabase;
+pub use detect::{embeds_database, holds_database, is_auxiliary, is_client, is_database};
+use profile::Profile;
+pub use server::{Database, data_target, mount_at};
+pub use version::{FormatChange, MovedVolume, Series, format_change, is_version_unknown};
+
+/// The action of a script that loads a dump from standard input.
+const LOAD: &str = "is_loading=true; await 300; load";
+
+stored_states! {
+    /// A database server that Muster can dump with its own tools.
+    pub enum Engine {
+        Postgres = "postgres",
+        MySql = "mysql",
+        MariaDb = "mariadb",
+        MongoDb = "mongodb",
+        Redis = "redis",
+        Valkey = "valkey",
+        ClickHouse = "clickhouse",
+    }
+}
+
+impl Engine {
+    const fn profile(self) -> &'static Profile {
+        match self {
+            Self::Postgres => &postgres::PROFILE,
+            Self::MySql => &mysql::PROFILE,
+            Self::MariaDb => &mariadb::PROFILE,
+            Self::MongoDb => &mongodb::PROFILE,
+            Self::Redis => &redis::PROFILE,
+            Self::Valkey => &valkey::PROFILE,
+            Self::ClickHouse => &clickhouse::PROFILE,
+        }
+    }
+
+    /// The product's name.
+    pub const fn title(self) -> &'static str {
+        self.profile().title
+    }
+
+    /// Whether its dump is an archive of a volume, which is unpacked and not loaded.
+    pub const fn dumps_archive(self) -> bool {
+        self.profile().dumps_archive
+    }
+
+    /// The oldest major version that can have continuous backups; `None` if none can.
+    pub const fn continuous_since(self) -> Option<u32> {
+        self.profile().continuous_since
+    }
+
+    /// A command that loads a dump from standard input.
+    pub fn load_command(self) -> Option<String> {
+        (!self.dumps_archive()).then(|| self.script("", LOAD))
+    }
+
+    /// A script that sets `variables`, and runs `action` with this engine's functions.
+    fn script(self, variables: &str, action: &str) -> String {
+        let lines = include_str!("database/common.sh").lines().chain(self.profile().script.lines());
+        let code: Vec<_> = lines.filter(|line| !line.trim_start().starts_with('#')).collect();
+        format!("{variables}{}\n{action}", code.join("\n"))
+    }
+}
+
+fn profiles() -> impl Iterator<Item = &'static Profile> {
+    Engine::ALL.into_iter().map(Engine::profile)
+}
+
+/// The variables with accounts that a database's image reads only when it creates its data.
+pub fn credential_variables() -> impl Iterator<Item = &'static str> {
+    profiles().flat_map(|profile| profile.credential_variables).copied()
+}

@@ -1,0 +1,68 @@
+//! PostgreSQL, and the images of its extensions. [`wal`] has its continuous backups.
+
+pub mod wal;
+
+use super::profile::{Profile, Upgrades};
+use super::{AppDatabase, Engine};
+
+pub(super) const PROFILE: Profile = Profile {
+    images: &["pgautoupgrade", "pgvecto", "pgvector", "postgis", "postgres", "postgresql", "timescaledb"],
+    version_in_tag,
+    own_directories: &["/var/lib/postgresql/data", "/bitnami/postgresql/data", "/var/lib/pgsql/data"],
+    other_directories: &["/home/postgres/pgdata/data"],
+    data_roots: &["/bitnami/postgresql", "/var/lib/pgsql", "/var/lib/postgresql"],
+    directory_variable: Some("PGDATA"),
+    credential_variables: &[
+        "POSTGRES_USER",
+        "POSTGRES_PASSWORD",
+        "POSTGRESQL_USERNAME",
+        "POSTGRESQL_PASSWORD",
+    ],
+    images_without_reload: &["timescaledb"],
+    continuous_since: Some(13),
+    upgrades: Some(Upgrades {
+        has_minor_series: |major| major < 10,
+        is_in_place: |_, _, new| new.image.repository().contains("pgautoupgrade"),
+        advice: |_| None,
+    }),
+    app: Some(AppDatabase {
+        engine: Engine::Postgres,
+        service_keys: APP_SERVICE,
+        url_variable: "DATABASE_URL",
+        url: "postgresql://app:PASSWORD@postgres:5432/app",
+    }),
+    ..Profile::new("PostgreSQL", "postgres", include_str!("postgres.sh"), image_volume)
+};
+
+// The check connects over TCP, because the temporary server that sets up a new volume listens only on its socket.
+const APP_SERVICE: &str = r#"    image: postgres:18
+    environment:
+      POSTGRES_USER: app
+      POSTGRES_DB: app
+      POSTGRES_PASSWORD_FILE: /run/secrets/postgres-password
+    volumes: ["postgres-data:/var/lib/postgresql"]
+    healthcheck:
+      test: pg_isready -q -h 127.0.0.1 -U app -d app
+"#;
+
+fn image_volume(major: Option<u32>) -> &'static str {
+    match major {
+        Some(18..) => "/var/lib/postgresql",
+        _ => "/var/lib/postgresql/data",
+    }
+}
+
+/// Reads tags such as `17.2-alpine`, `17-3.5` and `0.8.0-pg17`.
+fn version_in_tag<'a>(image: &str, tag: &'a str) -> Option<&'a str> {
+    if let Some(version) = tag.split('-').find_map(|part| part.strip_prefix("pg")) {
+        return Some(version);
+    }
+    // An extension's image has its own version first.
+    let is_extension = image.starts_with("pgvecto") || image.starts_with("timescaledb");
+    (!is_extension).then_some(tag)
+}
+
+/// The major version that a tag such as `3-pg17` names, in an image of any name.
+pub(super) fn named_major(tag: &str) -> Option<u32> {
+    tag.split(['-', '.']).find_map(|part| part.strip_prefix("pg")?.parse().ok())
+}

@@ -1,0 +1,180 @@
+//! Recognises the database server in a container, and builds the commands that dump, load and check it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::detect::{image_family, is_auxiliary, last_segment};
+use super::{Engine, LOAD, Profile, options, profiles};
+use crate::dump::{quote, with_pipefail};
+use crate::service::Mount;
+use crate::{ContainerSpec, ServiceSpec};
+
+/// A database server that Muster has commands for.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Database {
+    pub engine: Engine,
+    /// The version in the image's tag. A custom image's tag says nothing about it.
+    pub major: Option<u32>,
+    pub minor: Option<u32>,
+    /// Where it may keep its files.
+    directories: Vec<String>,
+    /// The part of a volume that each mount point shows.
+    pub subpaths: BTreeMap<String, String>,
+    /// Shell assignments for the options in its command, which may include a password.
+    pub(super) variables: String,
+    /// False if a new server on an empty volume cannot load its dump.
+    pub can_reload: bool,
+    is_replica_set_member: bool,
+    /// False if only a directory identifies it, so that the image may be an app with a database inside.
+    pub is_stock_image: bool,
+}
+
+impl std::fmt::Debug for Database {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Database")
+            .field("engine", &self.engine)
+            .field("major", &self.major)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Database {
+    /// Recognises a server by its image's name, or else by a data directory that it mounts writable.
+    pub fn of(container: &ContainerSpec) -> Option<Self> {
+        let image = last_segment(container.image.repository());
+        let mut companion_words = profiles().flat_map(|profile| profile.companion_words);
+        if is_auxiliary(image) || companion_words.any(|word| image.contains(word)) {
+            return None;
+        }
+        let stock_engine = engine_of_image(image);
+        let is_stock_image = stock_engine.is_some();
+        let engine = stock_engine.or_else(|| engine_of_mounts(container))?;
+        let profile = engine.profile();
+        let tag = container.image.tag().filter(|_| is_stock_image);
+        let version = tag.and_then(|tag| (profile.version_in_tag)(image, tag)).unwrap_or_default();
+        let subpath = |mount: &Mount| Some((mount.target.clone(), mount.subpath.clone()?));
+        Some(Self {
+            engine,
+            major: version_number(version, 0),
+            minor: version_number(version, 1),
+            directories: data_directories(profile, container),
+            subpaths: container.mounts.iter().filter_map(subpath).collect(),
+            variables: options::script_variables(container),
+            can_reload: can_reload(profile, image, container),
+            is_replica_set_member: profiles().any(|profile| (profile.is_replica_set_member)(container)),
+            is_stock_image,
+        })
+    }
+
+    /// Whether another service may hold a part of its state, so that its dump alone would not restore it.
+    pub fn shares_state_with(&self, other: &ContainerSpec) -> bool {
+        let coordinators = self.engine.profile().coordinator_images;
+        if coordinators.iter().any(|image| other.image.repository().contains(image)) {
+            return true;
+        }
+        self.is_replica_set_member && Self::of(other).is_some_and(|peer| peer.is_replica_set_member)
+    }
+
+    /// The mount point that holds its files: the innermost one above its data directory.
+    pub fn data_mount<'a>(&self, targets: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+        targets.filter(|target| self.is_below(target)).max_by_key(|target| target.len())
+    }
+
+    /// Whether a mount point is its data directory, or above it.
+    pub fn is_below(&self, target: &str) -> bool {
+        self.directories.iter().any(|directory| Path::new(directory).starts_with(target))
+    }
+
+    /// A command that writes a dump to standard output. `mount_point` is its [`Self::data_mount`].
+    pub fn dump_command(&self, mount_point: &str) -> String {
+        let subpath = self.subpaths.get(mount_point).map_or("", String::as_str);
+        let variables =
+            format!("{}mount={}\nsubpath={}\n", self.variables, quote(mount_point), quote(subpath));
+        self.engine.script(&variables, "await 60; dump")
+    }
+
+    /// A command that loads a dump from standard input, and checks the result.
+    pub fn load_command(&self) -> String {
+        self.engine.script(&self.variables, LOAD)
+    }
+
+    /// A command that reads every table, and prints a summary.
+    pub fn check_command(&self) -> String {
+        self.engine.script(&self.variables, "await 300; check")
+    }
+
+    /// Runs a user's command once the server accepts connections, or has refused the usual credentials.
+    pub fn when_ready(&self, command: &str) -> String {
+        let command = quote(&with_pipefail(command));
+        self.engine.script(&self.variables, &format!("(await 300) 2>/dev/null; /bin/sh -c {command}"))
+    }
+
+    /// Runs a user's restore command, and also fails if its input is an SQL dump without an end.
+    pub fn checked_load(&self, command: &str) -> String {
+        let command = quote(&with_pipefail(command));
+        let action =
+            format!("(await 300) 2>/dev/null; whole_dump | {{ /bin/sh -c {command} && cat >/dev/null; }}");
+        self.engine.script(&self.variables, &action)
+    }
+}
+
+pub fn mount_at<'a>(spec: &'a ServiceSpec, target: &str) -> Option<&'a Mount> {
+    spec.container.mounts.iter().find(|mount| mount.target == target)
+}
+
+/// The mount point of a database's files: one of its mounts, or the `VOLUME` of the official image.
+pub fn data_target(spec: &ServiceSpec, database: &Database) -> String {
+    let volume = (database.engine.profile().image_volume)(database.major);
+    let targets = spec.container.mounts.iter().map(|mount| mount.target.as_str());
+    database.data_mount(targets.chain([volume])).unwrap_or(volume).to_owned()
+}
+
+fn engine_of_image(image: &str) -> Option<Engine> {
+    for engine in Engine::ALL {
+        if engine.profile().image_prefixes.iter().any(|prefix| image.starts_with(prefix)) {
+            return Some(engine);
+        }
+    }
+    Engine::ALL.into_iter().find(|engine| engine.profile().images.contains(&image_family(image)))
+}
+
+fn engine_of_mounts(container: &ContainerSpec) -> Option<Engine> {
+    let is_mounted = |directory: &&str| container.mounts.iter().any(|mount| is_mount_for(mount, directory));
+    Engine::ALL.into_iter().find(|engine| engine.profile().own_directories.iter().any(is_mounted))
+}
+
+fn is_mount_for(mount: &Mount, directory: &str) -> bool {
+    let target = Path::new(&mount.target);
+    // These are above the directories of many programs, so they say nothing.
+    if Path::new("/var/lib").starts_with(target) || target == Path::new("/bitnami") {
+        return false;
+    }
+    !mount.read_only && Path::new(directory).starts_with(target)
+}
+
+fn data_directories(profile: &Profile, container: &ContainerSpec) -> Vec<String> {
+    let is_option = |word: &str| profiles().any(|profile| profile.directory_option == Some(word));
+    let configured = match profile.directory_variable {
+        Some(variable) => container.env.get(variable).map(String::as_str),
+        None => options::words(container).skip_while(|word| !is_option(word)).nth(1),
+    };
+    if let Some(directory) = configured {
+        return vec![directory.to_owned()];
+    }
+    profile.own_directories.iter().chain(profile.other_directories).copied().map(str::to_owned).collect()
+}
+
+fn can_reload(profile: &Profile, image: &str, container: &ContainerSpec) -> bool {
+    if profile.images_without_reload.contains(&image_family(image)) {
+        return false;
+    }
+    let prevents_reload =
+        |word: &str| profiles().any(|profile| profile.options_without_reload.contains(&word));
+    !options::words(container).any(prevents_reload)
+}
+
+/// One of the numbers at the start of a version such as `17.2-alpine`.
+fn version_number(version: &str, position: usize) -> Option<u32> {
+    let numbers = version.split(|character: char| !character.is_ascii_digit() && character != '.').next()?;
+    numbers.split('.').nth(position)?.parse().ok()
+}
