@@ -68,8 +68,8 @@ pub(super) fn project(
         });
     }
     let Declarations { networks, mut volumes, secrets, configs } = declarations;
-    let data = VolumeSpec { name: bind::DATA_VOLUME.to_owned(), ..VolumeSpec::default() };
-    volumes.insert(data.name.clone(), data);
+    let data = VolumeSpec::named(bind::DATA_VOLUME);
+    volumes.insert(data.name.base.clone(), data);
     used.volumes = list.iter().flat_map(|service| service.spec.volumes()).map(str::to_owned).collect();
     let is_used = |names: &BTreeSet<String>, name: &String| names.contains(name);
     let networks: Vec<_> =

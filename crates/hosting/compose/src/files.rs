@@ -13,10 +13,10 @@ pub(super) fn secret(name: &str, cursor: &Cursor, problems: &mut Problems<'_>) -
     check_name(name, cursor, problems);
     let sources = sources(cursor, &["file", "environment", "external"], problems);
     let source = match one_source(cursor, sources, problems)? {
-        Source::File(path) => SecretSource::File(path),
-        Source::Variable(variable, _) => SecretSource::Variable(variable),
-        Source::Stored(stored) => SecretSource::Stored(stored.unwrap_or_else(|| name.to_owned())),
-        Source::Content(_) => return None,
+        FileContent::File(path) => SecretSource::File(path),
+        FileContent::Variable(variable, _) => SecretSource::Variable(variable),
+        FileContent::Stored(stored) => SecretSource::Stored(stored.unwrap_or_else(|| name.to_owned())),
+        FileContent::Content(_) => return None,
     };
     Some(Secret { name: name.to_owned(), source })
 }
@@ -31,16 +31,16 @@ pub(super) fn config(
     check_name(name, cursor, problems);
     let sources = sources(cursor, &["file", "environment", "content"], problems);
     let source = match one_source(cursor, sources, problems)? {
-        Source::File(path) => ConfigSource::File(path),
-        Source::Content(content) => ConfigSource::Content(content),
-        Source::Variable(variable, cursor) => match context.variable(&variable, &cursor, problems) {
+        FileContent::File(path) => ConfigSource::File(path),
+        FileContent::Content(content) => ConfigSource::Content(content),
+        FileContent::Variable(variable, cursor) => match context.variable(&variable, &cursor, problems) {
             Some(value) => ConfigSource::Content(value),
             None => {
                 problems.error(&cursor, format!("the variable {} is not set", quoted(&variable)));
                 return None;
             }
         },
-        Source::Stored(_) => return None,
+        FileContent::Stored(_) => return None,
     };
     Some(Config { name: name.to_owned(), source })
 }
@@ -74,11 +74,8 @@ pub(super) fn volume(
     }
     let (external, engine_name) = external_name(name, cursor, problems);
     let origin = if external { VolumeOrigin::External } else { VolumeOrigin::Named };
-    let mut spec = VolumeSpec {
-        name: name.to_owned(),
-        engine_name: engine_name.map(|name| (origin, name)),
-        ..VolumeSpec::default()
-    };
+    let mut spec =
+        VolumeSpec { engine_name: engine_name.map(|name| (origin, name)), ..VolumeSpec::named(name) };
     for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
@@ -115,14 +112,14 @@ pub(super) fn bound_path(volume: &VolumeSpec) -> Option<&str> {
 }
 
 /// The source of a secret's or config's content.
-enum Source {
+enum FileContent {
     File(String),
     Variable(String, Cursor),
     Stored(Option<String>),
     Content(String),
 }
 
-fn sources(cursor: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source> {
+fn sources(cursor: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<FileContent> {
     let mut sources = Vec::new();
     let mut stored_name = None;
     for (key, value) in cursor.entries(problems) {
@@ -135,27 +132,31 @@ fn sources(cursor: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Ve
             }
             "external" => {
                 stored_name = stored_name.or_else(|| value.get("name")?.text(problems));
-                sources.push(Source::Stored(None));
+                sources.push(FileContent::Stored(None));
             }
-            "file" => sources.extend(value.file_path(problems).map(Source::File)),
+            "file" => sources.extend(value.file_path(problems).map(FileContent::File)),
             "environment" => {
-                sources.extend(value.text(problems).map(|name| Source::Variable(name, value.clone())));
+                sources.extend(value.text(problems).map(|name| FileContent::Variable(name, value.clone())));
             }
             "content" if allowed.contains(&"content") => {
-                sources.extend(value.text(problems).map(Source::Content));
+                sources.extend(value.text(problems).map(FileContent::Content));
             }
             _ => unsupported(&value, &key, keys::FILE, allowed, problems),
         }
     }
     for source in &mut sources {
-        if let Source::Stored(name) = source {
+        if let FileContent::Stored(name) = source {
             name.clone_from(&stored_name);
         }
     }
     sources
 }
 
-fn one_source(cursor: &Cursor, mut sources: Vec<Source>, problems: &mut Problems<'_>) -> Option<Source> {
+fn one_source(
+    cursor: &Cursor,
+    mut sources: Vec<FileContent>,
+    problems: &mut Problems<'_>,
+) -> Option<FileContent> {
     match sources.len() {
         1 => sources.pop(),
         0 => {

@@ -134,7 +134,7 @@ fn copy_mounts(
             _ => format!("_{:x}_", u32::from(c)),
         };
         let name = format!("shared.{from}{}", target.chars().map(escape).collect::<String>());
-        declarations.volumes.insert(name.clone(), VolumeSpec { name: name.clone(), ..VolumeSpec::default() });
+        declarations.volumes.insert(name.clone(), VolumeSpec::named(name.clone()));
         source.uses.push(Use { kind: UseKind::Volume, name: name.clone(), cursor: source.cursor.clone() });
         source.spec.container.mounts.push(Mount::new(
             target.clone(),

@@ -22,6 +22,7 @@ pub mod mount;
 pub mod net;
 pub mod project;
 pub mod rollout;
+mod volume_name;
 
 pub use health::{Check, Health};
 pub use host_access::HostAccess;
@@ -34,6 +35,7 @@ pub use mount::{FileAccess, Mount, MountSource};
 pub use net::{Attachment, ExtraHost, HostAddress, Port, Protocol};
 pub use project::{DEFAULT_NETWORK, JoinedNetwork, NetworkSpec, SharedResources, VolumeSpec};
 pub use rollout::{Condition, Dependency, Order, Placement, Reservation, Scale, Spread, Update};
+pub use volume_name::{VolumeName, VolumeRole};
 
 /// The format version that this build writes, and the newest that it reads.
 pub const FORMAT: u32 = 1;

@@ -301,8 +301,8 @@ fn catalog(conn: &Connection) -> Result<Catalog, StoreError> {
         let manifest = CatalogManifest {
             children: json::read(row, 2, "manifest")?,
             pushed_by: row.get(3)?,
-            pushed_at: row.get(4)?,
-            touched_at: row.get(5)?,
+            pushed_at: millis(row, 4)?,
+            touched_at: millis(row, 5)?,
             ..CatalogManifest::default()
         };
         Ok(((row.get(0)?, row.get(1)?), manifest))

@@ -63,8 +63,8 @@ pub struct HostProgress {
     pub state: HostState,
     /// Its wave, from 1.
     pub wave: Option<u32>,
-    /// Approximate time of its last response, in Unix milliseconds.
-    pub heard_at: i64,
+    /// Approximate time of its last response.
+    pub heard_at: RunningTime,
     /// The agent's version when the upgrade started.
     pub from_version: String,
     /// The version of the new binary.

@@ -10,8 +10,7 @@ use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::bind;
 
 use crate::desired::volume_name;
-use crate::mobility::uses;
-use crate::restore::RESTORING;
+use crate::mobility::uses_volume;
 
 /// A volume in the trash.
 #[derive(Debug, Clone, Copy)]
@@ -26,7 +25,10 @@ impl TrashedVolume<'_> {
     /// Its name in the engine.
     pub fn engine_name(&self) -> String {
         let VolumePlacement { spec, id, .. } = self.placement;
-        spec.engine_name.as_ref().map_or_else(|| volume_name(self.project, &spec.name, id), |it| it.1.clone())
+        match &spec.engine_name {
+            Some((_, name)) => name.clone(),
+            None => volume_name(self.project, &spec.name.to_string(), id),
+        }
     }
 
     fn origin(&self) -> Option<VolumeOrigin> {
@@ -41,33 +43,44 @@ impl TrashedVolume<'_> {
 
 /// Whether a volume is only a copy of uploads or of a backup, which the trash need not keep.
 pub fn is_scratch(project: &str, volume: &VolumePlacement) -> bool {
-    is_copy(project) || volume.spec.name == bind::UPLOAD_VOLUME || volume.spec.name.starts_with(RESTORING)
+    let name = &volume.spec.name;
+    is_copy(project) || name.is_live_named(bind::UPLOAD_VOLUME) || name.is_restoring()
 }
 
 /// Returns the volumes that are marked for deletion and can leave their project, because no container depends on them.
 pub fn unused(snapshot: &ProjectSnapshot) -> impl Iterator<Item = &VolumePlacement> {
-    snapshot.volumes.iter().filter(|it| it.pending_deletion).filter(|volume| {
-        let name = &volume.spec.name;
-        let is_successor = |it: &VolumePlacement| {
-            !it.pending_deletion && it.host_id == volume.host_id && it.spec.name == *name
-        };
-        let mut local = snapshot.containers().filter(|it| it.host_id == volume.host_id);
-        (snapshot.volumes.iter().any(is_successor) || !local.any(|it| uses(snapshot, it, name)))
-            && !crate::anonymous::is_mounted(snapshot, &volume.spec)
-    })
+    snapshot.volumes.iter().filter(|volume| volume.pending_deletion && !is_needed(snapshot, volume))
+}
+
+fn is_needed(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
+    if crate::anonymous::is_mounted(snapshot, &volume.spec) {
+        return true;
+    }
+    // Containers mount a volume by its name, which leads to the successor if there is one.
+    let name = &volume.spec.name;
+    let mut local_volumes = snapshot.volumes.iter().filter(|other| other.host_id == volume.host_id);
+    if local_volumes.any(|other| !other.pending_deletion && other.spec.name == *name) {
+        return false;
+    }
+    snapshot
+        .containers()
+        .any(|replica| replica.host_id == volume.host_id && uses_volume(snapshot, replica, name))
 }
 
 /// Adds a host's trash to its desired state. A volume that its project still lists is kept as it is.
 pub fn add_to_state<'a>(state: &mut DesiredState, trash: impl Iterator<Item = TrashedVolume<'a>>) {
-    let (purged, kept): (Vec<_>, Vec<_>) =
-        trash.filter(|it| state.volume(&it.placement.id).is_none()).partition(|it| it.is_purging);
+    let unlisted = trash.filter(|trashed| state.volume(&trashed.placement.id).is_none());
+    let (purged, kept): (Vec<_>, Vec<_>) = unlisted.partition(|trashed| trashed.is_purging);
     for trashed in kept {
-        let origin = trashed.origin().filter(|it| *it == VolumeOrigin::Anonymous);
-        state.volumes.push(Volume { origin: origin.or(Some(VolumeOrigin::External)), ..volume(trashed) });
+        let mut volume = desired_volume(trashed);
+        if volume.origin != Some(VolumeOrigin::Anonymous) {
+            volume.origin = Some(VolumeOrigin::External);
+        }
+        state.volumes.push(volume);
     }
-    let present: BTreeSet<String> = state.volumes.iter().map(|it| it.name.clone()).collect();
+    let present: BTreeSet<String> = state.volumes.iter().map(|volume| volume.name.clone()).collect();
     for trashed in purged {
-        let mut volume = volume(trashed);
+        let mut volume = desired_volume(trashed);
         // A volume that another project has is released, not deleted.
         if present.contains(&volume.name) {
             volume.origin = Some(VolumeOrigin::External);
@@ -79,7 +92,7 @@ pub fn add_to_state<'a>(state: &mut DesiredState, trash: impl Iterator<Item = Tr
     }
 }
 
-fn volume(trashed: TrashedVolume<'_>) -> Volume {
+fn desired_volume(trashed: TrashedVolume<'_>) -> Volume {
     let VolumePlacement { id, spec, .. } = trashed.placement;
     Volume {
         id: id.clone(),

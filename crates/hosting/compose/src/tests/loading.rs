@@ -104,7 +104,7 @@ fn paths_from_the_project_directory_or_pwd_are_relative_bind_mounts() {
     let text = "services: {a: {image: a, volumes: [./a:/a, '${PWD}/b:/b', bound:/c, ../d:/d, /shop/e:/e]}}
 volumes: {bound: {driver_opts: {type: none, o: bind, device: ./c}}}";
     let project = Fixture::env(&[("PWD", "/shop")]).parse(&[text]).unwrap();
-    assert_eq!(project.volumes.iter().map(|it| &it.name).collect::<Vec<_>>(), [bind::DATA_VOLUME]);
+    assert_eq!(project.volumes.iter().map(|it| &it.name.base).collect::<Vec<_>>(), [bind::DATA_VOLUME]);
     assert_eq!(binds(&only_service(project)), ["./a", "./b", "./c", "../d"]);
     assert_eq!(origin::relative("/shop/b", "/shop", "deploy/compose.yaml"), "./../b");
 }

@@ -141,7 +141,7 @@ volumes: {more: }
     let names: Vec<&str> = project.services.iter().map(|service| service.name.as_str()).collect();
     assert_eq!(names, ["cache", "db", "web"]);
     assert_eq!(project.services[0].file, "override.yaml");
-    let volumes: Vec<&str> = project.volumes.iter().map(|volume| volume.name.as_str()).collect();
+    let volumes: Vec<&str> = project.volumes.iter().map(|volume| volume.name.base.as_str()).collect();
     assert_eq!(volumes, ["data", "logs", "more"]);
 }
 

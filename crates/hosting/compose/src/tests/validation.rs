@@ -75,7 +75,7 @@ configs: {c1: {content: \"x$$y\"}, c2: {content: z}}
     let project = project(&[text]);
     let names = |list: Vec<&str>| list.join(" ");
     assert_eq!(names(project.networks.iter().map(|one| one.name.as_str()).collect()), "n1");
-    assert_eq!(names(project.volumes.iter().map(|one| one.name.as_str()).collect()), "v1");
+    assert_eq!(names(project.volumes.iter().map(|one| one.name.base.as_str()).collect()), "v1");
     assert_eq!(
         project.secrets,
         [Secret { name: "s1".to_owned(), source: SecretSource::File("a".to_owned()) }]

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{VolumeKind, VolumeOrigin, volume_kind};
+use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
-use super::{ContainerSpec, MountSource};
+use super::{ContainerSpec, MountSource, VolumeName};
 
 /// The network of services that name none.
 pub const DEFAULT_NETWORK: &str = "default";
@@ -45,8 +46,9 @@ pub struct NetworkSpec {
 /// The stable addresses of a network on a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StableAddresses {
-    /// When the first was assigned, in Unix milliseconds.
-    pub since_ms: Option<i64>,
+    /// When the first was assigned.
+    #[serde(rename = "since_ms")]
+    pub since: Option<RunningTime>,
     /// By service name and replica number.
     pub services: BTreeMap<String, BTreeMap<u32, std::net::Ipv4Addr>>,
 }
@@ -87,7 +89,7 @@ impl NetworkSpec {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {
     /// Its name in the project.
-    pub name: String,
+    pub name: VolumeName,
     /// Options of the engine's local driver; empty for an engine-managed directory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
@@ -125,14 +127,20 @@ pub struct VolumeSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moving {
     pub services: BTreeSet<String>,
-    /// When the move stopped them, in Unix milliseconds.
-    pub stopped_at_ms: Option<i64>,
+    /// When the move stopped them.
+    #[serde(rename = "stopped_at_ms")]
+    pub stopped_at: Option<RunningTime>,
     /// Those that were already down then, so that the move does not explain their outage.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub down: BTreeSet<String>,
 }
 
 impl VolumeSpec {
+    /// A live volume without options.
+    pub fn named(name: impl Into<String>) -> Self {
+        Self { name: VolumeName::live(name), ..Self::default() }
+    }
+
     /// Whether removing the Docker volume deletes its data.
     pub fn is_local(&self) -> bool {
         self.driver.is_none() && self.options.is_empty()
@@ -159,8 +167,8 @@ pub struct SharedResources {
 impl SharedResources {
     /// Selects the definitions that a container uses. Missing ones are omitted; `first_missing` reports them.
     pub fn of(container: &ContainerSpec, networks: &[NetworkSpec], volumes: &[VolumeSpec]) -> Self {
-        let network = |name: &str| networks.iter().find(|it| it.name == name).cloned();
-        let volume = |name: &str| volumes.iter().find(|it| it.name == name).cloned();
+        let network = |name: &str| networks.iter().find(|network| network.name == name).cloned();
+        let volume = |name: &str| volumes.iter().find(|volume| volume.name.is_live_named(name)).cloned();
         Self {
             networks: container.network_names().into_iter().filter_map(network).collect(),
             volumes: container.volume_names().into_iter().filter_map(volume).collect(),
@@ -168,11 +176,16 @@ impl SharedResources {
     }
 
     pub fn network(&self, name: &str) -> Option<&NetworkSpec> {
-        self.networks.iter().find(|it| it.name == name)
+        self.networks.iter().find(|network| network.name == name)
     }
 
     pub fn volume(&self, name: &str) -> Option<&VolumeSpec> {
-        self.volumes.iter().find(|it| it.name == name)
+        self.volumes.iter().find(|volume| volume.name.is_live_named(name))
+    }
+
+    /// The definition of a placed volume. A release mounts only live ones.
+    pub fn declaration(&self, name: &VolumeName) -> Option<&VolumeSpec> {
+        self.volume(name.as_live()?)
     }
 
     /// Returns the first network or volume that the container uses and that has no definition, such as `network back`.
@@ -192,7 +205,7 @@ impl SharedResources {
 impl ContainerSpec {
     /// Returns the networks that it is attached to.
     pub fn network_names(&self) -> Vec<&str> {
-        let named: Vec<&str> = self.networks.iter().map(|it| it.network.as_str()).collect();
+        let named: Vec<&str> = self.networks.iter().map(|attachment| attachment.network.as_str()).collect();
         if named.is_empty() && self.engine.network_mode().is_none() { vec![DEFAULT_NETWORK] } else { named }
     }
 

@@ -55,11 +55,7 @@ fn full_spec() -> ServiceSpec {
         internal: true,
         ..NetworkSpec::default()
     });
-    spec.shared.volumes.push(VolumeSpec {
-        name: "data".to_owned(),
-        options: BTreeMap::new(),
-        ..VolumeSpec::default()
-    });
+    spec.shared.volumes.push(VolumeSpec::named("data"));
     spec
 }
 
@@ -71,6 +67,17 @@ fn defaults_are_omitted() {
         r#"{"format":1,"container":{"image":"docker.io/library/nginx:latest"},"#.to_owned()
             + r#""scale":{"kind":"replicas","count":2},"update":{"order":"start_first"}}"#
     );
+}
+
+#[test]
+fn volume_names_and_timestamps_keep_their_stored_form() {
+    assert!(full_spec().to_json().unwrap().contains(r#""volumes":[{"name":"data"}]"#));
+    let stored = r#"{"name":"restoring:data","moving":{"services":["db"],"stopped_at_ms":7}}"#;
+    let volume: VolumeSpec = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&volume).unwrap(), stored);
+    let stored = r#"{"name":"back","stable":{"since_ms":7,"services":{}}}"#;
+    let network: NetworkSpec = serde_json::from_str(stored).unwrap();
+    assert_eq!(serde_json::to_string(&network).unwrap(), stored);
 }
 
 #[test]

@@ -16,10 +16,9 @@ pub struct CatalogManifest {
     /// The digests of its layers and configuration, or of an index's manifests.
     pub children: Vec<String>,
     pub pushed_by: String,
-    /// In Unix milliseconds.
-    pub pushed_at: i64,
+    pub pushed_at: RunningTime,
     /// When it was last pushed or reused.
-    pub touched_at: i64,
+    pub touched_at: RunningTime,
     /// The releases that reference it.
     pub releases: Vec<ImageUse>,
 }
@@ -91,7 +90,7 @@ impl Catalog {
     pub fn garbage(&self, keep: RetentionPolicy) -> Garbage {
         let retained = |it: &ImageUse| it.active || keep.releases.is_none_or(|count| it.newer < count);
         let roots = self.manifests.iter().filter(|(_, it)| {
-            it.user_tagged || it.touched_at > keep.since.0 || it.releases.iter().any(retained)
+            it.user_tagged || it.touched_at > keep.since || it.releases.iter().any(retained)
         });
         let (manifests, blobs) = self.reachable(roots.map(|(key, _)| key.clone()).collect());
         let mut garbage = Garbage::default();
@@ -120,7 +119,7 @@ mod tests {
             ("arm", vec!["shared"], image()),
             ("running", vec!["a"], CatalogManifest { releases: used(9, true), ..image() }),
             ("past", vec!["b"], CatalogManifest { releases: used(2, false), ..image() }),
-            ("recent", vec!["c"], CatalogManifest { touched_at: 11, ..image() }),
+            ("recent", vec!["c"], CatalogManifest { touched_at: RunningTime(11), ..image() }),
             ("unused", vec!["shared", "d"], CatalogManifest { tags: vec!["build".into()], ..image() }),
         ] {
             let children = children.into_iter().map(str::to_owned).collect();

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use host_proto::desired::Domain;
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 use hosting_model::hosting::{Adoption, ProjectSnapshot};
+use hosting_model::service::VolumeName;
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
 use store::error::StoreError;
@@ -28,7 +29,7 @@ pub struct TrashedProject {
     /// The release that each service ran.
     pub releases: Vec<(ServiceId, ReleaseId)>,
     /// The names of the volumes that it had.
-    pub volumes: BTreeSet<String>,
+    pub volumes: BTreeSet<VolumeName>,
     /// The manual domains of a hidden project.
     pub domains: Vec<(ServiceId, Domain)>,
     /// The adoption of a hidden project.

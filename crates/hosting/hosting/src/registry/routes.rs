@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use hosting_api::registry::{Image, ImageList, PruneImages, PrunedImages};
 use hosting_store::registry::RetentionPolicy;
-use model::{Role, RunningTime};
+use model::Role;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -44,14 +44,14 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Ima
         Some(_) => visible.iter().map(|(key, _)| catalog.size_of(key)).sum(),
         None => catalog.blobs.values().map(|(size, _)| size).sum(),
     };
-    visible.sort_by_key(|((name, _), it)| (name, -it.pushed_at));
+    visible.sort_by_key(|((name, _), it)| (name, std::cmp::Reverse(it.pushed_at)));
     let items = visible.into_iter().map(|(key, it)| Image {
         repository: key.0.clone(),
         digest: key.1.clone(),
         tags: it.tags.clone(),
         size_bytes: catalog.size_of(key),
         pushed_by: it.pushed_by.clone(),
-        pushed_at: clock::rfc3339(RunningTime(it.pushed_at)),
+        pushed_at: clock::rfc3339(it.pushed_at),
         releases: it
             .releases
             .iter()
