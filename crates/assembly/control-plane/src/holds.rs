@@ -9,9 +9,10 @@ use api_base::holds::{self as json, HoldAnswer, HoldList};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use hosting::holds::ListedEffects;
 use model::Role;
 use model::alert::{Owner, Rule};
-use model::condition::{Condition, Subject};
+use model::condition::{Condition, ObjectKind, Subject};
 use model::hold::{Decision, Hold, HoldKind};
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
@@ -62,7 +63,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 pub(crate) fn start(context: &Context) {
     context.base.supervise("holds", context, poll);
     let holds = context.holds.clone();
-    server_base::status::watch(&context.base, &[Rule::ChangeHeld], move || {
+    server_base::status::watch(&context.base, &[ObjectKind::Hold], move || {
         std::future::ready(Ok::<_, Infallible>(holds.subjects()))
     });
 }
@@ -71,7 +72,7 @@ async fn poll(context: Context) {
     let mut writes = Writes::of(&context.base.store);
     loop {
         match refresh(&context).await {
-            Ok(holds) if holds.is_empty() => writes.next().await,
+            Ok(listing) if listing.holds.is_empty() => writes.next().await,
             Ok(_) => {}
             Err(error) => tracing::warn!("cannot list the holds: {}", error.detail()),
         }
@@ -80,16 +81,23 @@ async fn poll(context: Context) {
     }
 }
 
+/// The holds of all products at one moment.
+struct Listing {
+    holds: Vec<Hold>,
+    project_effects: ListedEffects,
+}
+
 /// Collects the holds of all products, and notifies consoles of a change.
-async fn refresh(context: &Context) -> Result<Vec<Hold>, ApiError> {
+async fn refresh(context: &Context) -> Result<Listing, ApiError> {
     let mut holds = Vec::from_iter(history_hold(&context.base.history.state()));
-    holds.extend(hosting::holds::list(&hosting_context(context)?).await?);
+    let hosting = hosting::holds::list(&hosting_context(context)?).await?;
+    holds.extend(hosting.holds);
     holds.extend(fleet::holds::list(&fleet::Context::new(&context.fleet, context.base.clone())).await?);
     holds.extend(crate::sources::list(&context.sources).await?);
     if std::mem::replace(&mut *lock(&context.holds.latest), holds.clone()) != holds {
         context.base.hub.holds_changed();
     }
-    Ok(holds)
+    Ok(Listing { holds, project_effects: hosting.effects })
 }
 
 fn hosting_context(context: &Context) -> Result<hosting::Context, ApiError> {
@@ -101,7 +109,7 @@ fn hosting_context(context: &Context) -> Result<hosting::Context, ApiError> {
 #[utoipa::path(get, path = "/holds", operation_id = "list_holds", tag = "server",
     responses((status = OK, description = "The holds in the caller's scope.", body = HoldList)))]
 async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HoldList>, ApiError> {
-    let holds = refresh(&context).await?.into_iter().filter_map(|hold| as_seen_by(&caller, hold));
+    let holds = refresh(&context).await?.holds.into_iter().filter_map(|hold| as_seen_by(&caller, hold));
     Ok(Json(HoldList { items: holds.map(hold_json).collect() }))
 }
 
@@ -157,8 +165,8 @@ async fn decide(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let _deciding = context.holds.deciding.lock().await;
-    let hold =
-        refresh(context).await?.into_iter().find(|it| it.id() == id).and_then(|it| as_seen_by(caller, it));
+    let Listing { holds, project_effects } = refresh(context).await?;
+    let hold = holds.into_iter().find(|hold| hold.id() == id).and_then(|hold| as_seen_by(caller, hold));
     let hold =
         hold.ok_or_else(|| ApiError::not_found(format!("hold {id:?} not found; see `muster holds`")))?;
     if hold.kind == HoldKind::History {
@@ -170,6 +178,7 @@ async fn decide(
             "hold {id} cannot be discarded; release it, or leave it open"
         )));
     }
+    // The API has a client repeat what it showed, so that nobody answers for an effect that arose since.
     if hold.effects.iter().any(|effect| !answer.effects.contains(effect)) {
         return Err(ApiError::conflict(format!(
             "hold {id} has effects that the request does not list; review them with `muster holds show {id}`"
@@ -177,7 +186,8 @@ async fn decide(
     }
     match hold.kind {
         HoldKind::Project | HoldKind::Host => {
-            hosting::holds::decide(&hosting_context(context)?, caller, &hold, decision).await?;
+            hosting::holds::decide(&hosting_context(context)?, caller, &hold, &project_effects, decision)
+                .await?;
         }
         HoldKind::Agents => {
             let fleet = fleet::Context::new(&context.fleet, context.base.clone());

@@ -5,6 +5,7 @@ mod adoption;
 pub mod backups;
 mod blobs;
 mod cache;
+mod consent;
 mod copies;
 pub mod counts;
 mod data_steps;
@@ -37,6 +38,7 @@ mod transitions;
 pub mod trash;
 pub mod upgrades;
 
+pub use consent::Consent;
 pub use counts::HostSummary;
 pub use deploy::NewDeployment;
 pub use files::NewFile;

@@ -75,29 +75,6 @@ pub enum ProjectWrite {
     Confirm(Effect),
 }
 
-impl ProjectWrite {
-    /// Adds confirmations for the containers and volumes that `writes` delete, abandon or rename. Only for changes that
-    /// a person has asked for by name, and for undoing them.
-    pub fn confirmed(mut writes: Vec<Self>) -> Vec<Self> {
-        let effect = |write: &Self| match write {
-            Self::DeleteReplica(id) => Some(Effect::ContainerForgotten(id.clone())),
-            Self::AbandonVolume(id) | Self::ReleaseVolume { id, .. } => {
-                Some(Effect::VolumeDetached(id.clone()))
-            }
-            Self::PutVolume(placement) | Self::RestoreVolume(placement) => {
-                Some(Effect::VolumeDetached(placement.id.clone()))
-            }
-            Self::MarkVolumeForDeletion(id) | Self::TrashVolume(id, _) => {
-                Some(Effect::VolumeDeleted(id.clone()))
-            }
-            _ => None,
-        };
-        let effects: Vec<Effect> = writes.iter().filter_map(effect).collect();
-        writes.extend(effects.into_iter().map(Self::Confirm));
-        writes
-    }
-}
-
 /// A replica report with its timestamp.
 #[derive(Debug, Clone)]
 pub struct TimedReport {

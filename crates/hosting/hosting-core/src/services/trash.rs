@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-use hosting_model::hosting::{ProjectSnapshot, Service};
-use hosting_store::ProjectWrite;
+use host_proto::id::{ReleaseId, ServiceId};
+use hosting_model::hosting::ProjectSnapshot;
 use hosting_store::trash::{Deletion, Entry, Item, TrashedProject};
-use scheduler::restore::base_name;
+use hosting_store::{Consent, ProjectWrite};
 use scheduler::trash::{TrashedVolume, is_scratch, unused};
 use server_base::clock;
 use store::{AuditEntry, Expected, StoreError};
@@ -20,31 +20,44 @@ pub struct TrashRetention(pub Option<Duration>);
 
 impl fmt::Display for TrashRetention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(seconds) = self.0.map(|it| it.as_secs()) else { return f.write_str("until it is purged") };
-        let unit = [(3600, "hour"), (60, "minute")].into_iter().find(|(length, _)| seconds % length == 0);
-        let (length, unit) = unit.unwrap_or((1, "second"));
-        write!(f, "for {} {unit}{}", seconds / length, if seconds == length { "" } else { "s" })
+        let Some(retention) = self.0 else { return f.write_str("until it is purged") };
+        let (count, unit) = match retention.as_secs() {
+            seconds if seconds.is_multiple_of(3600) => (seconds / 3600, "hour"),
+            seconds if seconds.is_multiple_of(60) => (seconds / 60, "minute"),
+            seconds => (seconds, "second"),
+        };
+        write!(f, "for {count} {unit}{}", if count == 1 { "" } else { "s" })
     }
 }
 
 /// Names what the trash keeps on a disk, for the message that it is filling. `may_name` selects the projects to name.
 pub fn describe_usage(entries: &[Entry], noun: &str, may_name: impl Fn(&str) -> bool) -> Option<String> {
     const MAX_NAMES: usize = 5;
-    let kept: Vec<_> = entries.iter().filter(|it| is_restorable(it)).collect();
-    let name = |it: &&Entry| match &it.item {
-        _ if !may_name(&it.project) => it.id.clone(),
-        Item::Volume(volume) => format!("{}/{}", it.project, base_name(&volume.spec.name)),
-        Item::Backup(backup) => format!("{}/{}", it.project, backup.volume),
-        Item::Project(_) => it.project.clone(),
-    };
-    let mut names = Vec::from_iter(kept.iter().map(name).collect::<BTreeSet<_>>());
+    let kept: Vec<_> = entries.iter().filter(|entry| is_restorable(entry)).collect();
+    if kept.is_empty() {
+        return None;
+    }
+    let mut names = BTreeSet::new();
+    for entry in &kept {
+        names.insert(if may_name(&entry.project) { display_name(entry) } else { entry.id.clone() });
+    }
+    let mut names = Vec::from_iter(names);
     if names.len() > MAX_NAMES {
-        names.splice(MAX_NAMES.., ["and more".to_owned()]);
+        names.truncate(MAX_NAMES);
+        names.push("and more".to_owned());
     }
     let count = if kept.len() == 1 { format!("1 {noun}") } else { format!("{} {noun}s", kept.len()) };
-    let bytes = kept.iter().filter_map(|it| it.backup()?.size).reduce(u64::saturating_add);
-    let size = bytes.map(|it| format!(" of {} MiB", it.div_ceil(1 << 20))).unwrap_or_default();
-    (!kept.is_empty()).then(|| format!("The trash holds {count}{size} there: {}.", names.join(", ")))
+    let bytes = kept.iter().filter_map(|entry| entry.backup()?.size).reduce(u64::saturating_add);
+    let size = bytes.map(|bytes| format!(" of {} MiB", bytes.div_ceil(1 << 20))).unwrap_or_default();
+    Some(format!("The trash holds {count}{size} there: {}.", names.join(", ")))
+}
+
+fn display_name(entry: &Entry) -> String {
+    match &entry.item {
+        Item::Volume(volume) => format!("{}/{}", entry.project, volume.spec.name.base),
+        Item::Backup(backup) => format!("{}/{}", entry.project, backup.volume),
+        Item::Project(_) => entry.project.clone(),
+    }
 }
 
 /// The volume that an entry holds.
@@ -54,7 +67,7 @@ pub fn volume(entry: &Entry) -> Option<TrashedVolume<'_>> {
 
 /// Whether an entry keeps something that a user may want back.
 pub fn is_restorable(entry: &Entry) -> bool {
-    !entry.is_purging && entry.volume().is_none_or(|it| !is_scratch(&entry.project, it))
+    !entry.is_purging && entry.volume().is_none_or(|volume| !is_scratch(&entry.project, volume))
 }
 
 impl Services {
@@ -65,62 +78,65 @@ impl Services {
         snapshot: &ProjectSnapshot,
         entry: &AuditEntry,
     ) -> Result<(), StoreError> {
-        let (project, by) = (&snapshot.project, &entry.actor.name);
-        let volumes = || snapshot.volumes.iter().filter(|it| !it.pending_deletion);
-        let deletion = Deletion::new(by, "its project was removed").with_project();
-        let mut writes: Vec<_> =
-            volumes().map(|it| ProjectWrite::TrashVolume(it.id.clone(), deletion.clone())).collect();
-        let release = |it: &Service| {
-            let id = it.current.as_ref().or_else(|| Some(&snapshot.desired(it).release?.id))?;
-            Some((it.id.clone(), id.clone()))
-        };
-        let releases: Vec<_> = snapshot.services.iter().filter_map(release).collect();
-        let mut trashed = match self.store.trash_entry(project.id.as_str()).await?.map(|it| it.item) {
-            Some(Item::Project(it))
-                if writes.is_empty() && releases.iter().all(|one| it.releases.contains(one)) =>
-            {
+        let project = &snapshot.project;
+        let volumes: Vec<_> = snapshot.volumes.iter().filter(|volume| !volume.pending_deletion).collect();
+        let releases = releases_to_keep(snapshot);
+        let mut trashed = Box::<TrashedProject>::default();
+        if let Some(Entry { item: Item::Project(earlier), .. }) =
+            self.store.trash_entry(project.id.as_str()).await?
+        {
+            if volumes.is_empty() && releases.iter().all(|release| earlier.releases.contains(release)) {
                 return Ok(());
             }
-            Some(Item::Project(it)) => it,
-            _ => Box::<TrashedProject>::default(),
-        };
-        trashed.releases.retain(|(service, _)| releases.iter().all(|it| it.0 != *service));
+            trashed = earlier;
+        }
+        trashed.releases.retain(|(service, _)| releases.iter().all(|(updated, _)| updated != service));
         trashed.releases.extend(releases);
-        trashed
-            .volumes
-            .extend(volumes().filter(|it| !is_scratch(&project.name, it)).map(|it| it.spec.name.clone()));
-        writes.push(ProjectWrite::TrashProject(trashed, Deletion::new(by, "removed with its volumes")));
-        let entries =
-            volumes().map(|it| entry.with_object(format!("volume/{}/{}", project.name, it.spec.name)));
-        self.write_volumes(snapshot, writes, entries.collect()).await
+
+        // The request is for the project with all its volumes.
+        let consent = Consent::default().delete(volumes.iter().map(|volume| &volume.id));
+        let actor = &entry.actor.name;
+        let deletion = Deletion::new(actor, "its project was removed").with_project();
+        let mut writes = Vec::new();
+        let mut entries = Vec::new();
+        for volume in volumes {
+            writes.push(ProjectWrite::TrashVolume(volume.id.clone(), deletion.clone()));
+            entries.push(entry.with_object(format!("volume/{}/{}", project.name, volume.spec.name)));
+            if !is_scratch(&project.name, volume) {
+                trashed.volumes.insert(volume.spec.name.clone());
+            }
+        }
+        writes.push(ProjectWrite::TrashProject(trashed, Deletion::new(actor, "removed with its volumes")));
+        self.write_volumes(snapshot, &consent, writes, entries).await
     }
 
     /// Takes the marked volumes that no container needs out of a project. Returns whether to load the project again.
     pub async fn release_volumes(&self, snapshot: &ProjectSnapshot) -> Result<bool, StoreError> {
-        let writes: Vec<_> = unused(snapshot)
-            .map(|it| ProjectWrite::ReleaseVolume {
-                id: it.id.clone(),
-                is_scratch: is_scratch(&snapshot.project.name, it),
-            })
-            .collect();
+        let mut writes = Vec::new();
+        for volume in unused(snapshot) {
+            let is_scratch = is_scratch(&snapshot.project.name, volume);
+            writes.push(ProjectWrite::ReleaseVolume { id: volume.id.clone(), is_scratch });
+        }
         if writes.is_empty() {
             return Ok(false);
         }
-        match self.write_volumes(snapshot, writes, Vec::new()).await {
+        match self.write_volumes(snapshot, &consent_to_release(snapshot), writes, Vec::new()).await {
             Ok(()) | Err(StoreError::Changed(_)) => Ok(true),
             Err(error) => Err(error),
         }
     }
 
-    /// Confirms and writes changes to a project's volumes, unless the project has changed.
+    /// Writes changes to a project's volumes, unless the project has changed.
     pub async fn write_volumes(
         &self,
         snapshot: &ProjectSnapshot,
+        consent: &Consent,
         writes: Vec<ProjectWrite>,
         entries: Vec<AuditEntry>,
     ) -> Result<(), StoreError> {
         let project = &snapshot.project;
-        let (expected, writes) = (Expected::OneOf(vec![project.version]), ProjectWrite::confirmed(writes));
+        let expected = Expected::OneOf(vec![project.version]);
+        let writes = consent.confirm(writes);
         self.store.write_steps(project.id.clone(), expected, writes, entries, clock::now()).await?;
         snapshot.hosts().into_iter().for_each(|host| self.live.state_changed(host));
         self.enqueue_reconcile(project.id.clone());
@@ -135,18 +151,7 @@ impl Services {
         with_data: bool,
         entry: AuditEntry,
     ) -> Result<(), StoreError> {
-        // An adoption is kept until its containers are restored and, if it has directories, until the data is deleted.
-        let is_adopted = snapshot
-            .adoption
-            .as_ref()
-            .is_some_and(|it| it.pending.is_some() || !(with_data || it.paths.is_empty()));
-        let has_services =
-            snapshot.deployment.is_some() || snapshot.services.iter().any(|it| it.current.is_some());
-        if is_adopted
-            || has_services
-            || snapshot.containers().next().is_some()
-            || !snapshot.volumes.is_empty()
-        {
+        if !is_empty(snapshot, with_data) {
             return Ok(());
         }
         self.store.remove_project(snapshot.project.id.clone(), entry).await?;
@@ -155,4 +160,38 @@ impl Services {
         self.hub.projects_changed([snapshot.project.name.clone()]);
         Ok(())
     }
+}
+
+/// The release that each service runs, or else the one that it is about to run.
+fn releases_to_keep(snapshot: &ProjectSnapshot) -> Vec<(ServiceId, ReleaseId)> {
+    let mut releases = Vec::new();
+    for service in &snapshot.services {
+        let desired = snapshot.desired(service).release.map(|release| &release.id);
+        if let Some(release) = service.current.as_ref().or(desired) {
+            releases.push((service.id.clone(), release.clone()));
+        }
+    }
+    releases
+}
+
+/// Leaving its project is the second half of a volume's deletion.
+fn consent_to_release(snapshot: &ProjectSnapshot) -> Consent {
+    let deleted = snapshot.volumes.iter().filter(|volume| volume.pending_deletion);
+    Consent::default().detach(deleted.map(|volume| &volume.id))
+}
+
+fn is_empty(snapshot: &ProjectSnapshot, with_data: bool) -> bool {
+    if let Some(adoption) = &snapshot.adoption {
+        // Its original containers are not restored yet.
+        if adoption.pending.is_some() {
+            return false;
+        }
+        // Its directories count as data.
+        if !with_data && !adoption.paths.is_empty() {
+            return false;
+        }
+    }
+    let has_services =
+        snapshot.deployment.is_some() || snapshot.services.iter().any(|service| service.current.is_some());
+    !has_services && snapshot.containers().next().is_none() && snapshot.volumes.is_empty()
 }
