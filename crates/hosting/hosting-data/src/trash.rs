@@ -13,6 +13,7 @@ pub(crate) use routes::router;
 use scheduler::Presence;
 use server_base::clock;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{self, Runner, Trigger, Wake, Workflow};
 use store::{AuditEntry, StoreError};
 
 use crate::Context;
@@ -26,68 +27,89 @@ const REMOVAL_GRACE: Duration = Duration::from_mins(1);
 /// Names what the trash holds on the server's disk.
 pub async fn on_server(context: &Context) -> Result<Option<String>, StoreError> {
     let mut entries = context.store.trash().await?;
-    entries.retain(|it| it.backup().is_some_and(|it| it.is_local));
+    entries.retain(|entry| entry.backup().is_some_and(|backup| backup.is_local));
     Ok(describe_usage(&entries, "backup", |_| true))
 }
 
 pub(crate) async fn run(context: Context) {
-    let tick =
-        context.trash_retention.0.map_or(MAX_TICK, |it| (it / 20).clamp(Duration::from_secs(1), MAX_TICK));
-    let (mut seen, mut seen_at) = (Vec::new(), clock::now());
-    loop {
-        match sweep(&context, std::mem::take(&mut seen), clock::now().since(seen_at)).await {
-            Ok(ids) => seen = ids,
-            Err(error) => tracing::warn!("cannot empty the trash: {}", error.detail()),
+    workflow::run(Expiry(context.clone()), &context.base.store, Trigger::None).await;
+}
+
+struct Expiry(Context);
+
+impl Workflow for Expiry {
+    const NAME: &str = "the trash";
+
+    async fn step(&mut self, _: &mut Runner) -> Result<Wake, ApiError> {
+        // The next tick is soon enough for a retry.
+        if let Err(error) = sweep(&self.0).await {
+            tracing::warn!("cannot empty the trash: {}", error.detail());
         }
-        seen_at = clock::now();
-        tokio::time::sleep(tick).await;
+        let tick = match self.0.trash_retention.0 {
+            Some(retention) => (retention / 20).clamp(Duration::from_secs(1), MAX_TICK),
+            None => MAX_TICK,
+        };
+        Ok(Wake::Exactly(tick))
     }
 }
 
-/// Ages the entries that have been there for all of `elapsed`, and purges the expired ones. Returns those that remain.
-async fn sweep(context: &Context, seen: Vec<String>, elapsed: Duration) -> Result<Vec<String>, ApiError> {
-    if !seen.is_empty() {
-        context.store.age_trash(seen, elapsed).await?;
+/// Purges the expired entries.
+async fn sweep(context: &Context) -> Result<(), ApiError> {
+    // Read before the entries: an import may postpone them and advance the clock during the sweep.
+    let now = clock::now();
+    let entries = context.store.trash().await?;
+    if entries.iter().any(|entry| entry.kept_since.is_none()) {
+        context.store.start_trash_periods(clock::now()).await?;
     }
-    let (entries, mut remaining) = (context.store.trash().await?, Vec::new());
-    for entry in entries.iter().filter(|it| !it.is_purging) {
-        if entry.age >= REMOVAL_GRACE {
+    for entry in entries.iter().filter(|entry| !entry.is_purging) {
+        let age = entry.age(now);
+        if age >= REMOVAL_GRACE {
             finish_removal(context, entry).await?;
         }
-        if time_left(context, entry) == Some(Duration::ZERO) && may_expire(context, entry, &entries).await? {
+        let is_due = retention(context, entry).is_some_and(|retention| age >= retention);
+        if is_due && may_expire(context, entry, &entries).await? {
             purge(context, entry, AuditEntry::system(clock::now(), "trash.expire", object(entry))).await?;
-        } else {
-            remaining.push(entry.id.clone());
         }
     }
-    Ok(remaining)
+    Ok(())
 }
 
-/// How long an entry stays; `None` if only a person purges it. An entry from before the database lost changes may
-/// have been restored and used since.
+/// `None` if only a person purges the entry.
+fn retention(context: &Context, entry: &Entry) -> Option<Duration> {
+    // An entry from before the database lost changes may have been restored and used since.
+    if context.history.lost_at() != entry.lost_at {
+        return None;
+    }
+    context.trash_retention.0
+}
+
 fn time_left(context: &Context, entry: &Entry) -> Option<Duration> {
-    let is_from_lost_history = context.history.lost_at() != entry.lost_at;
-    context.trash_retention.0.filter(|_| !is_from_lost_history).map(|it| it.saturating_sub(entry.age))
+    Some(retention(context, entry)?.saturating_sub(entry.age(clock::now())))
 }
 
-/// Data that a host cannot delete yet may as well stay restorable.
 async fn may_expire(context: &Context, entry: &Entry, all: &[Entry]) -> Result<bool, StoreError> {
+    // Data that a host cannot delete yet may as well stay restorable.
     for volume in contents(entry, all).filter_map(Entry::volume) {
-        let is_adopting = context.store.host(volume.host_id.as_str()).await?.is_some_and(|it| it.adopting);
+        let is_adopting =
+            context.store.host(volume.host_id.as_str()).await?.is_some_and(|host| host.adopting);
         if is_adopting || context.services.live.presence(&volume.host_id) != Presence::Online {
             return Ok(false);
         }
     }
     // A project expires before the volumes that return with it, so that it never returns without one of them.
-    let is_its_project = |it: &Entry| entry.project_id.as_ref().is_some_and(|id| id.as_str() == it.id);
-    let waits_for_project = entry.deletion.with_project && all.iter().any(is_its_project);
-    Ok(!waits_for_project && context.history.allows_deletion())
+    if entry.deletion.with_project && all.iter().any(|project| is_part_of(entry, project)) {
+        return Ok(false);
+    }
+    Ok(context.history.allows_deletion())
 }
 
 /// The entries that are purged with this one, including itself.
 fn contents<'a>(entry: &'a Entry, all: &'a [Entry]) -> impl Iterator<Item = &'a Entry> {
-    let is_part = |it: &Entry| it.project_id.as_ref().is_some_and(|id| id.as_str() == entry.id);
-    all.iter().filter(move |it| !it.is_purging && (it.id == entry.id || is_part(it)))
+    all.iter().filter(move |other| !other.is_purging && (other.id == entry.id || is_part_of(other, entry)))
+}
+
+fn is_part_of(entry: &Entry, project: &Entry) -> bool {
+    entry.project_id.as_ref().is_some_and(|id| id.as_str() == project.id)
 }
 
 async fn finish_removal(context: &Context, entry: &Entry) -> Result<(), StoreError> {
@@ -107,7 +129,7 @@ async fn purge(context: &Context, entry: &Entry, audit: AuditEntry) -> Result<()
         let all = context.store.trash().await?;
         context.store.purge(entry.id.clone(), audit).await?;
         let volumes = contents(entry, &all).filter_map(Entry::volume);
-        volumes.for_each(|it| context.services.live.state_changed(&it.host_id));
+        volumes.for_each(|volume| context.services.live.state_changed(&volume.host_id));
     }
     crate::volumes::notify_changed(context, &entry.project);
     Ok(())

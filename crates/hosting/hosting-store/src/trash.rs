@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use store::audit::{self, AuditEntry};
 use store::error::StoreError;
 use store::sql::{Connection, Params, Row};
-use store::value::{signed, unsigned};
+use store::value::{optional_millis, signed};
 use store::writer::{Db, Durability};
 
 use super::json;
@@ -86,9 +86,9 @@ pub struct Entry {
     /// [`store::history::lost_at`] when it was stored.
     #[serde(default)]
     pub lost_at: Option<RunningTime>,
-    /// How long it has been in the trash while a server was running.
+    /// When its retention period began; `None` until [`Store::start_trash_periods`] for an imported or older entry.
     #[serde(skip)]
-    pub age: Duration,
+    pub kept_since: Option<RunningTime>,
     /// Whether its host has been asked to delete it. It can no longer be restored.
     #[serde(skip)]
     pub is_purging: bool,
@@ -105,8 +105,13 @@ impl Entry {
             deletion,
             deleted_at: now,
             lost_at: None,
-            age: Duration::ZERO,
+            kept_since: Some(now),
         }
+    }
+
+    /// How much of its retention period has passed.
+    pub fn age(&self, now: RunningTime) -> Duration {
+        self.kept_since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
     /// The volume as its project had it.
@@ -123,7 +128,7 @@ impl Store {
     /// Returns everything in the trash, newest first.
     pub async fn trash(&self) -> Result<Vec<Entry>, StoreError> {
         let mut entries = self.read(|reader| select(&reader.conn, "TRUE", [])).await?;
-        entries.sort_by_key(|it| std::cmp::Reverse(it.deleted_at));
+        entries.sort_by_key(|entry| std::cmp::Reverse(entry.deleted_at));
         Ok(entries)
     }
 
@@ -146,12 +151,21 @@ impl Store {
         .await
     }
 
-    /// Makes entries older. May be lost in a crash, which only keeps them longer.
-    pub async fn age_trash(&self, ids: Vec<String>, by: Duration) -> Result<(), StoreError> {
+    /// Starts the retention period of the entries that have none, less the `age_ms` that a server before schema 55
+    /// has counted. Durable.
+    pub async fn start_trash_periods(&self, now: RunningTime) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            db.conn.execute("UPDATE trash SET kept_since = ?1 - age_ms WHERE kept_since IS NULL", [now.0])?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Lengthens every entry's stay. Durable.
+    pub async fn postpone_trash(&self, by: Duration) -> Result<(), StoreError> {
         let millis = signed(u64::try_from(by.as_millis()).unwrap_or_default());
-        self.write(Durability::WriteBehind, 1, move |db| {
-            let sql = "UPDATE trash SET age_ms = age_ms + ?2 WHERE id IN (SELECT value FROM json_each(?1))";
-            db.conn.execute(sql, (json::encode(&ids, "trash id")?, millis))?;
+        self.write(Durability::Durable, 1, move |db| {
+            db.conn.execute("UPDATE trash SET kept_since = kept_since + ?1", [millis])?;
             Ok(())
         })
         .await
@@ -175,11 +189,10 @@ impl Store {
 }
 
 fn select(conn: &Connection, condition: &str, params: impl Params) -> Result<Vec<Entry>, StoreError> {
-    let sql = format!("SELECT document, age_ms, purging FROM trash WHERE {condition} ORDER BY id");
+    let sql = format!("SELECT document, kept_since, purging FROM trash WHERE {condition} ORDER BY id");
     let row = |row: &Row<'_>| {
-        let age = Duration::from_millis(unsigned(row.get(1)?));
         Ok(Entry {
-            age,
+            kept_since: optional_millis(row, 1)?,
             is_purging: row.get::<_, i64>(2)? != 0,
             ..json::read::<Entry>(row, 0, "trash entry")?
         })
@@ -197,13 +210,13 @@ pub(super) fn on_host(conn: &Connection, host: &HostId) -> Result<Vec<Entry>, St
 
 /// An existing entry stays as it is.
 fn insert(conn: &Connection, entry: &Entry) -> Result<(), StoreError> {
-    let sql = "INSERT INTO trash (id, project_id, host_id, age_ms, purging, document) VALUES (?1, ?2, ?3, 0, ?4, ?5)
-               ON CONFLICT (id) DO NOTHING";
+    let sql = "INSERT INTO trash (id, project_id, host_id, age_ms, purging, document, kept_since)
+               VALUES (?1, ?2, ?3, 0, ?4, ?5, ?6) ON CONFLICT (id) DO NOTHING";
     let project = entry.project_id.as_ref().map(ProjectId::as_str);
-    let host = entry.volume().map(|it| it.host_id.as_str());
+    let host = entry.volume().map(|volume| volume.host_id.as_str());
     let document =
         json::encode(&Entry { lost_at: store::history::lost_at(conn)?, ..entry.clone() }, "trash entry")?;
-    conn.execute(sql, (&entry.id, project, host, i64::from(entry.is_purging), document))?;
+    conn.execute(sql, (&entry.id, project, host, i64::from(entry.is_purging), document, entry.deleted_at.0))?;
     Ok(())
 }
 

@@ -27,4 +27,5 @@ mod releases;
 mod replacement;
 mod samples;
 mod selectors;
+mod trash;
 mod views;

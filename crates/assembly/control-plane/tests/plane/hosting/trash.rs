@@ -266,6 +266,22 @@ async fn an_entry_expires_by_running_time_once_its_host_is_online() {
 }
 
 #[tokio::test]
+async fn an_entry_of_an_older_server_expires_after_its_remaining_time() {
+    simulate();
+    let site = Site::start(&database("a", "")).await;
+    let api = Api::admin(&site.server).await;
+    deploy_ok(&api, &database("b", "")).await;
+    delete_unused(&api).await;
+    let age = Duration::from_hours(48) - Duration::from_secs(10);
+    let stopped_at = tokio::time::Instant::now();
+    let site =
+        site.restart(&format!("UPDATE trash SET kept_since = NULL, age_ms = {}", age.as_millis())).await;
+    until_trash(&Api::admin(&site.server).await, "the expiry", <[Value]>::is_empty).await;
+    assert!(was_told_to_delete(&site.host) && stopped_at.elapsed() >= Duration::from_secs(10));
+    site.server.stop().await;
+}
+
+#[tokio::test]
 async fn an_entry_from_before_a_server_restore_never_expires() {
     simulate();
     for clock_error_hours in [0, -1, 1] {
@@ -276,7 +292,7 @@ async fn an_entry_from_before_a_server_restore_never_expires() {
         let at = clock::now().0 + clock_error_hours * 3_600_000;
         let loss = json!({ "at": at, "evidence": "a restore", "is_released": true });
         let sql = format!(
-            "UPDATE trash SET age_ms = 999999999; INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')"
+            "UPDATE trash SET kept_since = 0; INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')"
         );
         let site = site.restart(&sql).await;
         let api = Api::admin(&site.server).await;
