@@ -1,7 +1,7 @@
 //! The conditions of the server itself.
 
 use model::alert::{Owner, Rule};
-use model::condition::{Condition, Subject};
+use model::condition::{Condition, ObjectKind, Subject};
 use store::StoreError;
 
 use crate::acme::record::{Health, Stored};
@@ -25,8 +25,7 @@ struct Facts {
 /// Starts watching the server. Call it on the leader.
 pub(crate) fn start(context: &Context) {
     let shared = context.clone();
-    let rules = &[Rule::ServerDiskFilling, Rule::ServerDegraded];
-    server_base::status::watch(&context.base, rules, move || evaluate(shared.clone()));
+    server_base::status::watch(&context.base, &[ObjectKind::Server], move || evaluate(shared.clone()));
 }
 
 async fn evaluate(context: Context) -> Result<Vec<Subject>, StoreError> {

@@ -15,7 +15,7 @@ use store::StoreError;
 use tokio::time::Instant;
 
 use crate::http::context::Context;
-use crate::status::Source;
+use crate::status::ConditionSource;
 use crate::tasks::tick;
 use crate::{clock, error_chain};
 
@@ -27,10 +27,10 @@ const COOLDOWN_FACTOR: u32 = 20;
 
 /// Raises and resolves the alerts of a source until the server stops. An alert whose condition is true or absent
 /// resolves; after an error, none does.
-pub(crate) fn watch(context: &Context, source: Arc<Source>) {
+pub(crate) fn watch(context: &Context, source: Arc<ConditionSource>) {
     let name = format!("alert rules {}", source.name());
     context.supervise(name, &(context.clone(), source), move |(context, source)| async move {
-        let source_rules = source.rules;
+        let source_rules = source.rules.as_slice();
         let mut rules_changed = context.status.rules_changed.subscribe();
         let mut watched_since = None;
         let mut last_run = (Instant::now(), Duration::ZERO);

@@ -11,8 +11,8 @@ mod routes;
 mod send;
 mod webhook_routes;
 
-use model::alert::Rule;
 use model::alert::channel::Channel;
+use model::condition::ObjectKind;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::http::context::Context;
@@ -26,7 +26,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 pub(crate) fn start(context: &Context) {
     context.supervise("webhooks", context, dispatch::run);
     let store = context.store.clone();
-    status::watch(context, &[Rule::ChannelFailing], move || {
+    status::watch(context, &[ObjectKind::Channel], move || {
         let store = store.clone();
         async move { store.channels().await.map(|all| all.iter().map(Channel::subject).collect::<Vec<_>>()) }
     });

@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt, TryFutureExt};
 use model::RunningTime;
 use model::alert::{Owner, Rule, Silence};
-use model::condition::{Condition, Health, Status, Subject};
+use model::condition::{Condition, Health, ObjectKind, Status, Subject};
 use tokio::time::Instant;
 
 use crate::clock::{self, rfc3339};
@@ -35,7 +35,7 @@ type Evaluate = Box<dyn Fn() -> BoxFuture<'static, Result<Vec<Subject>, String>>
 #[derive(Default)]
 pub struct StatusBoard {
     /// By their first rule.
-    sources: Mutex<BTreeMap<Rule, Arc<Source>>>,
+    sources: Mutex<BTreeMap<Rule, Arc<ConditionSource>>>,
     /// Notified when an operator changes an alert rule.
     pub(crate) rules_changed: tokio::sync::watch::Sender<()>,
 }
@@ -46,8 +46,8 @@ impl std::fmt::Debug for StatusBoard {
     }
 }
 
-pub(crate) struct Source {
-    pub(crate) rules: &'static [Rule],
+pub(crate) struct ConditionSource {
+    pub(crate) rules: Vec<Rule>,
     evaluate: Evaluate,
     /// The last outcome, and until when it may be reused.
     latest: tokio::sync::Mutex<Option<(Outcome, Instant)>>,
@@ -55,24 +55,26 @@ pub(crate) struct Source {
     first_seen: Mutex<BTreeMap<(Rule, String), (Status, RunningTime)>>,
 }
 
-/// Registers the source of the conditions of `rules`, and raises their alerts. Call it on the leader, once for each set
-/// of rules.
+/// Registers the source of the conditions of these kinds of object, and raises their alerts. Call it on the leader,
+/// once for each kind.
 ///
 /// `evaluate` lists the objects with their conditions, and may leave out those that are healthy. It must not depend on
 /// how often it is called. After an error, the status is unknown and no alert resolves.
-pub fn watch<F, E>(
-    context: &Context,
-    rules: &'static [Rule],
-    evaluate: impl Fn() -> F + Send + Sync + 'static,
-) where
+pub fn watch<F, E>(context: &Context, kinds: &[ObjectKind], evaluate: impl Fn() -> F + Send + Sync + 'static)
+where
     F: Future<Output = Result<Vec<Subject>, E>> + Send + 'static,
     E: Into<Box<dyn Error + Send + Sync>> + 'static,
 {
     let evaluate: Evaluate =
         Box::new(move || evaluate().map_err(|error| error_chain(&*error.into())).boxed());
-    let source =
-        Arc::new(Source { rules, evaluate, latest: Default::default(), first_seen: Mutex::default() });
-    lock(&context.status.sources).extend(rules.first().map(|rule| (*rule, source.clone())));
+    let rules = kinds.iter().copied().flat_map(Rule::of_kind).collect();
+    let source = Arc::new(ConditionSource {
+        rules,
+        evaluate,
+        latest: Default::default(),
+        first_seen: Mutex::default(),
+    });
+    lock(&context.status.sources).extend(source.rules.first().map(|rule| (*rule, source.clone())));
     // A source holds the context, which must not outlive the server.
     let (owner, mut stopping) = (context.clone(), context.stopping.clone());
     tokio::spawn(async move {
@@ -82,7 +84,7 @@ pub fn watch<F, E>(
     alerts::watch(context, source);
 }
 
-impl Source {
+impl ConditionSource {
     pub(crate) fn name(&self) -> String {
         self.rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ")
     }
@@ -149,14 +151,14 @@ impl StatusBoard {
     }
 
     /// Every object with a condition that is not true, and the sources that could not be evaluated, with the error.
-    pub async fn evaluate(&self) -> (Vec<Subject>, Vec<(&'static [Rule], String)>) {
+    pub async fn evaluate(&self) -> (Vec<Subject>, Vec<(Vec<Rule>, String)>) {
         let sources: Vec<_> = lock(&self.sources).values().cloned().collect();
         let outcomes = join_all(sources.iter().map(|source| source.subjects())).await;
         let (mut subjects, mut failures) = (Vec::new(), Vec::new());
         for (source, outcome) in sources.iter().zip(outcomes) {
             match outcome {
                 Ok(found) => subjects.extend_from_slice(&found),
-                Err(error) => failures.push((source.rules, error)),
+                Err(error) => failures.push((source.rules.clone(), error)),
             }
         }
         (subjects, failures)
@@ -164,10 +166,10 @@ impl StatusBoard {
 
     /// The rules whose last evaluation failed.
     pub fn failing_rules(&self) -> Vec<Rule> {
-        let has_failed = |source: &&Arc<Source>| {
+        let has_failed = |source: &&Arc<ConditionSource>| {
             source.latest.try_lock().is_ok_and(|latest| matches!(*latest, Some((Err(_), _))))
         };
-        lock(&self.sources).values().filter(has_failed).flat_map(|source| source.rules).copied().collect()
+        lock(&self.sources).values().filter(has_failed).flat_map(|source| &source.rules).copied().collect()
     }
 
     /// Whether every rule has a source, which is so once the leader has started.
@@ -175,7 +177,7 @@ impl StatusBoard {
         lock(&self.sources).values().map(|source| source.rules.len()).sum::<usize>() >= Rule::ALL.len()
     }
 
-    fn items(&self, subject: &Subject, silences: &[Silence]) -> Vec<(Health, StatusItem)> {
+    fn items(&self, subject: &Subject, silences: &[Silence]) -> Vec<(Health, ObjectKind, StatusItem)> {
         let now = clock::now();
         let listed = subject
             .conditions

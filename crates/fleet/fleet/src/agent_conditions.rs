@@ -9,10 +9,10 @@ use fleet_api::overview::{Attention, ConditionCount};
 use fleet_core::configs::config_tracker::sanitize_text;
 use fleet_model::assignment::delivery::{Cause, Failure};
 use fleet_model::condition::groups::Groups;
-use fleet_model::condition::{Agent, RULES, conditions};
+use fleet_model::condition::{Agent, conditions};
 use model::Scope;
 use model::alert::{Owner, Problem, Rule};
-use model::condition::{Condition, Health, Subject};
+use model::condition::{Condition, Health, ObjectKind, Subject};
 use server_base::clock::rfc3339;
 use store::StoreError;
 
@@ -21,7 +21,7 @@ use crate::context::Context;
 /// Registers the source of agents' conditions. Call it on the leader.
 pub fn watch_agents(context: &Context) {
     let state = context.clone();
-    server_base::status::watch(context, &RULES, move || subjects(state.clone()));
+    server_base::status::watch(context, &[ObjectKind::Agent], move || subjects(state.clone()));
 }
 
 async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {

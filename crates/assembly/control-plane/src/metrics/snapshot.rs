@@ -69,7 +69,7 @@ impl Snapshot {
         let (subjects, failures) = base.status.evaluate().await;
         Ok(Self {
             subjects,
-            unchecked: failures.into_iter().flat_map(|(rules, _)| rules).copied().collect(),
+            unchecked: failures.into_iter().flat_map(|(rules, _)| rules).collect(),
             firing: firing.map(|it| it.condition.rule.severity()).collect(),
             version: base.info.version.clone(),
             agents: store.agent_counts().await?,

@@ -109,6 +109,11 @@ impl Rule {
         Definition { kind, condition, severity, delay_minutes, resolve_minutes, description }
     }
 
+    /// The rules for one kind of object.
+    pub fn of_kind(kind: ObjectKind) -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().filter(move |rule| rule.kind() == kind)
+    }
+
     /// The kind of object that has the condition.
     pub const fn kind(self) -> ObjectKind {
         self.definition().kind

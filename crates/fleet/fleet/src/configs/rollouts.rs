@@ -6,8 +6,8 @@ use axum::response::Response;
 use fleet_api::assignments::{Assignment as AssignmentJson, Reason, RolloutPoint, RolloutTimeline};
 use fleet_store::assignments::RolloutSample;
 use model::Role;
-use model::alert::{Owner, Rule};
-use model::condition::Subject;
+use model::alert::Owner;
+use model::condition::{ObjectKind, Subject};
 use model::scope::required_labels;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
@@ -27,9 +27,7 @@ const MAX_REASON: usize = 500;
 /// Registers the conditions of assignments. Call it on the leader.
 pub fn watch_rollouts(context: &Context) {
     let owned = context.clone();
-    server_base::status::watch(context, &[Rule::RolloutFailed, Rule::RolloutStalled], move || {
-        subjects(owned.clone())
-    });
+    server_base::status::watch(context, &[ObjectKind::Rollout], move || subjects(owned.clone()));
 }
 
 async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
