@@ -2,82 +2,39 @@
 //! A project whose records would have an unconfirmed effect on a host is held: those parts take the place of its records
 //! wherever a desired state is computed. Holds are derived, and only the parts and the confirmations are stored.
 
+mod routing;
+mod running;
+mod sent;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 
-use host_proto::desired::Domain;
 use host_proto::id::{FileId, HostId, ProjectId, ReplicaId, ServiceId};
-use hosting_model::hosting::ingress::Domains;
-use hosting_model::hosting::{Effect, MeshHost, Phase, ProjectSnapshot, Replica, Segment, VolumePlacement};
+use hosting_model::hosting::{Effect, Phase, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::project_records::Import;
 use hosting_store::sent::SentProject;
 use model::RunningTime;
-use scheduler::restore::users;
 use scheduler::storage::{Effects, effects};
 use server_base::{clock, error_chain, lock};
 use store::StoreError;
 
+use self::running::running_project;
+use self::sent::SentParts;
 use crate::live::LiveHosts;
-
-/// Key of the setting with a copy of the manual domains, whose records are deleted with their service.
-const SENT_DOMAINS: &str = "sent_domains";
-
-type Parts = BTreeMap<HostId, Arc<ProjectSnapshot>>;
 
 /// What hosts were last sent, and the projects that were last found to be held.
 #[derive(Debug)]
 pub struct Guard {
     store: Store,
     live: Arc<LiveHosts>,
-    sent: Mutex<Sent>,
+    sent: Mutex<SentParts>,
     held: Mutex<BTreeMap<ProjectId, RunningTime>>,
     /// False if no host is ahead of the database, which saves the controller a query.
     any_host_ahead: AtomicBool,
     /// Read while a state is computed and recorded, and written while an import replaces what hosts are known to have.
     pub(crate) importing: tokio::sync::RwLock<()>,
-}
-
-#[derive(Debug, Default)]
-struct Sent {
-    parts: BTreeMap<ProjectId, Parts>,
-    /// Each host's projects, with the last snapshot that was found to have the host's part.
-    by_host: BTreeMap<HostId, BTreeMap<ProjectId, Weak<ProjectSnapshot>>>,
-}
-
-impl Sent {
-    /// Whether a host was sent its part of this snapshot.
-    fn has(&mut self, host: &HostId, stored: &Arc<ProjectSnapshot>) -> bool {
-        let id = &stored.project.id;
-        let Some(matching) = self.by_host.get_mut(host).and_then(|it| it.get_mut(id)) else {
-            return !stored.is_on(host);
-        };
-        if std::ptr::eq(matching.as_ptr(), Arc::as_ptr(stored)) {
-            return true;
-        }
-        let part = self.parts.get(id).and_then(|it| it.get(host));
-        let is_same = part.is_some_and(|it| stored.has_part(host, it));
-        if is_same {
-            *matching = Arc::downgrade(stored);
-        }
-        is_same
-    }
-
-    fn set(&mut self, host: &HostId, project: &ProjectId, part: Option<Arc<ProjectSnapshot>>) {
-        let parts = self.parts.entry(project.clone()).or_default();
-        let projects = self.by_host.entry(host.clone()).or_default();
-        if let Some(part) = part {
-            parts.insert(host.clone(), part);
-            projects.insert(project.clone(), Weak::new());
-            return;
-        }
-        parts.remove(host);
-        projects.remove(project);
-        if parts.is_empty() {
-            self.parts.remove(project);
-        }
-    }
 }
 
 /// A host's part of a project, and the effects that the project's records would have on it.
@@ -132,7 +89,7 @@ impl Guard {
         let rows = self.store.sent_projects(host.cloned()).await?;
         let mut sent = lock(&self.sent);
         if let Some(host) = host {
-            for project in sent.by_host.remove(host).unwrap_or_default().into_keys() {
+            for project in sent.projects_on(host) {
                 sent.set(host, &project, None);
             }
         }
@@ -155,10 +112,11 @@ impl Guard {
 
     /// Replaces a project by the newer record of a host. That is what runs, so it has no effects to confirm.
     pub(crate) async fn import(&self, import: Import) -> Result<(), StoreError> {
-        let (_exclusive, id) = (self.importing.write().await, import.project.clone());
+        let _exclusive = self.importing.write().await;
+        let id = import.project.clone();
         self.store.import_record(import).await?;
         let mut sent = lock(&self.sent);
-        for host in sent.parts.get(&id).cloned().unwrap_or_default().keys() {
+        for host in sent.of_project(&id).keys() {
             sent.set(host, &id, None);
         }
         Ok(())
@@ -167,20 +125,21 @@ impl Guard {
     /// Whether a project's deployment is from before a restore. Its hosts may have long finished it.
     pub(crate) async fn is_outdated(&self, project: &ProjectSnapshot) -> Result<bool, StoreError> {
         let Some(deployment) = &project.deployment else { return Ok(false) };
+        // Cleared before the query, so that a host that is found ahead meanwhile sets it again.
         if !self.any_host_ahead.swap(false, Ordering::SeqCst) {
             return Ok(false);
         }
         let holds = self.store.host_holds(None).await;
         self.any_host_ahead.fetch_or(!holds.as_ref().is_ok_and(Vec::is_empty), Ordering::SeqCst);
-        Ok(holds?.iter().any(|it| it.deployments.contains(&deployment.id.0)))
+        Ok(holds?.iter().any(|hold| hold.deployments.contains(&deployment.id.0)))
     }
 
     fn part(&self, project: &ProjectId, host: &HostId) -> Option<Arc<ProjectSnapshot>> {
-        lock(&self.sent).parts.get(project)?.get(host).cloned()
+        lock(&self.sent).get(project, host).cloned()
     }
 
     fn projects_on(&self, host: &HostId) -> BTreeSet<ProjectId> {
-        lock(&self.sent).by_host.get(host).into_iter().flat_map(BTreeMap::keys).cloned().collect()
+        lock(&self.sent).projects_on(host)
     }
 
     fn is_marked(&self, project: &ProjectId) -> bool {
@@ -189,25 +148,24 @@ impl Guard {
 
     /// What each host has of a project, and the effects that its records would have there.
     fn compare(&self, id: &ProjectId, stored: Option<&ProjectSnapshot>) -> Vec<Comparison> {
-        let mut parts = lock(&self.sent).parts.get(id).cloned().unwrap_or_default();
-        let compare = |host: HostId, part: Arc<ProjectSnapshot>| {
-            let effects = effects(&part, stored, Some(&host));
-            Comparison { host, part, effects }
-        };
-        let mut all = Vec::new();
+        let mut parts = lock(&self.sent).of_project(id);
+        let mut comparisons = Vec::new();
         if let Some(stored) = stored {
             for host in stored.hosts() {
-                all.push(match parts.remove(host) {
-                    Some(part) if stored.has_part(host, &part) => {
-                        Comparison { host: host.clone(), part, effects: Effects::new() }
-                    }
-                    Some(part) => compare(host.clone(), part),
-                    None => compare(host.clone(), Arc::new(reported_part(stored, host))),
-                });
+                let sent = parts.remove(host);
+                let is_current = sent.as_ref().is_some_and(|part| stored.has_part(host, part));
+                let part = sent.unwrap_or_else(|| Arc::new(reported_part(stored, host)));
+                let effects =
+                    if is_current { Effects::new() } else { effects(&part, Some(stored), Some(host)) };
+                comparisons.push(Comparison { host: host.clone(), part, effects });
             }
         }
-        all.extend(parts.into_iter().map(|(host, part)| compare(host, part)));
-        all
+        // The records no longer have anything on these hosts.
+        for (host, part) in parts {
+            let effects = effects(&part, stored, Some(&host));
+            comparisons.push(Comparison { host, part, effects });
+        }
+        comparisons
     }
 
     /// Decides whether a project is held. `stored` is `None` if the database does not have it.
@@ -218,37 +176,58 @@ impl Guard {
     ) -> Result<Option<Held>, StoreError> {
         let mut hosts = self.compare(id, stored);
         let mut confirmed = Vec::new();
-        if hosts.iter().any(|it| !it.effects.is_empty()) {
+        if hosts.iter().any(|host| !host.effects.is_empty()) {
             confirmed = self.store.confirmed_effects(id.clone()).await?;
-            for mut one in std::mem::take(&mut hosts) {
-                one.effects.retain(|effect, _| !confirmed.iter().any(|it| it.covers(effect)));
-                if one.effects.is_empty() || self.store.host(one.host.as_str()).await?.is_some() {
-                    hosts.push(one);
-                } else {
-                    // The host was removed, and its stored parts with it.
-                    lock(&self.sent).set(&one.host, id, None);
-                }
-            }
+            hosts = self.keep_unconfirmed(id, hosts, &confirmed).await?;
         }
-        let effects: Effects = hosts.iter().flat_map(|it| it.effects.clone()).collect();
-        let running = (!effects.is_empty()).then(|| merge(hosts, stored, &confirmed)).flatten();
-        let Some(running) = running else {
-            if lock(&self.held).remove(id).is_some() {
-                self.wake_hosts();
+        let effects: Effects = hosts.iter().flat_map(|host| host.effects.clone()).collect();
+        if !effects.is_empty()
+            && let Some(running) = running_project(hosts, stored, &confirmed)
+        {
+            let since = self.mark(id, &running.project.name);
+            return Ok(Some(Held { running, effects, since }));
+        }
+        let was_held = lock(&self.held).remove(id).is_some();
+        if was_held {
+            self.wake_hosts();
+        }
+        Ok(None)
+    }
+
+    /// Drops the effects that are confirmed, or on a host that no longer exists.
+    async fn keep_unconfirmed(
+        &self,
+        id: &ProjectId,
+        comparisons: Vec<Comparison>,
+        confirmed: &[Effect],
+    ) -> Result<Vec<Comparison>, StoreError> {
+        let mut remaining = Vec::new();
+        for mut comparison in comparisons {
+            comparison
+                .effects
+                .retain(|effect, _| !confirmed.iter().any(|confirmation| confirmation.covers(effect)));
+            if !comparison.effects.is_empty() && self.store.host(comparison.host.as_str()).await?.is_none() {
+                // The host was removed, and its stored parts with it.
+                lock(&self.sent).set(&comparison.host, id, None);
+                continue;
             }
-            return Ok(None);
-        };
+            remaining.push(comparison);
+        }
+        Ok(remaining)
+    }
+
+    /// Notes that a project is held, and returns since when.
+    fn mark(&self, id: &ProjectId, project: &str) -> RunningTime {
         let is_new = !self.is_marked(id);
         let since = *lock(&self.held).entry(id.clone()).or_insert_with(clock::now);
         if is_new {
-            let project = &running.project.name;
             tracing::warn!(
                 project,
                 "a change to {project} is held, because nobody confirmed it; see muster holds"
             );
             self.wake_hosts();
         }
-        Ok(Some(Held { running, effects, since }))
+        since
     }
 
     /// Any host may route to a project or resolve its names.
@@ -264,11 +243,7 @@ impl Guard {
 
     /// Returns the held projects among those that have a matching part.
     async fn held_among(&self, matches: impl Fn(&ProjectSnapshot) -> bool) -> Result<Vec<Held>, StoreError> {
-        let candidates = {
-            let sent = lock(&self.sent);
-            let matching = sent.parts.iter().filter(|(_, parts)| parts.values().any(|it| matches(it)));
-            matching.map(|(id, _)| id.clone()).collect()
-        };
+        let candidates = lock(&self.sent).projects_with(matches);
         self.check_all(candidates).await
     }
 
@@ -292,9 +267,9 @@ impl Guard {
         let mut found = self.store.shared_projects(ids.clone()).await?.into_iter().peekable();
         let mut projects = Vec::new();
         for id in ids {
-            let stored = found.next_if(|it| it.project.id == id);
+            let stored = found.next_if(|stored| stored.project.id == id);
             let held = if self.is_marked(&id) { self.check(&id, stored.as_deref()).await? } else { None };
-            projects.extend(held.map(|it| Arc::new(it.running)).or(stored));
+            projects.extend(held.map(|held| Arc::new(held.running)).or(stored));
         }
         Ok(projects)
     }
@@ -305,22 +280,24 @@ impl Guard {
         host: &HostId,
         projects: Vec<Arc<ProjectSnapshot>>,
     ) -> Result<Admitted, StoreError> {
-        let (mut admitted, mut missing) = (Admitted::default(), self.projects_on(host));
+        let mut admitted = Admitted::default();
+        let mut missing = self.projects_on(host);
         for stored in projects {
             let id = stored.project.id.clone();
             missing.remove(&id);
-            let is_unchanged = lock(&self.sent).has(host, &stored);
-            if is_unchanged && !self.is_marked(&id) {
-                admitted.projects.push(stored);
-            } else if self.admit_change(host, &id, Some(&*stored), &mut admitted).await? {
-                if !is_unchanged {
-                    admitted.must_record |=
-                        self.part(&id, host).is_none_or(|it| it.services != stored.services);
-                    let part = stored.is_on(host).then(|| stored.part_on(host));
-                    admitted.changes.push(self.change(host, id, part));
-                }
-                admitted.projects.push(stored);
+            let is_changed = !lock(&self.sent).is_current(host, &stored);
+            // A hold is for the whole project, also on a host whose part is the same.
+            let needs_check = is_changed || self.is_marked(&id);
+            if needs_check && !self.admit_change(host, &id, Some(&*stored), &mut admitted).await? {
+                continue;
             }
+            if is_changed {
+                admitted.must_record |=
+                    self.part(&id, host).is_none_or(|sent| sent.services != stored.services);
+                let part = stored.is_on(host).then(|| stored.part_on(host));
+                admitted.changes.push(self.change(host, id, part));
+            }
+            admitted.projects.push(stored);
         }
         for id in missing {
             let stored = self.store.project(id.as_str()).await?;
@@ -340,8 +317,8 @@ impl Guard {
         stored: Option<&ProjectSnapshot>,
         admitted: &mut Admitted,
     ) -> Result<bool, StoreError> {
-        let part = self.part(id, host).or_else(|| stored.map(|it| Arc::new(reported_part(it, host))));
-        let has_effects = part.is_some_and(|it| !effects(&it, stored, Some(host)).is_empty());
+        let part = self.part(id, host).or_else(|| Some(Arc::new(reported_part(stored?, host))));
+        let has_effects = part.is_some_and(|part| !effects(&part, stored, Some(host)).is_empty());
         let was_held = self.is_marked(id);
         if !has_effects && !was_held {
             return Ok(true);
@@ -351,19 +328,21 @@ impl Guard {
             admitted.confirmed.push(id.clone());
             return Ok(true);
         };
-        admitted.newly_held.extend((!was_held).then(|| id.clone()));
+        if !was_held {
+            admitted.newly_held.push(id.clone());
+        }
         admitted.projects.push(Arc::new(held.running));
         Ok(false)
     }
 
     fn change(&self, host: &HostId, project_id: ProjectId, part: Option<ProjectSnapshot>) -> SentProject {
         let part = part.map(Arc::new);
-        let has_other_files = files(self.part(&project_id, host).iter()) != files(part.iter());
-        let files = has_other_files.then(|| {
-            let sent = lock(&self.sent);
-            let others = sent.parts.get(&project_id).into_iter().flatten().filter(|(id, _)| *id != host);
-            files(others.map(|(_, it)| it).chain(&part))
-        });
+        if files(self.part(&project_id, host).iter()) == files(part.iter()) {
+            return SentProject { project_id, part, files: None };
+        }
+        let mut other_parts = lock(&self.sent).of_project(&project_id);
+        other_parts.remove(host);
+        let files = Some(files(other_parts.values().chain(&part)));
         SentProject { project_id, part, files }
     }
 
@@ -374,27 +353,30 @@ impl Guard {
         changes: Vec<SentProject>,
         above: Option<u64>,
     ) -> Result<Option<u64>, StoreError> {
-        let generation = match (changes.is_empty(), above) {
-            (true, None) => None,
-            (true, Some(above)) => Some(self.store.raise_generation(host.clone(), above).await?),
-            (false, _) => self.store.record_sent(host.clone(), changes.clone(), above).await?,
-        };
+        if changes.is_empty() {
+            let Some(above) = above else { return Ok(None) };
+            return self.store.raise_generation(host.clone(), above).await.map(Some);
+        }
+        let generation = self.store.record_sent(host.clone(), changes.clone(), above).await?;
         let mut sent = lock(&self.sent);
-        changes.into_iter().for_each(|it| sent.set(host, &it.project_id, it.part));
+        for change in changes {
+            sent.set(host, &change.project_id, change.part);
+        }
         Ok(generation)
     }
 
     /// Records that containers are gone from a host that was never told to remove them.
     pub(crate) async fn containers_gone(&self, host: &HostId, gone: &[ReplicaId]) -> Result<(), StoreError> {
-        let is_gone = |it: &Replica| it.phase != Phase::Removing && gone.contains(&it.id);
+        let is_gone = |replica: &Replica| replica.phase != Phase::Removing && gone.contains(&replica.id);
         let mut changes = Vec::new();
         for project in self.projects_on(host) {
-            let Some(part) = self.part(&project, host).filter(|it| it.containers().any(is_gone)) else {
+            let Some(part) = self.part(&project, host) else { continue };
+            if !part.containers().any(is_gone) {
                 continue;
-            };
+            }
             let mut part = Arc::unwrap_or_clone(part);
-            part.replicas.retain(|it| !is_gone(it));
-            part.jobs.retain(|it| !is_gone(&it.replica));
+            part.replicas.retain(|replica| !is_gone(replica));
+            part.jobs.retain(|job| !is_gone(&job.replica));
             changes.push(self.change(host, project, Some(part)));
         }
         self.record(host, changes, None).await.map(drop)
@@ -406,172 +388,45 @@ impl Guard {
         id: &ProjectId,
         stored: Option<&ProjectSnapshot>,
     ) -> Result<(), StoreError> {
-        if stored.is_some_and(|it| it.deployment.is_some()) {
+        // A deployment's later steps still need them.
+        if stored.is_some_and(|stored| stored.deployment.is_some()) {
             return Ok(());
         }
-        let mut confirmed = self.store.confirmed_effects(id.clone()).await?;
-        if !confirmed.is_empty() {
-            let pending: Effects = self.compare(id, stored).into_iter().flat_map(|it| it.effects).collect();
-            confirmed.retain(|it| !pending.keys().any(|effect| it.covers(effect)));
-        }
-        if confirmed.is_empty() {
+        let mut spent = self.store.confirmed_effects(id.clone()).await?;
+        if spent.is_empty() {
             return Ok(());
         }
-        self.store
-            .delete_confirmations(id.clone(), stored.map_or(0, |it| it.project.version), confirmed)
-            .await
-    }
-
-    /// Adds the networks of held projects to the mesh.
-    pub(crate) async fn keep_networks(&self, hosts: &mut [MeshHost]) -> Result<(), StoreError> {
-        let known: BTreeSet<_> =
-            hosts.iter().flat_map(|it| &it.segments).map(|it| it.network.id.clone()).collect();
-        for Held { running, .. } in
-            self.held_among(|it| it.networks.iter().any(|it| !known.contains(&it.id))).await?
-        {
-            for network in running.networks.iter().filter(|it| !known.contains(&it.id)) {
-                let Some(host) = hosts.iter_mut().find(|it| it.host.id == network.host_id) else { continue };
-                let name = network.global_name(&running.project);
-                host.segments.push(Segment { name, network: network.clone(), alias: None });
-            }
+        let unsent: Effects = self.compare(id, stored).into_iter().flat_map(|host| host.effects).collect();
+        spent.retain(|confirmation| !unsent.keys().any(|effect| confirmation.covers(effect)));
+        if spent.is_empty() {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// Returns the manual domains as they were last sent, with the text of their setting.
-    async fn sent_domains(&self) -> Result<(Vec<(ServiceId, Domain)>, Option<String>), StoreError> {
-        let text = self.store.setting(SENT_DOMAINS).await?;
-        Ok((text.as_deref().and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default(), text))
-    }
-
-    /// Replaces held projects by what they run, so that their domains stay in service.
-    pub(crate) async fn keep_domains(&self, domains: &mut Domains) -> Result<(), StoreError> {
-        let (sent, text) = self.sent_domains().await?;
-        let marked: BTreeSet<ProjectId> = lock(&self.held).keys().cloned().collect();
-        let has_forgotten_replica = |part: &ProjectSnapshot| {
-            let at = domains.projects.binary_search_by(|it| it.project.id.cmp(&part.project.id));
-            let is_stored = |it: &Replica| at.is_ok_and(|at| domains.projects[at].replica(&it.id).is_some());
-            part.replicas.iter().any(|it| it.is_active() && !is_stored(it))
-        };
-        let may_be_held = |part: &ProjectSnapshot| {
-            (marked.contains(&part.project.id) || has_forgotten_replica(part))
-                && (part.releases.values().any(|it| !it.spec.domains.is_empty())
-                    || sent.iter().any(|(service, _)| has_service(part, service)))
-        };
-        let held = self.held_among(may_be_held).await?;
-        for Held { running, .. } in held {
-            for entry in sent.iter().filter(|(service, _)| has_service(&running, service)) {
-                // A domain that was removed from an existing service stays removed.
-                let is_forgotten = !domains.projects.iter().any(|it| has_service(it, &entry.0));
-                if is_forgotten && domains.manual.iter().all(|(_, it)| it.key() != entry.1.key()) {
-                    domains.manual.push(entry.clone());
-                }
-            }
-            domains.projects.retain(|it| it.project.id != running.project.id);
-            domains.projects.push(Arc::new(running));
-        }
-        if domains.manual != sent {
-            let new = serde_json::to_string(&domains.manual).map_err(|_| StoreError::Corrupt("domain"))?;
-            self.store.swap_setting(SENT_DOMAINS, text, new, None).await?;
-        }
-        Ok(())
+        let version = stored.map_or(0, |stored| stored.project.version);
+        self.store.delete_confirmations(id.clone(), version, spent).await
     }
 
     /// Drops a held change: the project's records become what its hosts run.
     pub(crate) async fn discard(&self, held: Held) -> Result<(), StoreError> {
-        let (mut domains, _) = self.sent_domains().await?;
-        domains.retain(|(service, _)| has_service(&held.running, service));
+        let domains = self.sent_domains().await?.of_project(&held.running);
         self.store.revert_to_sent(held.running, domains, clock::now()).await
     }
 }
 
-fn has_service(project: &ProjectSnapshot, service: &ServiceId) -> bool {
-    project.services.iter().any(|it| it.id == *service)
+fn has_service(project: &ProjectSnapshot, id: &ServiceId) -> bool {
+    project.services.iter().any(|service| service.id == *id)
 }
 
 /// What a host that has no recorded part has of a project: the containers that it has reported.
 fn reported_part(stored: &ProjectSnapshot, host: &HostId) -> ProjectSnapshot {
     let mut part = stored.part_on(host);
     part.replicas.retain(Replica::has_container);
-    part.jobs.retain(|it| it.replica.has_container());
+    part.jobs.retain(|job| job.replica.has_container());
     part
 }
 
 fn files<'a>(parts: impl Iterator<Item = &'a Arc<ProjectSnapshot>>) -> BTreeSet<FileId> {
-    parts.flat_map(|it| it.releases.values()).flat_map(|it| it.files.values().cloned()).collect()
-}
-
-/// A part without what was removed on purpose since it was sent, as when its host is offline or fenced.
-fn without_confirmed(
-    part: &ProjectSnapshot,
-    stored: Option<&ProjectSnapshot>,
-    confirmed: &[Effect],
-) -> ProjectSnapshot {
-    let mut part = part.clone();
-    let is_kept = |it: &Replica| !confirmed.contains(&Effect::ContainerForgotten(it.id.clone()));
-    part.replicas.retain(is_kept);
-    part.jobs.retain(|it| is_kept(&it.replica));
-    for service in &mut part.services {
-        let mut records = stored.into_iter().flat_map(|it| &it.services);
-        let is_gone = !records.any(|it| it.id == service.id && it.current.is_some());
-        if is_gone && confirmed.contains(&Effect::ServiceRemoved(service.id.clone())) {
-            service.current = None;
-            part.replicas
-                .iter_mut()
-                .filter(|it| it.service_id == service.id)
-                .for_each(|it| it.phase = Phase::Removing);
-        }
-    }
-    let is_abandoned = |it: &&VolumePlacement| {
-        confirmed.contains(&Effect::VolumeDetached(it.id.clone())) && users(&part, it).next().is_none()
-    };
-    let volumes = part.volumes.iter().filter(|it| !is_abandoned(it)).cloned().collect();
-    ProjectSnapshot { volumes, ..part }
-}
-
-/// Joins a project's parts, with the latest reports of its replicas. A host that the held change does not affect may
-/// have been sent it, so a service is taken from a host that runs it: an affected one if there is one, then the one
-/// with the newest part.
-fn merge(
-    mut hosts: Vec<Comparison>,
-    stored: Option<&ProjectSnapshot>,
-    confirmed: &[Effect],
-) -> Option<ProjectSnapshot> {
-    hosts.sort_by_key(|it| (it.effects.is_empty(), std::cmp::Reverse(it.part.project.version)));
-    let parts: Vec<_> = hosts.iter().map(|it| without_confirmed(&it.part, stored, confirmed)).collect();
-    let (first, others) = parts.split_first()?;
-    let mut all = first.clone();
-    let runs =
-        |it: &ProjectSnapshot, service: &ServiceId| it.containers().any(|it| it.service_id == *service);
-    for part in others {
-        let services = part.services.iter().filter(|it| runs(part, &it.id) && !runs(&all, &it.id));
-        let services: Vec<_> = services.cloned().collect();
-        for (id, release) in &part.releases {
-            let is_missing = has_service(&all, &release.service_id) && !all.releases.contains_key(id);
-            if is_missing || services.iter().any(|it| it.id == release.service_id) {
-                all.releases.insert(id.clone(), release.clone());
-            }
-        }
-        all.services.retain(|old| services.iter().all(|it| it.id != old.id));
-        all.services.extend(services);
-        all.replicas.extend_from_slice(&part.replicas);
-        all.jobs.extend_from_slice(&part.jobs);
-        all.networks.extend_from_slice(&part.networks);
-        all.volumes.extend_from_slice(&part.volumes);
-    }
-    for replica in &mut all.replicas {
-        if let Some(latest) = stored.and_then(|it| it.replica(&replica.id)) {
-            replica.report.clone_from(&latest.report);
-        }
-    }
-    // A service that runs nowhere keeps its record. Without one, it was removed, unless the whole project was.
-    if let Some(stored) = stored {
-        let is_idle = |id: &ServiceId| !runs(&all, id) && !has_service(stored, id);
-        let removed: Vec<_> = all.services.iter().map(|it| it.id.clone()).filter(is_idle).collect();
-        all.services.retain(|it| !removed.contains(&it.id));
-        all.releases.retain(|_, it| !removed.contains(&it.service_id));
-    }
-    all.services.sort_by(|a, b| a.name.cmp(&b.name));
-    all.replicas.sort_by(|a, b| a.id.cmp(&b.id));
-    Some(all)
+    parts
+        .flat_map(|part| part.releases.values())
+        .flat_map(|release| release.files.values().cloned())
+        .collect()
 }

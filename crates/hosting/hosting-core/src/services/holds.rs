@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use host_proto::id::{HostId, ReplicaId};
 use host_proto::report::ReplicaState;
-use hosting_model::hosting::{Effect, Phase, ProjectSnapshot};
+use hosting_model::hosting::{Effect, Host, Phase, ProjectSnapshot};
 use hosting_store::host_holds::HostHold;
 use hosting_store::project_records::Import;
 use model::RunningTime;
@@ -35,14 +35,16 @@ impl Services {
     pub async fn import_project(&self, import: Import) -> Result<(), StoreError> {
         let id = import.project.clone();
         // A report that arrives after the import would drop these, because their replicas are then known.
-        let unknown =
-            |host: HostId| (self.live.with_entry(&host, |entry| entry.state.unknown_replicas.clone()), host);
-        let reports: Vec<_> = self.live.connected().into_iter().map(unknown).collect();
+        let mut unknown = Vec::new();
+        for host in self.live.connected() {
+            let reports = self.live.with_entry(&host, |entry| entry.state.unknown_replicas.clone());
+            unknown.push((host, reports));
+        }
         self.guard.import(import).await?;
-        for (mut reports, host) in reports {
+        for (host, mut reports) in unknown {
             self.live.with_entry(&host, |entry| {
                 // The server wrote these itself, for replicas that the host no longer has.
-                entry.state.reports.retain(|_, it| it.state != ReplicaState::Unknown);
+                entry.state.reports.retain(|_, report| report.state != ReplicaState::Unknown);
                 reports.retain(|id, _| !entry.state.reports.contains_key(id));
             });
             self.handle_replica_reports(&host, &Vec::from_iter(reports.into_values())).await?;
@@ -69,29 +71,23 @@ impl Services {
     /// From when on a held host carries out removals of replicas that the database knows; `None` if it cannot, or if a
     /// person has told it to keep everything.
     pub(super) fn retires_since(&self, hold: &HostHold) -> Option<RunningTime> {
+        if hold.discarded || !self.live.supports(&hold.host_id, host_proto::records::FEATURE) {
+            return None;
+        }
         hold.since
-            .filter(|_| !hold.discarded && self.live.supports(&hold.host_id, host_proto::records::FEATURE))
     }
 
     /// Whether a host is known to run what the database has, after the loss at `lost_at`.
-    pub fn follows_database(
-        &self,
-        host: &hosting_model::hosting::Host,
-        lost_at: Option<RunningTime>,
-    ) -> bool {
+    pub fn follows_database(&self, host: &Host, lost_at: Option<RunningTime>) -> bool {
         !host.adopting && (host.last_seen > lost_at || self.live.is_compared(&host.id))
     }
 
     /// Whether one of these hosts may be ahead of a database whose loss nobody has acknowledged.
-    pub async fn may_be_ahead(&self, hosts: Vec<host_proto::id::HostId>) -> Result<bool, StoreError> {
+    pub async fn may_be_ahead(&self, hosts: Vec<HostId>) -> Result<bool, StoreError> {
         let Some(lost_at) = self.store.history_state().await?.frozen_since() else { return Ok(false) };
         for id in hosts {
-            if self
-                .store
-                .host(id.as_str())
-                .await?
-                .is_some_and(|it| !self.follows_database(&it, Some(lost_at)))
-            {
+            let Some(host) = self.store.host(id.as_str()).await? else { continue };
+            if !self.follows_database(&host, Some(lost_at)) {
                 return Ok(true);
             }
         }
@@ -106,15 +102,19 @@ impl Services {
         projects: &[P],
     ) -> BTreeSet<ReplicaId> {
         self.live.with_entry(&hold.host_id, |entry| {
-            let is_reported = |id: &ReplicaId| {
-                entry.state.reports.get(id).is_some_and(|it| it.state != ReplicaState::Unknown)
-            };
-            let replicas = projects.iter().map(P::borrow).flat_map(ProjectSnapshot::containers);
-            replicas
-                .filter(|it| it.phase != Phase::Removing && hold.replicas.contains(&it.id))
-                .filter(|it| it.phase == Phase::Preparing || !is_reported(&it.id))
-                .map(|it| it.id.clone())
-                .collect()
+            let mut withheld = BTreeSet::new();
+            for replica in projects.iter().map(P::borrow).flat_map(ProjectSnapshot::containers) {
+                if replica.phase == Phase::Removing || !hold.replicas.contains(&replica.id) {
+                    continue;
+                }
+                let report = entry.state.reports.get(&replica.id);
+                let may_be_removed = report.is_none_or(|report| report.state == ReplicaState::Unknown);
+                let may_be_started = replica.phase == Phase::Preparing;
+                if may_be_removed || may_be_started {
+                    withheld.insert(replica.id.clone());
+                }
+            }
+            withheld
         })
     }
 

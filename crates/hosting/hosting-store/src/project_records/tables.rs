@@ -155,13 +155,13 @@ pub(super) fn select(
     let mut statement = conn.prepare_cached(&format!("WITH {DOMAINS} SELECT {columns} {rest}"))?;
     let count = columns.split(", ").count();
     let mut rows: Rows =
-        json::rows(&mut statement, [project], |row| (0..count).map(|it| cell(row, it)).collect())?;
+        json::rows(&mut statement, [project], |row| (0..count).map(|column| cell(row, column)).collect())?;
     rows.sort_unstable();
     Ok(rows)
 }
 
 fn placeholders(count: usize) -> String {
-    Vec::from_iter((1..=count).map(|it| format!("?{it}"))).join(", ")
+    Vec::from_iter((1..=count).map(|number| format!("?{number}"))).join(", ")
 }
 
 impl Table {
@@ -173,16 +173,18 @@ impl Table {
     /// Makes `rows` the project's rows. A row that belongs to another project is an error.
     pub(super) fn write(&self, conn: &Connection, project: &str, rows: &Rows) -> Result<(), StoreError> {
         let Self { name, key, columns, .. } = self;
-        let (old, key_len) = (self.read(conn, project)?, key.split(", ").count());
+        let old = self.read(conn, project)?;
+        let key_len = key.split(", ").count();
         let is_among =
-            |row: &[Cell], all: &Rows| all.iter().any(|it| it.get(..key_len) == row.get(..key_len));
+            |row: &[Cell], all: &Rows| all.iter().any(|other| other.get(..key_len) == row.get(..key_len));
         for row in old.iter().filter(|row| self.is_exact && !is_among(row, rows)) {
             let sql = format!("DELETE FROM {name} WHERE ({key}) = ({})", placeholders(key_len));
             conn.execute(&sql, params_from_iter(&row[..key_len]))?;
         }
         let updates =
-            Vec::from_iter(columns.split(", ").map(|it| format!("{it} = excluded.{it}"))).join(", ");
-        let (counter, zero) = self.counter.map(|it| (format!(", {it}"), ", 0")).unwrap_or_default();
+            Vec::from_iter(columns.split(", ").map(|column| format!("{column} = excluded.{column}")))
+                .join(", ");
+        let (counter, zero) = self.counter.map(|column| (format!(", {column}"), ", 0")).unwrap_or_default();
         for row in rows.iter().filter(|row| !old.contains(row)) {
             let mut sql = format!(
                 "INSERT INTO {name} ({key}, {columns}{counter}) VALUES ({}{zero})",
@@ -196,3 +198,6 @@ impl Table {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,20 +11,28 @@ use server_base::http::problem::ApiError;
 use server_base::{clock, error_chain};
 use store::{AuditEntry, StoreError};
 
-use super::shelf::{NEWEST_HOST, Shelf};
-use super::{Keeper, digest, is_at_rest};
+use super::host_records::{HostRecords, NEWEST_HOST};
+use super::{Replicator, digest, is_at_rest};
 use crate::holds::{host_effects, release_host};
 
-impl Keeper {
+/// One version of a project's record on one host.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct KeptVersion {
+    host: HostId,
+    project: ProjectId,
+    version: String,
+}
+
+impl Replicator {
     pub(super) async fn catch_up(&mut self) -> Result<(), ApiError> {
-        if self.shelves.values().all(|it| !it.is_held) {
+        if !self.any_host_is_held() {
             self.fetched.clear();
             return Ok(());
         }
         let store = self.context.store.clone();
         let mut holds = store.host_holds(None).await?;
-        holds.retain(|it| it.since.is_some() && !it.discarded);
-        let unanswered: BTreeSet<_> = holds.into_iter().map(|it| it.host_id).collect();
+        holds.retain(|hold| hold.since.is_some() && !hold.discarded);
+        let unanswered: BTreeSet<_> = holds.into_iter().map(|hold| hold.host_id).collect();
         let mut hosts = Vec::new();
         for summary in store.host_summaries().await? {
             hosts.extend(store.host(summary.id.as_str()).await?);
@@ -36,8 +44,8 @@ impl Keeper {
         if !self.knows_all_that_runs(&hosts) {
             return Ok(());
         }
-        for host in hosts.iter().filter(|it| unanswered.contains(&it.id)) {
-            if self.matches(host).await? {
+        for host in hosts.iter().filter(|host| unanswered.contains(&host.id)) {
+            if self.may_release(host).await? {
                 let details = serde_json::json!({ "adopting": false });
                 let entry = AuditEntry::system(clock::now(), "host.change", format!("host/{}", host.name));
                 release_host(&self.context, host, entry.with(None, Some(details))).await?;
@@ -47,33 +55,52 @@ impl Keeper {
         Ok(())
     }
 
-    /// The projects and versions on a shelf that the database has never had.
-    fn unknown_versions(&self, shelf: &Shelf) -> Vec<(ProjectId, String)> {
-        let unknown =
-            shelf.projects().filter(|(id, version)| !self.lineages.get(id).is_some_and(|it| it.has(version)));
-        unknown.map(|(id, version)| (id, version.to_owned())).collect()
+    /// The versions on a host that the database has never had.
+    fn unknown_versions(&self, records: &HostRecords) -> Vec<KeptVersion> {
+        let mut unknown = Vec::new();
+        for (project, version) in records.projects() {
+            if self.lineages.get(&project).is_none_or(|lineage| !lineage.has(version)) {
+                unknown.push(KeptVersion {
+                    host: records.host.clone(),
+                    project,
+                    version: version.to_owned(),
+                });
+            }
+        }
+        unknown
     }
 
     async fn import_from(&mut self, host: &HostId, hosts: &[Host]) {
-        for key in self.shelves.get(host).map(|it| self.unknown_versions(it)).unwrap_or_default() {
-            let Some(shelf) = self.shelves.get_mut(host).filter(|it| it.is_listed()) else { return };
-            let (id, version) = &key;
-            let key = (host.clone(), id.clone(), version.clone());
-            let record = match self.fetched.get(&key) {
-                Some(known) => known.clone(),
-                None => shelf
-                    .read(&self.context.services, id, version)
-                    .await
-                    .filter(|it| it.lineage.newest() == version),
-            };
-            let is_new = shelf.is_listed() && self.fetched.insert(key, record.clone()).is_none();
-            if let Some(record) = record
-                && let Err(error) = self.import(id, record, hosts).await
-                && is_new
+        let Some(records) = self.by_host.get(host) else { return };
+        for kept in self.unknown_versions(records) {
+            // A failed request ends this attempt.
+            if !self.by_host.get(host).is_some_and(HostRecords::is_listed) {
+                return;
+            }
+            let is_first_attempt = !self.fetched.contains_key(&kept);
+            let Some(record) = self.fetch(&kept).await else { continue };
+            let id = &kept.project;
+            if let Err(error) = self.import(id, record, hosts).await
+                && is_first_attempt
             {
                 tracing::warn!(%host, error = %error_chain(&error), "cannot import project {id} yet; see muster holds");
             }
         }
+    }
+
+    /// Reads a record from its host, once.
+    async fn fetch(&mut self, kept: &KeptVersion) -> Option<ProjectRecord> {
+        if let Some(known) = self.fetched.get(kept) {
+            return known.clone();
+        }
+        let records = self.by_host.get_mut(&kept.host)?;
+        let record = records.read(&self.context.services, &kept.project, &kept.version).await;
+        // Only the content is sealed, so a host could offer it under another version's name.
+        let record = record.filter(|record| record.lineage.newest() == kept.version);
+        if records.is_listed() {
+            self.fetched.insert(kept.clone(), record.clone());
+        }
+        record
     }
 
     async fn import(
@@ -96,8 +123,14 @@ impl Keeper {
             return Err(StoreError::Changed("project"));
         }
         let lost_at = self.context.history.lost_at();
-        let follows = |it: &&Host| services.follows_database(it, lost_at);
-        let following = hosts.iter().filter(follows).map(|it| it.id.clone()).collect();
+        let follows = |host: &&Host| services.follows_database(host, lost_at);
+        let following = hosts.iter().filter(follows).map(|host| host.id.clone()).collect();
+        // The clock skips to the record's time. Nobody could restore from the trash during the skipped time.
+        let (written_at, _) = record.written_at;
+        let skipped = written_at.since(clock::now());
+        if !skipped.is_zero() {
+            services.store.postpone_trash(skipped).await?;
+        }
         clock::recall(&services.store, record.written_at).await?;
         let imported = services
             .import_project(Import { project: id.clone(), record, expected, following, at: clock::now() })
@@ -113,48 +146,64 @@ impl Keeper {
 
     /// Lets held hosts be sent states again, once every host that may have a newer record has been asked.
     fn resume_states(&self, hosts: &[Host]) {
-        let live = &self.context.services.live;
-        let is_expected = |host: &Host| match live.presence(&host.id) {
-            Presence::Awaited => host.last_seen.is_some(),
-            _ => {
-                live.supports(&host.id, host_proto::records::FEATURE) && !self.shelves.contains_key(&host.id)
-            }
-        };
-        if !hosts.iter().any(is_expected) {
-            self.shelves
-                .keys()
-                .for_each(|host| live.with_entry(host, |entry| entry.state.has_caught_up = true));
+        if hosts.iter().any(|host| self.is_yet_to_be_asked(host)) {
+            return;
         }
+        for host in self.by_host.keys() {
+            self.context.services.live.with_entry(host, |entry| entry.state.has_caught_up = true);
+        }
+    }
+
+    fn is_yet_to_be_asked(&self, host: &Host) -> bool {
+        let live = &self.context.services.live;
+        if live.presence(&host.id) == Presence::Awaited {
+            // A host that has never connected has no records.
+            return host.last_seen.is_some();
+        }
+        live.supports(&host.id, host_proto::records::FEATURE) && !self.by_host.contains_key(&host.id)
     }
 
     /// A held host also keeps its routes to other hosts, so none is released while the database may lack their targets.
     fn knows_all_that_runs(&self, hosts: &[Host]) -> bool {
+        let mut held = self.by_host.values().filter(|records| records.is_held);
+        hosts.iter().all(|host| self.knows_containers(host))
+            && held.all(|records| self.knows_records(records, hosts))
+    }
+
+    fn knows_containers(&self, host: &Host) -> bool {
         let live = &self.context.services.live;
-        let is_accounted_for = |host: &Host| match live.presence(&host.id) {
+        match live.presence(&host.id) {
             Presence::Online if host.adopting => {
                 live.has_reported(&host.id) && live.status(&host.id).unknown_replicas == 0
             }
             Presence::Online => live.is_compared(&host.id),
             Presence::Awaited => host.last_seen.is_none(),
             Presence::Offline => true,
-        };
-        let is_known = |shelf: &Shelf| {
-            let mut newest = shelf.records().filter(|(subject, _)| *subject == NEWEST_HOST);
-            shelf.is_listed()
-                && self.unknown_versions(shelf).is_empty()
-                && newest.all(|(_, id)| hosts.iter().any(|it| it.id.as_str() == id))
-        };
-        hosts.iter().all(is_accounted_for) && self.shelves.values().filter(|it| it.is_held).all(is_known)
+        }
+    }
+
+    fn knows_records(&self, records: &HostRecords, hosts: &[Host]) -> bool {
+        if !records.is_listed() || !self.unknown_versions(records).is_empty() {
+            return false;
+        }
+        // A host that joined in the lost history may run anything.
+        let mut newest = records.versions().filter(|(subject, _)| *subject == NEWEST_HOST);
+        newest.all(|(_, id)| hosts.iter().any(|host| host.id.as_str() == id))
     }
 
     /// Whether releasing a host changes nothing, and each of its projects has a record to show that.
-    async fn matches(&self, host: &Host) -> Result<bool, ApiError> {
-        if !self.shelves.get(&host.id).is_some_and(|it| it.is_held && it.records().next().is_some()) {
+    async fn may_release(&self, host: &Host) -> Result<bool, ApiError> {
+        let Some(records) = self.by_host.get(&host.id) else { return Ok(false) };
+        if !records.is_held || records.versions().next().is_none() {
             return Ok(false);
         }
-        let recorded: BTreeSet<_> = self.shelves.values().flat_map(Shelf::projects).map(|it| it.0).collect();
-        let projects = self.context.store.projects_on(host.id.clone()).await?;
-        Ok(projects.iter().all(|it| is_at_rest(it) && recorded.contains(&it.project.id))
-            && host_effects(&self.context, host).await?.is_empty())
+        let recorded: BTreeSet<_> =
+            self.by_host.values().flat_map(HostRecords::projects).map(|(id, _)| id).collect();
+        for snapshot in self.context.store.projects_on(host.id.clone()).await? {
+            if !is_at_rest(&snapshot) || !recorded.contains(&snapshot.project.id) {
+                return Ok(false);
+            }
+        }
+        Ok(host_effects(&self.context, host).await?.is_empty())
     }
 }

@@ -20,7 +20,7 @@ pub(super) const NEWEST_HOST: &str = "newest";
 
 /// A record is named `SUBJECT-VERSION`, and a host has one for each subject.
 #[derive(Debug)]
-pub(super) struct Shelf {
+pub(super) struct HostRecords {
     pub(super) host: HostId,
     /// Identifies the connection on which it was listed.
     pub(super) connected_at: Option<RunningTime>,
@@ -37,10 +37,10 @@ fn sealed_as(project: &ProjectId) -> String {
 /// `None` if it is too large.
 pub(super) fn seal(services: &Services, project: &ProjectId, record: &ProjectRecord) -> Option<String> {
     let sealed = services.sealer.seal(&sealed_as(project), &serde_json::to_vec(record).ok()?).ok()?;
-    Some(STANDARD.encode(sealed.ciphertext)).filter(|it| it.len() <= MAX_RECORD)
+    Some(STANDARD.encode(sealed.ciphertext)).filter(|text| text.len() <= MAX_RECORD)
 }
 
-impl Shelf {
+impl HostRecords {
     pub(super) const fn new(host: HostId, connected_at: Option<RunningTime>) -> Self {
         Self { host, connected_at, names: None, is_held: false }
     }
@@ -50,20 +50,21 @@ impl Shelf {
     }
 
     /// The subject and version of each record.
-    pub(super) fn records(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.names.iter().flatten().filter_map(|it| it.split_once('-'))
+    pub(super) fn versions(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.names.iter().flatten().filter_map(|name| name.split_once('-'))
     }
 
     pub(super) fn projects(&self) -> impl Iterator<Item = (ProjectId, &str)> {
-        self.records().filter_map(|(subject, version)| Some((subject.parse().ok()?, version)))
+        self.versions().filter_map(|(subject, version)| Some((subject.parse().ok()?, version)))
     }
 
     pub(super) fn needs(&self, subject: &str, version: &str) -> bool {
-        !self.is_held && self.names.as_ref().is_some_and(|it| !it.contains(&format!("{subject}-{version}")))
+        !self.is_held
+            && self.names.as_ref().is_some_and(|names| !names.contains(&format!("{subject}-{version}")))
     }
 
     pub(super) async fn list(&mut self, services: &Services) {
-        self.ask(services, RecordsRequest::default()).await;
+        self.request(services, RecordsRequest::default()).await;
     }
 
     /// `None` unless this server sealed it for this project.
@@ -75,35 +76,35 @@ impl Shelf {
     ) -> Option<ProjectRecord> {
         let request =
             RecordsRequest { read: Some(format!("{project}-{version}")), ..RecordsRequest::default() };
-        let ciphertext = STANDARD.decode(self.ask(services, request).await?).ok()?;
+        let ciphertext = STANDARD.decode(self.request(services, request).await?).ok()?;
         serde_json::from_slice(&services.sealer.open_ciphertext(&sealed_as(project), ciphertext).ok()?).ok()
     }
 
     pub(super) async fn write(&mut self, services: &Services, subject: &str, version: &str, content: &str) {
         let write = Some(KeptRecord { name: format!("{subject}-{version}"), content: content.to_owned() });
-        let delete = self.names_of(|it| it == subject);
-        self.ask(services, RecordsRequest { write, delete, ..RecordsRequest::default() }).await;
+        let delete = self.names_of(|other| other == subject);
+        self.request(services, RecordsRequest { write, delete, ..RecordsRequest::default() }).await;
     }
 
     pub(super) async fn delete(&mut self, services: &Services, is_unwanted: impl Fn(&str) -> bool) {
         let delete = self.names_of(is_unwanted);
         if !delete.is_empty() && !self.is_held {
-            self.ask(services, RecordsRequest { delete, ..RecordsRequest::default() }).await;
+            self.request(services, RecordsRequest { delete, ..RecordsRequest::default() }).await;
         }
     }
 
     fn names_of(&self, matches: impl Fn(&str) -> bool) -> Vec<String> {
-        self.records()
-            .filter(|it| matches(it.0))
+        self.versions()
+            .filter(|(subject, _)| matches(subject))
             .map(|(subject, version)| format!("{subject}-{version}"))
             .collect()
     }
 
     /// Updates the names, and returns the content that was read.
-    async fn ask(&mut self, services: &Services, request: RecordsRequest) -> Option<String> {
+    async fn request(&mut self, services: &Services, request: RecordsRequest) -> Option<String> {
         self.names = None;
-        let (request_id, (sender, mut responses)) =
-            (server_base::random::number(1 << 48), mpsc::channel(256));
+        let request_id = server_base::random::number(1 << 48);
+        let (sender, mut responses) = mpsc::channel(256);
         let frame = Frame::notification(ToAgent::RecordsRequest(RecordsRequest { request_id, ..request }));
         services.live.send_command(&self.host, LinkCommand::Request(Box::new(frame), Some(sender)));
         let response = async {
