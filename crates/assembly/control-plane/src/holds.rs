@@ -19,10 +19,10 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
 use server_base::lock;
+use server_base::routes;
 use server_base::tasks::Writes;
 use store::history::HistoryState;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::http::Context;
 

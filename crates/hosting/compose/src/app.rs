@@ -64,7 +64,9 @@ impl Lines {
     fn name_volumes(&mut self, dockerfile: &Dockerfile) {
         let mut mounts = Vec::new();
         for path in &dockerfile.volumes {
-            let words = path.split(|it: char| !it.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
+            let words = path
+                .split(|character: char| !character.is_ascii_alphanumeric())
+                .filter(|word| !word.is_empty());
             let mut name =
                 format!("{:.60}", [SERVICE].into_iter().chain(words).collect::<Vec<_>>().join("-"));
             if self.volumes.contains(&name) {
@@ -99,7 +101,9 @@ impl Settings {
         if self.port == Some(0) {
             return Err("the port must be between 1 and 65535".to_owned());
         }
-        if let Some(name) = self.service.iter().chain(&self.backup_target).find(|it| !is_resource_name(it)) {
+        if let Some(name) =
+            self.service.iter().chain(&self.backup_target).find(|name| !is_resource_name(name))
+        {
             return Err(format!(
                 "invalid name \"{name:.40}\"; use letters, digits, dots, underscores and hyphens"
             ));
@@ -124,7 +128,9 @@ impl Settings {
         if let Workload::Build(dockerfile) = workload {
             lines.name_volumes(dockerfile);
         }
-        lines.extension.extend(self.domain.iter().map(|it| format!("domains: {}", quote(&json!(it)))));
+        lines
+            .extension
+            .extend(self.domain.iter().map(|domain| format!("domains: {}", quote(&json!(domain)))));
         Generated { text: self.write(self.service_name(), lines, &self.databases, &[]), warnings }
     }
 
@@ -147,20 +153,22 @@ impl Settings {
         }
         let services = services_of(input)?;
         let app = self.choose_service(&services)?;
-        let (defined, added): (Vec<AppDatabase>, Vec<AppDatabase>) =
-            self.databases.iter().partition(|it| services.iter().any(|service| service.name == it.name()));
-        let warnings = defined.iter().map(|it| {
+        let (defined, added): (Vec<AppDatabase>, Vec<AppDatabase>) = self
+            .databases
+            .iter()
+            .partition(|database| services.iter().any(|service| service.name == database.name()));
+        let warnings = defined.iter().map(|database| {
             format!(
                 "the Compose files define {} themselves, so Muster adds no database or backup for it",
-                it.name()
+                database.name()
             )
         });
         let mut lines = Lines::default();
         lines
             .extension
-            .extend(self.domains_of(app, image_port)?.map(|it| format!("domains: {}", quote(&it))));
-        let networks = app.spec.shared.networks.iter().filter(|it| !it.external);
-        let networks: Vec<&str> = networks.map(|it| it.name.as_str()).collect();
+            .extend(self.domains_of(app, image_port)?.map(|domains| format!("domains: {}", quote(&domains))));
+        let networks = app.spec.shared.networks.iter().filter(|network| !network.external);
+        let networks: Vec<&str> = networks.map(|network| network.name.as_str()).collect();
         if networks.is_empty() && !added.is_empty() {
             return Err(format!(
                 "{} is on no network of its project, so it cannot reach a database",
@@ -178,7 +186,9 @@ impl Settings {
 
     fn workload_lines(&self, workload: &Workload) -> (Lines, Vec<String>) {
         let (source, detected, has_health_check) = match workload {
-            Workload::Build(it) => ("build: .".to_owned(), it.port, it.has_health_check),
+            Workload::Build(dockerfile) => {
+                ("build: .".to_owned(), dockerfile.port, dockerfile.has_health_check)
+            }
             Workload::Image(image) => {
                 let image = image.to_string();
                 (format!("image: {}", quote(&json!(image))), port_of_web_server(&image), false)
@@ -206,18 +216,18 @@ impl Settings {
 
     fn choose_service<'a>(&self, services: &'a [Service]) -> Result<&'a Service, String> {
         let only = |matches: &dyn Fn(&Service) -> bool| {
-            let mut found = services.iter().filter(|it| matches(it));
+            let mut found = services.iter().filter(|service| matches(service));
             found.next().filter(|_| found.next().is_none())
         };
         let guess = || {
             only(&|_| true)
-                .or_else(|| only(&|it| it.build.is_some() && !it.spec.one_shot))
-                .or_else(|| only(&|it| !it.spec.domains.is_empty()))
-                .or_else(|| only(&|it| !it.spec.ports.is_empty()))
+                .or_else(|| only(&|service| service.build.is_some() && !service.spec.one_shot))
+                .or_else(|| only(&|service| !service.spec.domains.is_empty()))
+                .or_else(|| only(&|service| !service.spec.ports.is_empty()))
         };
-        let named = only(&|it| it.name == self.service_name());
+        let named = only(&|service| service.name == self.service_name());
         named.or_else(|| self.service.is_none().then(guess)?).ok_or_else(|| {
-            let names: Vec<&str> = services.iter().map(|it| it.name.as_str()).collect();
+            let names: Vec<&str> = services.iter().map(|service| service.name.as_str()).collect();
             format!("choose the service that gets the domain and the database: {}", names.join(", "))
         })
     }
@@ -230,17 +240,17 @@ impl Settings {
     ) -> Result<Option<Value>, String> {
         let Some(name) = &self.domain else { return Ok(None) };
         let (new, spec) = (domain::parse(name)?, &app.spec);
-        if spec.domains.iter().any(|it| it.key() == new.key()) {
+        if spec.domains.iter().any(|domain| domain.key() == new.key()) {
             return Ok(None);
         }
         let has_ports = !spec.ports.is_empty() || spec.container.engine.config.contains_key("ExposedPorts");
-        let port = self.port.or(spec.domains.first().map(|it| it.port));
+        let port = self.port.or(spec.domains.first().map(|domain| domain.port));
         let port = port.or_else(|| (!has_ports).then(|| image_port(app))?);
-        let own = spec.domains.iter().map(|it| {
+        let own = spec.domains.iter().map(|domain| {
             json!({
-                "name": it.to_string(), "port": it.port, "https": it.https, "strip_path": it.strip_path,
-                "protocol": if it.h2c { "h2c" } else { "http" },
-                "timeout": format!("{}ms", it.timeout_ms), "max_body_size": it.max_body_bytes,
+                "name": domain.to_string(), "port": domain.port, "https": domain.https, "strip_path": domain.strip_path,
+                "protocol": if domain.h2c { "h2c" } else { "http" },
+                "timeout": format!("{}ms", domain.timeout_ms), "max_body_size": domain.max_body_bytes,
             })
         });
         let new = domain::bind(new, port, spec)?;
@@ -255,7 +265,7 @@ impl Settings {
         let is_plain = service == SERVICE;
         let mut text =
             format!("services:\n  {}:\n", if is_plain { service.to_owned() } else { quote(&json!(service)) });
-        text.extend(lines.keys.iter().map(|it| format!("    {it}\n")));
+        text.extend(lines.keys.iter().map(|key| format!("    {key}\n")));
         let Lines { environment, depends_on, extension, mut volumes, .. } = lines;
         for (key, entries) in
             [("environment", environment), ("depends_on", depends_on), ("x-muster", extension)]
@@ -264,16 +274,16 @@ impl Settings {
                 (!entries.is_empty()).then(|| format!("    {key}:\n      {}\n", entries.join("\n      "))),
             );
         }
-        text.extend(databases.iter().map(|it| self.database_service(*it, networks)));
-        volumes.extend(databases.iter().map(|it| format!("{}-data", it.name())));
+        text.extend(databases.iter().map(|database| self.database_service(*database, networks)));
+        volumes.extend(databases.iter().map(|database| format!("{}-data", database.name())));
         if !volumes.is_empty() {
             text.push_str("\nvolumes:\n");
-            text.extend(volumes.iter().map(|it| format!("  {it}:\n")));
+            text.extend(volumes.iter().map(|volume| format!("  {volume}:\n")));
         }
         if !databases.is_empty() {
             text.push_str("\nsecrets:\n");
-            let secret = |it: &AppDatabase| {
-                format!("  {}-password: {{environment: {}}}\n", it.name(), it.password_variable())
+            let secret = |database: &AppDatabase| {
+                format!("  {}-password: {{environment: {}}}\n", database.name(), database.password_variable())
             };
             text.extend(databases.iter().map(secret));
         }
@@ -303,9 +313,9 @@ fn services_of(input: &Input<'_>) -> Result<Vec<Service>, String> {
     let mut problems = Problems::new(input.files);
     let project = project::project(input, &EnvFiles::Recording(RefCell::default()), &mut problems);
     let problems = problems.into_list();
-    match problems.iter().find(|it| it.severity == Severity::Error) {
+    match problems.iter().find(|problem| problem.severity == Severity::Error) {
         Some(error) => Err(error.to_string()),
-        None => Ok(project.map(|it| it.services).unwrap_or_default()),
+        None => Ok(project.map(|project| project.services).unwrap_or_default()),
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<Back
 
 /// The value of a key, unless it is empty, as an unset variable leaves it.
 fn option(cursor: &Cursor, key: &str) -> Option<Cursor> {
-    cursor.get(key).filter(|it| !it.is_null() && it.node.text() != Some(""))
+    cursor.get(key).filter(|value| !value.is_null() && value.node.text() != Some(""))
 }
 
 fn options(cursor: &Cursor, spec: &mut BackupSpec, problems: &mut Problems<'_>) {
@@ -58,7 +58,7 @@ fn options(cursor: &Cursor, spec: &mut BackupSpec, problems: &mut Problems<'_>) 
     let get = |key| option(cursor, key);
     spec.max_log_mib = max_log_mib(cursor, problems);
     let cron = get(if spec.max_log_mib.is_some() { "base_schedule" } else { "schedule" });
-    if let Some(cron) = cron.and_then(|it| schedule(&it, "daily", BACKUP_HOUR, problems)) {
+    if let Some(cron) = cron.and_then(|value| schedule(&value, "daily", BACKUP_HOUR, problems)) {
         spec.cron = cron;
     }
     if let Some(value) = get("timezone") {
@@ -71,19 +71,19 @@ fn options(cursor: &Cursor, spec: &mut BackupSpec, problems: &mut Problems<'_>) 
         spec.target = value.text(problems);
         super::service::check_name(spec.target.as_deref().unwrap_or_default(), &value, problems);
     }
-    spec.retention = get("retention").map(|it| retention(&it, problems)).unwrap_or_default();
-    spec.mode = parse_choice(get("mode"), &Mode::ALL.map(|it| (it.as_str(), it)), problems);
-    spec.dump_command = get("dump_command").and_then(|it| command(&it, problems));
-    spec.restore_command = get("restore_command").and_then(|it| command(&it, problems));
+    spec.retention = get("retention").map(|value| retention(&value, problems)).unwrap_or_default();
+    spec.mode = parse_choice(get("mode"), &Mode::ALL.map(|mode| (mode.as_str(), mode)), problems);
+    spec.dump_command = get("dump_command").and_then(|value| command(&value, problems));
+    spec.restore_command = get("restore_command").and_then(|value| command(&value, problems));
     if get("dump_command").is_some() != get("restore_command").is_some() {
         problems.error(cursor, "dump_command and restore_command must be set together");
-    } else if spec.dump_command.is_some() && spec.mode.is_some_and(|it| it != Mode::Dump) {
+    } else if spec.dump_command.is_some() && spec.mode.is_some_and(|mode| mode != Mode::Dump) {
         problems.error(cursor, "dump_command and restore_command apply only to mode: dump");
     }
-    for item in get("exclude").map(|it| it.one_or_many(problems)).unwrap_or_default() {
-        spec.exclude.extend(item.text(problems).map(|it| it.trim_end_matches('/').to_owned()));
+    for item in get("exclude").map(|value| value.one_or_many(problems)).unwrap_or_default() {
+        spec.exclude.extend(item.text(problems).map(|path| path.trim_end_matches('/').to_owned()));
     }
-    spec.restore_test = get("restore_test").map(|it| restore_test(&it, problems)).unwrap_or_default();
+    spec.restore_test = get("restore_test").map(|value| restore_test(&value, problems)).unwrap_or_default();
 }
 
 fn is_continuous(cursor: &Cursor) -> bool {
@@ -93,7 +93,7 @@ fn is_continuous(cursor: &Cursor) -> bool {
 /// `None` unless the schedule is `continuous`.
 fn max_log_mib(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<u32> {
     let get = |key| option(cursor, key);
-    if !get("schedule").is_some_and(|it| is_continuous(&it)) {
+    if !get("schedule").is_some_and(|value| is_continuous(&value)) {
         for value in ["base_schedule", "max_log"].into_iter().filter_map(get) {
             problems.error(&value, "applies only to schedule: continuous");
         }
@@ -103,7 +103,7 @@ fn max_log_mib(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<u32> {
         problems.error(&value, "does not apply to schedule: continuous");
     }
     let chosen = get("max_log").and_then(|value| {
-        let mib = u32::try_from(value.bytes(problems)? >> 20).ok().filter(|it| MAX_LOG_MIB.contains(it));
+        let mib = u32::try_from(value.bytes(problems)? >> 20).ok().filter(|mib| MAX_LOG_MIB.contains(mib));
         if mib.is_none() {
             problems.error(&value, "must be from 32mb to 1024gb");
         }
@@ -133,7 +133,7 @@ fn retention(cursor: &Cursor, problems: &mut Problems<'_>) -> Retention {
         cursor.check_keys(&RULES, problems);
         counts = RULES.map(|key| option(cursor, key));
     }
-    let counts = counts.map(|count| count.map_or(Some(0), |it| it.number_u32(MAX_KEPT, problems)));
+    let counts = counts.map(|count| count.map_or(Some(0), |value| value.number_u32(MAX_KEPT, problems)));
     if counts == [Some(0); 4] {
         problems.error(cursor, "the retention must keep at least one backup");
     }
@@ -149,11 +149,11 @@ fn restore_test(cursor: &Cursor, problems: &mut Problems<'_>) -> RestoreTestSpec
         return RestoreTestSpec { off, cron, check: None };
     }
     cursor.check_keys(&["schedule", "check"], problems);
-    let cron = option(cursor, "schedule").and_then(|it| schedule(&it, "weekly", TEST_HOUR, problems));
+    let cron = option(cursor, "schedule").and_then(|value| schedule(&value, "weekly", TEST_HOUR, problems));
     RestoreTestSpec {
         off: false,
         cron: cron.or_else(|| Some(expand_schedule("weekly", TEST_HOUR))),
-        check: option(cursor, "check").and_then(|it| command(&it, problems)),
+        check: option(cursor, "check").and_then(|value| command(&value, problems)),
     }
 }
 

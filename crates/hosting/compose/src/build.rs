@@ -75,7 +75,9 @@ pub struct Build {
 impl Build {
     /// The contexts that are directories of the deploying machine.
     pub fn local_contexts(&self) -> impl Iterator<Item = &String> {
-        std::iter::once(&self.context).chain(self.additional_contexts.values()).filter(|it| !is_remote(it))
+        std::iter::once(&self.context)
+            .chain(self.additional_contexts.values())
+            .filter(|context| !is_remote(context))
     }
 
     /// Whether to build the service, given `--build` and `--no-build`.
@@ -97,13 +99,15 @@ pub struct Builder {
 pub(super) fn builder(cursor: Option<Cursor>, problems: &mut Problems<'_>) -> Builder {
     let Some(cursor) = cursor else { return Builder::default() };
     cursor.check_keys(&["host", "registry"], problems);
-    let mut text = |key| cursor.get(key).filter(|it| !it.is_off()).and_then(|it| it.text(problems));
-    let (host, registry) = (text("host"), text("registry").map(|it| it.trim_end_matches('/').to_owned()));
+    let mut text =
+        |key| cursor.get(key).filter(|value| !value.is_off()).and_then(|value| value.text(problems));
+    let (host, registry) =
+        (text("host"), text("registry").map(|prefix| prefix.trim_end_matches('/').to_owned()));
     let is_valid = |prefix: &String| {
         prefix.split('/').next().is_some_and(is_registry)
             && format!("{prefix}/name").parse::<ImageRef>().is_ok()
     };
-    if let Some(prefix) = registry.as_ref().filter(|it| !is_valid(it)) {
+    if let Some(prefix) = registry.as_ref().filter(|prefix| !is_valid(prefix)) {
         problems.error(
             &cursor,
             format!("invalid registry {}; write one like registry.example.com/team", quoted(prefix)),
@@ -119,9 +123,13 @@ pub(super) fn read(
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<Build> {
-    let cursor = service.get("build").filter(|it| !it.is_null())?;
-    let text =
-        |key| service.get(key).filter(|it| !it.is_off()).and_then(|it| it.node.text().map(str::to_owned));
+    let cursor = service.get("build").filter(|value| !value.is_null())?;
+    let text = |key| {
+        service
+            .get(key)
+            .filter(|value| !value.is_off())
+            .and_then(|value| value.node.text().map(str::to_owned))
+    };
     let by_default = match (text("image"), text("pull_policy").as_deref()) {
         (None, _) | (_, Some("build")) => true,
         (Some(image), policy) => !image.contains('/') && policy != Some("always"),
@@ -194,14 +202,14 @@ fn build_secrets(
     let mut secrets = BTreeMap::new();
     for item in cursor.items(problems) {
         let source = if item.is_map() { item.require("source", problems) } else { Some(item.clone()) };
-        let Some(name) = source.and_then(|it| it.text(problems)) else { continue };
-        let Some(definition) = declared.and_then(|it| it.get(&name)) else {
+        let Some(name) = source.and_then(|value| value.text(problems)) else { continue };
+        let Some(definition) = declared.and_then(|secrets| secrets.get(&name)) else {
             problems
                 .error(&item, format!("{} is undefined; declare it in the top-level secrets", quoted(&name)));
             continue;
         };
-        let id = item.get("target").and_then(|it| it.text(problems)).unwrap_or_else(|| name.clone());
-        secrets.extend(files::secret(&name, &definition, problems).map(|it| (id, it.source)));
+        let id = item.get("target").and_then(|value| value.text(problems)).unwrap_or_else(|| name.clone());
+        secrets.extend(files::secret(&name, &definition, problems).map(|secret| (id, secret.source)));
     }
     secrets
 }
@@ -210,7 +218,7 @@ fn cache_from(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
     let mut images = Vec::new();
     for item in cursor.one_or_many(problems) {
         let Some(text) = item.text(problems) else { continue };
-        match text.split(',').find_map(|it| it.strip_prefix("ref=")).unwrap_or(&text) {
+        match text.split(',').find_map(|option| option.strip_prefix("ref=")).unwrap_or(&text) {
             image if image.contains('=') => problems.warn(&item, "ignored: only images can be cache sources"),
             image => images.push(image.to_owned()),
         }

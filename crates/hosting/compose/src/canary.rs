@@ -21,12 +21,12 @@ const KEYS: [&str; 8] = [
 ];
 
 pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<CanarySpec> {
-    let cursor = service.get("x-muster")?.get("canary").filter(|it| !it.is_null())?;
+    let cursor = service.get("x-muster")?.get("canary").filter(|value| !value.is_null())?;
     let mut spec = CanarySpec::default();
     if !cursor.is_map() {
         return cursor.boolean(problems)?.then_some(spec);
     }
-    for (key, value) in cursor.entries(problems).into_iter().filter(|(_, it)| !it.is_null()) {
+    for (key, value) in cursor.entries(problems).into_iter().filter(|(_, value)| !value.is_null()) {
         match key.as_str() {
             "stages" => spec.stages = stages(&value, problems)?,
             "soak" => {
@@ -36,15 +36,21 @@ pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<Cana
                 }
             }
             "approval" => {
-                spec.approval =
-                    parse_choice(Some(value), &Approval::ALL.map(|it| (it.as_str(), it)), problems)?
+                spec.approval = parse_choice(
+                    Some(value),
+                    &Approval::ALL.map(|choice| (choice.as_str(), choice)),
+                    problems,
+                )?
             }
             "min_requests" => spec.min_requests = value.number(1, 1_000_000_000, problems)?,
             "max_error_increase" => spec.max_error_increase = percentage(&value, 100, problems)?,
             "max_latency_increase" => spec.max_latency_increase = percentage(&value, 100_000, problems)?,
             "on_low_traffic" => {
-                spec.on_low_traffic =
-                    parse_choice(Some(value), &LowTraffic::ALL.map(|it| (it.as_str(), it)), problems)?;
+                spec.on_low_traffic = parse_choice(
+                    Some(value),
+                    &LowTraffic::ALL.map(|choice| (choice.as_str(), choice)),
+                    problems,
+                )?;
             }
             "sticky" => spec.sticky = value.boolean(problems)?,
             _ => super::service::unsupported(&value, &key, &[], &KEYS, problems),
@@ -56,11 +62,12 @@ pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<Cana
 /// `[5, 25]`, `[5%, 25%]` or `5,25`. A final 100, as in a fleet's rollout, is implied.
 fn stages(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Vec<u8>> {
     let texts: Vec<_> =
-        cursor.one_or_many(problems).iter().map(|it| it.text(problems)).collect::<Option<_>>()?;
-    let parts = texts.iter().flat_map(|it| it.split(','));
-    let mut stages: Vec<u8> = parts.map(|it| it.trim_matches([' ', '%']).parse().unwrap_or(0)).collect();
-    stages.pop_if(|it| *it == 100);
-    let is_valid = stages.is_sorted_by(|a, b| a < b) && stages.iter().all(|it| (1..100).contains(it));
+        cursor.one_or_many(problems).iter().map(|value| value.text(problems)).collect::<Option<_>>()?;
+    let parts = texts.iter().flat_map(|text| text.split(','));
+    let mut stages: Vec<u8> = parts.map(|part| part.trim_matches([' ', '%']).parse().unwrap_or(0)).collect();
+    stages.pop_if(|percent| *percent == 100);
+    let is_valid =
+        stages.is_sorted_by(|a, b| a < b) && stages.iter().all(|percent| (1..100).contains(percent));
     if !is_valid || !(1..=MAX_STAGES).contains(&stages.len()) {
         problems.error(
             cursor,
@@ -73,11 +80,13 @@ fn stages(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Vec<u8>> {
 /// Parses a percentage in hundredths. The `%` sign is required, because 0.05 could mean 5%.
 fn percentage(cursor: &Cursor, max: u32, problems: &mut Problems<'_>) -> Option<u32> {
     let text = cursor.text(problems)?;
-    let number = text.strip_suffix('%').map(str::trim).filter(|it| !it.is_empty());
-    let parts = number.map(|it| it.split_once('.').unwrap_or((it, ""))).filter(|(_, it)| it.len() <= 2);
+    let number = text.strip_suffix('%').map(str::trim).filter(|number| !number.is_empty());
+    let parts = number
+        .map(|number| number.split_once('.').unwrap_or((number, "")))
+        .filter(|(_, fraction)| fraction.len() <= 2);
     let value = parts
         .and_then(|(whole, rest)| format!("{whole}{rest:0<2}").parse().ok())
-        .filter(|it| *it <= max * 100);
+        .filter(|hundredths| *hundredths <= max * 100);
     if value.is_none() {
         problems.error(
             cursor,

@@ -54,7 +54,7 @@ impl Dockerfile {
                     stages += 1;
                     let args = &*global_args.get_or_insert_with(|| stage.args.clone());
                     named.extend(name.map(|name| (name, std::mem::take(&mut stage))));
-                    let mut words = rest.split_whitespace().filter(|it| !it.starts_with("--"));
+                    let mut words = rest.split_whitespace().filter(|word| !word.starts_with("--"));
                     let image = expand(words.next().unwrap_or_default(), args).to_ascii_lowercase();
                     name = words.nth(1).map(str::to_ascii_lowercase);
                     stage = named.get(&image).cloned().unwrap_or_else(|| Stage { image, ..Stage::default() });
@@ -80,7 +80,7 @@ impl Stage {
     /// The words of an instruction, with their variables expanded.
     fn words(&self, text: &str) -> Vec<String> {
         let words = shell::words(text).map(|(words, _)| words).unwrap_or_default();
-        words.iter().take(MAX_ENTRIES).map(|it| expand(it, &Fallback(&self.env, &self.args))).collect()
+        words.iter().take(MAX_ENTRIES).map(|word| expand(word, &Fallback(&self.env, &self.args))).collect()
     }
 
     fn declare_args(&mut self, text: &str, global: Option<&BTreeMap<String, String>>) {
@@ -96,7 +96,7 @@ impl Stage {
         match self.words(text).as_slice() {
             [name, value @ ..] if !name.contains('=') => remember(&mut self.env, name, &value.join(" ")),
             pairs => {
-                for (name, value) in pairs.iter().filter_map(|it| it.split_once('=')) {
+                for (name, value) in pairs.iter().filter_map(|pair| pair.split_once('=')) {
                     remember(&mut self.env, name, value);
                 }
             }
@@ -108,14 +108,14 @@ impl Stage {
             Ok(paths) => paths
                 .iter()
                 .take(MAX_ENTRIES)
-                .map(|it| expand(it, &Fallback(&self.env, &self.args)))
+                .map(|path| expand(path, &Fallback(&self.env, &self.args)))
                 .collect(),
             Err(_) => self.words(text),
         };
         let valid = paths
             .iter()
-            .map(|it| it.trim_end_matches('/'))
-            .filter(|it| it.starts_with('/') && !it.contains(':'));
+            .map(|path| path.trim_end_matches('/'))
+            .filter(|path| path.starts_with('/') && !path.contains(':'));
         self.volumes.extend(valid.take(MAX_ENTRIES.saturating_sub(self.volumes.len())).map(str::to_owned));
     }
 
@@ -132,12 +132,14 @@ impl Stage {
     }
 
     fn port(&self) -> Option<u16> {
-        let configured = self.env.get("PORT").and_then(|it| it.parse::<u16>().ok()).filter(|it| *it != 0);
-        let exposed: Vec<u16> = self.ports.iter().copied().filter(|it| !OTHER_PORTS.contains(it)).collect();
+        let configured =
+            self.env.get("PORT").and_then(|text| text.parse::<u16>().ok()).filter(|port| *port != 0);
+        let exposed: Vec<u16> =
+            self.ports.iter().copied().filter(|port| !OTHER_PORTS.contains(port)).collect();
         configured
-            .filter(|it| exposed.is_empty() || exposed.contains(it))
-            .or_else(|| HTTP_PORTS.into_iter().find(|it| exposed.contains(it)))
-            .or_else(|| exposed.iter().copied().find(|it| (8000..=9000).contains(it)))
+            .filter(|port| exposed.is_empty() || exposed.contains(port))
+            .or_else(|| HTTP_PORTS.into_iter().find(|port| exposed.contains(port)))
+            .or_else(|| exposed.iter().copied().find(|port| (8000..=9000).contains(port)))
             .or_else(|| exposed.first().copied())
             .or_else(|| port_of_web_server(&self.image))
     }
@@ -168,7 +170,7 @@ fn expand(word: &str, env: &dyn Lookup) -> String {
 /// The instructions, each on one line, without comments and the bodies of here-documents.
 fn instructions(text: &str) -> Vec<String> {
     let text = text.trim_start_matches('\u{feff}');
-    let directives = text.lines().map_while(|it| it.trim().strip_prefix('#')?.split_once('='));
+    let directives = text.lines().map_while(|line| line.trim().strip_prefix('#')?.split_once('='));
     let mut escapes = directives.filter(|(name, _)| name.trim().eq_ignore_ascii_case("escape"));
     let escape = if escapes.any(|(_, value)| value.trim() == "`") { '`' } else { '\\' };
     let (mut all, mut current, mut delimiters) = (Vec::new(), String::new(), VecDeque::<String>::new());
@@ -195,12 +197,13 @@ fn here_documents(instruction: &str) -> VecDeque<String> {
     let keyword = words.next().unwrap_or_default().to_ascii_uppercase();
     let (mut delimiters, mut quote) = (VecDeque::new(), None);
     for word in words.filter(|_| matches!(keyword.as_str(), "RUN" | "COPY" | "ADD")) {
-        let name = word.trim_start_matches(|it: char| it.is_ascii_digit()).strip_prefix("<<");
-        let name = name.map(|it| it.trim_start_matches('-').trim_matches(['"', '\'']));
-        let name =
-            name.filter(|it| quote.is_none() && it.starts_with(|it: char| it.is_alphabetic() || it == '_'));
+        let name = word.trim_start_matches(|character: char| character.is_ascii_digit()).strip_prefix("<<");
+        let name = name.map(|name| name.trim_start_matches('-').trim_matches(['"', '\'']));
+        let name = name.filter(|name| {
+            quote.is_none() && name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+        });
         delimiters.extend(name.map(str::to_owned));
-        for mark in word.chars().filter(|it| matches!(it, '"' | '\'')) {
+        for mark in word.chars().filter(|character| matches!(character, '"' | '\'')) {
             quote = if quote == Some(mark) { None } else { quote.or(Some(mark)) };
         }
     }

@@ -24,14 +24,14 @@ impl Ignore {
         for line in text
             .trim_start_matches('\u{feff}')
             .split(['\r', '\n'])
-            .filter(|it| !it.starts_with('#'))
+            .filter(|line| !line.starts_with('#'))
             .map(str::trim)
         {
             let (negated, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
             let mut parts = Vec::new();
-            for part in pattern.split('/').filter(|it| !matches!(*it, "" | ".")) {
+            for part in pattern.split('/').filter(|part| !matches!(*part, "" | ".")) {
                 match part.strip_prefix("**").filter(|rest| !rest.is_empty()) {
-                    _ if part == ".." && parts.last().is_some_and(|it| it != "..") => drop(parts.pop()),
+                    _ if part == ".." && parts.last().is_some_and(|last| last != "..") => drop(parts.pop()),
                     // Docker reads `**.log` as any file with that ending.
                     Some(rest) => parts.extend(["**".to_owned(), format!("*{rest}")]),
                     None => parts.push(part.to_owned()),
@@ -49,15 +49,16 @@ impl Ignore {
 
     /// Whether a path relative to the context root is excluded.
     pub fn excludes(&self, path: &Path) -> bool {
-        let matches =
-            |rule: &&Rule| path.ancestors().any(|it| !it.as_os_str().is_empty() && rule.glob.is_match(it));
+        let matches = |rule: &&Rule| {
+            path.ancestors().any(|ancestor| !ancestor.as_os_str().is_empty() && rule.glob.is_match(ancestor))
+        };
         self.0.iter().rev().find(matches).is_some_and(|rule| !rule.negated)
     }
 
     /// Whether a `!` rule can re-include something inside an excluded directory.
     pub fn may_keep_below(&self, directory: &Path) -> bool {
         let directory = format!("{}/", directory.to_string_lossy());
-        self.0.iter().filter(|it| it.negated).any(|rule| {
+        self.0.iter().filter(|rule| rule.negated).any(|rule| {
             match rule.pattern.split_once(['*', '?', '[', '\\']) {
                 Some((fixed, _)) => {
                     fixed.starts_with(&directory)

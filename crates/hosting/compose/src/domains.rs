@@ -11,8 +11,8 @@ const KEYS: [&str; 7] = ["name", "port", "https", "protocol", "strip_path", "tim
 
 /// The domains of a service whose other keys have been read.
 pub(super) fn read(service: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Vec<Domain> {
-    let cursor = service.get("x-muster").and_then(|it| it.get("domains"));
-    let Some(cursor) = cursor.filter(|it| !it.is_null()) else { return Vec::new() };
+    let cursor = service.get("x-muster").and_then(|extension| extension.get("domains"));
+    let Some(cursor) = cursor.filter(|value| !value.is_null()) else { return Vec::new() };
     let items = if cursor.is_map() { vec![cursor.clone()] } else { cursor.one_or_many(problems) };
     if items.len() > MAX_DOMAINS {
         problems.error(&cursor, format!("a service can have at most {MAX_DOMAINS} domains"));
@@ -20,7 +20,7 @@ pub(super) fn read(service: &Cursor, spec: &ServiceSpec, problems: &mut Problems
     let mut domains: Vec<Domain> = Vec::new();
     for item in items.iter().take(MAX_DOMAINS) {
         match entry(item, spec, problems) {
-            Some(new) if domains.iter().any(|it| it.key() == new.key()) => {
+            Some(new) if domains.iter().any(|domain| domain.key() == new.key()) => {
                 problems.error(item, format!("domain {new} is listed twice"))
             }
             new => domains.extend(new),

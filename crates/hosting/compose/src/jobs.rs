@@ -16,7 +16,9 @@ const MAX_JOBS: usize = 100;
 
 /// Reads the jobs of a service.
 pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, JobSpec> {
-    let Some(cursor) = service.get("x-muster").and_then(|it| it.get("jobs")) else { return BTreeMap::new() };
+    let Some(cursor) = service.get("x-muster").and_then(|extension| extension.get("jobs")) else {
+        return BTreeMap::new();
+    };
     let entries = cursor.entries(problems);
     if entries.len() > MAX_JOBS {
         problems.error(&cursor, format!("a service has at most {MAX_JOBS} jobs"));
@@ -34,22 +36,29 @@ fn job(cursor: &Cursor, problems: &mut Problems<'_>) -> JobSpec {
         &["command", "pre_deploy", "schedule", "timezone", "overlap", "catch_up", "timeout"],
         problems,
     );
-    let get = |key| cursor.get(key).filter(|it| !it.is_null() && it.node.text() != Some(""));
+    let get = |key| cursor.get(key).filter(|value| !value.is_null() && value.node.text() != Some(""));
     let job = JobSpec {
-        command: get("command").and_then(|it| process::command(&it, problems)),
-        timeout_ms: get("timeout").and_then(|it| it.duration_ms(problems)).unwrap_or(DEFAULT_TIMEOUT_MS),
-        pre_deploy: get("pre_deploy").and_then(|it| it.boolean(problems)).unwrap_or(false),
-        schedule: get("schedule").and_then(|it| it.text(problems)),
-        timezone: get("timezone").and_then(|it| it.text(problems)),
-        overlap: parse_choice(get("overlap"), &Overlap::ALL.map(|it| (it.as_str(), it)), problems)
-            .unwrap_or_default(),
+        command: get("command").and_then(|value| process::command(&value, problems)),
+        timeout_ms: get("timeout")
+            .and_then(|value| value.duration_ms(problems))
+            .unwrap_or(DEFAULT_TIMEOUT_MS),
+        pre_deploy: get("pre_deploy").and_then(|value| value.boolean(problems)).unwrap_or(false),
+        schedule: get("schedule").and_then(|value| value.text(problems)),
+        timezone: get("timezone").and_then(|value| value.text(problems)),
+        overlap: parse_choice(
+            get("overlap"),
+            &Overlap::ALL.map(|overlap| (overlap.as_str(), overlap)),
+            problems,
+        )
+        .unwrap_or_default(),
         catch_up: parse_choice(get("catch_up"), &[("latest", true), ("none", false)], problems)
             .unwrap_or(true),
     };
     if let Some(cursor) = get("timeout").filter(|_| !(1..=MAX_TIMEOUT_MS).contains(&job.timeout_ms)) {
         problems.error(&cursor, "must be longer than 0s and at most 168h");
     }
-    if let Some(Err(error)) = job.schedule.as_ref().map(|it| Schedule::parse(it, job.timezone.as_deref())) {
+    if let Some(Err(error)) = job.schedule.as_ref().map(|cron| Schedule::parse(cron, job.timezone.as_deref()))
+    {
         let key = if matches!(error, InvalidSchedule::Zone(_)) { "timezone" } else { "schedule" };
         problems.error(get(key).as_ref().unwrap_or(cursor), error.to_string());
     }

@@ -34,8 +34,11 @@ pub(super) fn services(
             service.spec.update.order = Order::StopFirst;
             service.explicit_order = true;
         }
-        let is_awaited =
-            |condition| awaited.iter().any(|it| it.service == service.name && it.condition == condition);
+        let is_awaited = |condition| {
+            awaited
+                .iter()
+                .any(|dependency| dependency.service == service.name && dependency.condition == condition)
+        };
         service.spec.one_shot |= is_awaited(Condition::Completed);
         service.spec.container.restart = match service.spec.container.restart {
             Restart::Always | Restart::UnlessCompleted if service.spec.one_shot => Restart::Never,

@@ -48,7 +48,7 @@ pub(super) fn check_top_level(cursor: &Cursor, problems: &mut Problems<'_>) {
 
 /// A boolean in `x-muster` of the project or of a service, if it is set.
 pub(super) fn flag(owner: &Cursor, key: &str, problems: &mut Problems<'_>) -> Option<bool> {
-    owner.get("x-muster")?.get(key).filter(|it| !it.is_null())?.boolean(problems)
+    owner.get("x-muster")?.get(key).filter(|value| !value.is_null())?.boolean(problems)
 }
 
 /// `x-muster.rehearse` of the project or of a service, each of which has one alternative to the default.
@@ -57,7 +57,7 @@ pub(super) fn rehearse(
     alternative: Rehearse,
     problems: &mut Problems<'_>,
 ) -> Option<Rehearse> {
-    let cursor = owner.get("x-muster")?.get("rehearse").filter(|it| !it.is_null());
+    let cursor = owner.get("x-muster")?.get("rehearse").filter(|value| !value.is_null());
     super::jobs::parse_choice(cursor, &[(alternative.as_str(), alternative)], problems)
 }
 
@@ -102,18 +102,21 @@ pub(super) fn service(cursor: &Cursor, draft: &mut Draft, problems: &mut Problem
 
 /// `x-muster.image_updates` of a service: an action, or a map with `action` and `interval`.
 pub(super) fn image_updates(service: &Cursor, problems: &mut Problems<'_>) -> Option<ImageUpdates> {
-    let mut cursor = service.get("x-muster")?.get("image_updates").filter(|it| !it.is_off())?;
+    let mut cursor = service.get("x-muster")?.get("image_updates").filter(|value| !value.is_off())?;
     let mut updates = ImageUpdates::default();
     if cursor.is_map() {
         cursor.check_keys(&["action", "interval"], problems);
-        updates.interval_ms = cursor.get("interval").and_then(|it| it.duration_ms(problems));
-        if updates.interval_ms.is_some_and(|it| !(10_000..=30 * 86_400_000).contains(&it)) {
+        updates.interval_ms = cursor.get("interval").and_then(|value| value.duration_ms(problems));
+        if updates.interval_ms.is_some_and(|interval| !(10_000..=30 * 86_400_000).contains(&interval)) {
             problems.error(&cursor, "the interval must be between 10s and 720h");
         }
         cursor = cursor.require("action", problems)?;
     }
-    updates.action =
-        super::jobs::parse_choice(Some(cursor), &Action::ALL.map(|it| (it.as_str(), it)), problems)?;
+    updates.action = super::jobs::parse_choice(
+        Some(cursor),
+        &Action::ALL.map(|action| (action.as_str(), action)),
+        problems,
+    )?;
     Some(updates)
 }
 

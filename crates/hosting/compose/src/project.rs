@@ -56,7 +56,7 @@ pub(super) fn project(
     }
     super::link::services(name.as_deref().unwrap_or_default(), &mut services, &mut declarations, problems);
     let mut project = check::project(name?, services, declarations, problems)?;
-    project.builder = build::builder(extension.and_then(|it| it.get("build")), problems);
+    project.builder = build::builder(extension.and_then(|extension| extension.get("build")), problems);
     let telemetry = crate::muster::flag(&root, "telemetry", problems).unwrap_or(false);
     let rehearse = crate::muster::rehearse(&root, Rehearse::Required, problems).unwrap_or_default();
     for service in &mut project.services {
@@ -173,7 +173,7 @@ fn is_enabled(declared: &[String], active: &[String]) -> bool {
 
 /// Rejects profiles that no service declares, which would otherwise silently enable nothing.
 fn check_profiles_exist(active: &[String], known: &BTreeSet<String>, problems: &mut Problems<'_>) {
-    for profile in active.iter().filter(|it| *it != "*" && !known.contains(*it)) {
+    for profile in active.iter().filter(|profile| *profile != "*" && !known.contains(*profile)) {
         let available = match known.is_empty() {
             true => "no profiles are defined".to_owned(),
             false => {

@@ -25,7 +25,7 @@ pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
     let millis = model::duration::parse(trimmed).ok_or_else(invalid)?.as_nanos().div_ceil(1_000_000);
     u64::try_from(millis)
         .ok()
-        .filter(|it| *it <= MAX_DURATION_MS)
+        .filter(|millis| *millis <= MAX_DURATION_MS)
         .ok_or_else(|| format!("{} is longer than a year", quoted(text)))
 }
 

@@ -22,7 +22,7 @@ impl Lineage {
     }
 
     pub fn has(&self, version: &str) -> bool {
-        self.versions.iter().any(|it| it == version)
+        self.versions.iter().any(|known| known == version)
     }
 
     pub fn add(&mut self, version: String, digest: String, is_found_at_start: bool) {
@@ -36,7 +36,7 @@ impl Lineage {
 
     /// Whether `other` has every change that this has, and more.
     pub fn is_behind(&self, other: &Self) -> bool {
-        !self.has(other.newest()) && self.last_change.as_ref().is_none_or(|it| other.has(it))
+        !self.has(other.newest()) && self.last_change.as_ref().is_none_or(|change| other.has(change))
     }
 }
 

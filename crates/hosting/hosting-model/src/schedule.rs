@@ -67,8 +67,9 @@ impl Schedule {
     pub fn lateness(&self, last: RunningTime, now: RunningTime) -> Option<Duration> {
         let (_, first) = self.occurrence(last).filter(|(at, _)| *at <= now)?;
         let now = self.calendar.to_wall(now);
-        let latest = self.cron.find_previous_occurrence(&self.local(now)?, true).ok().map(|it| millis(&it));
-        Some(now.since(latest.filter(|it| *it <= now).map_or(first, |it| it.max(first))))
+        let latest =
+            self.cron.find_previous_occurrence(&self.local(now)?, true).ok().map(|time| millis(&time));
+        Some(now.since(latest.filter(|time| *time <= now).map_or(first, |time| time.max(first))))
     }
 
     fn occurrence(&self, after: RunningTime) -> Option<(RunningTime, WallTime)> {
@@ -84,7 +85,7 @@ impl Schedule {
     }
 
     fn next_date(&self, after: WallTime) -> Option<WallTime> {
-        self.cron.find_next_occurrence(&self.local(after)?, false).ok().map(|it| millis(&it))
+        self.cron.find_next_occurrence(&self.local(after)?, false).ok().map(|time| millis(&time))
     }
 
     /// Whether the schedule must count from `now` again. A small correction that would only repeat the latest run does

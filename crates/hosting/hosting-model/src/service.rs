@@ -262,7 +262,7 @@ impl ServiceSpec {
             || engine.network_mode().is_some_and(|mode| mode != "none")
             || engine.config.contains_key("Volumes")
             || engine.host_config.contains_key("Devices")
-            || networks.iter().any(|it| it.ipv4_address.is_some());
+            || networks.iter().any(|attachment| attachment.ipv4_address.is_some());
         if exclusive { Order::StopFirst } else { Order::StartFirst }
     }
 
@@ -322,7 +322,8 @@ impl ContainerSpec {
 
     /// Returns the distinct images across all platforms.
     pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
-        std::iter::once(&self.image).chain(self.platform_images.values().filter(|it| **it != self.image))
+        std::iter::once(&self.image)
+            .chain(self.platform_images.values().filter(|image| **image != self.image))
     }
 
     /// Returns the canonical JSON that `spec_hash` covers. It names files without including them, so the caller must
@@ -335,7 +336,7 @@ impl ContainerSpec {
     pub fn has_volume(&self) -> bool {
         let is_persistent = |mount: &Mount| match &mount.source {
             MountSource::Volume { .. } => mount.bind_subpath().is_none_or(|path| {
-                !mount.read_only && !self.uploads.get(path).is_some_and(|it| it.text_file)
+                !mount.read_only && !self.uploads.get(path).is_some_and(|upload| upload.text_file)
             }),
             MountSource::HostPath { path, .. } => {
                 !host_proto::desired::is_time_zone_mount(path, mount.read_only)

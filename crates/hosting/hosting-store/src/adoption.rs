@@ -13,7 +13,7 @@ use crate::Store;
 impl Store {
     /// Records a host's inventory, or that it has none. A crash may lose it: the host reports it again when it reconnects.
     pub async fn put_inventory(&self, host: HostId, inventory: Option<&Inventory>) -> Result<(), StoreError> {
-        let text = inventory.map(|it| json::encode(it, "inventory")).transpose()?;
+        let text = inventory.map(|inventory| json::encode(inventory, "inventory")).transpose()?;
         self.write(Durability::WriteBehind, 1, move |db| {
             let Some(text) = &text else {
                 db.conn.execute("DELETE FROM host_inventory WHERE host_id = ?1", [host.as_str()])?;
@@ -30,8 +30,8 @@ impl Store {
     /// Removes abandoned volumes from a host's inventory, so that services no longer wait for that host.
     pub async fn forget_volumes(&self, host: HostId, names: Vec<String>) -> Result<(), StoreError> {
         let load = self.host_loads(Some(vec![host.clone()]), false).await?.pop();
-        let Some(mut inventory) = load.and_then(|it| it.inventory) else { return Ok(()) };
-        inventory.volumes.retain(|it| !names.contains(it));
+        let Some(mut inventory) = load.and_then(|load| load.inventory) else { return Ok(()) };
+        inventory.volumes.retain(|volume| !names.contains(volume));
         self.put_inventory(host, Some(&inventory)).await
     }
 }

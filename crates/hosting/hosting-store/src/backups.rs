@@ -108,7 +108,11 @@ impl Store {
                 reader.conn.prepare_cached("SELECT document FROM backup_schedule WHERE project = ?1")?;
             let all: Vec<Schedule> =
                 json::rows(&mut select, [&project], |row| json::read(row, 0, "backup_schedule"))?;
-            Ok(all.into_iter().filter(|it| it.declared_by.is_none()).map(|it| it.volume).collect())
+            Ok(all
+                .into_iter()
+                .filter(|schedule| schedule.declared_by.is_none())
+                .map(|schedule| schedule.volume)
+                .collect())
         })
         .await
     }
@@ -148,7 +152,7 @@ impl Store {
         let id = id.to_owned();
         self.write(Durability::Durable, 1, move |db| {
             let record = select::<R>(db.conn, "WHERE id = ?1", Some(&id))?.pop();
-            let Some(record) = record.and_then(|mut it| change(&mut it).then_some(it)) else {
+            let Some(record) = record.and_then(|mut record| change(&mut record).then_some(record)) else {
                 return Ok(None);
             };
             put(db.conn, &record)?;

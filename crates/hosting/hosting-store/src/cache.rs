@@ -106,7 +106,7 @@ impl View<'_> {
     /// Returns a cached result, unless another reader has loaded it from a later state.
     pub(crate) fn peek<T: Send + Sync + 'static>(&self, query: &Query<T>, subject: &str) -> Option<Arc<T>> {
         let state = self.cache.state();
-        let entry = state.entries.get(subject)?.get(query.name).filter(|it| it.turn <= self.turn)?;
+        let entry = state.entries.get(subject)?.get(query.name).filter(|entry| entry.turn <= self.turn)?;
         Arc::clone(&entry.value).downcast().ok()
     }
 
@@ -155,7 +155,7 @@ impl Store {
         self.read_cached(|view| {
             let (entries, mut stale) = (view.cache.state().entries.clone(), Vec::new());
             for (subject, results) in &entries {
-                for (name, entry) in results.iter().filter(|(_, it)| it.turn <= view.turn) {
+                for (name, entry) in results.iter().filter(|(_, entry)| entry.turn <= view.turn) {
                     if !entry.query.is_current(view, subject, &*entry.value)? {
                         stale.push(format!("{name} of {subject}"));
                     }

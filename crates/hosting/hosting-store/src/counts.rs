@@ -54,7 +54,7 @@ impl Store {
     /// Loads every project, except isolated copies, by name.
     pub async fn project_snapshots(&self) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
         let mut snapshots = self.shared_projects(self.project_ids().await?).await?;
-        snapshots.retain(|it| !it.project.is_copy());
+        snapshots.retain(|snapshot| !snapshot.project.is_copy());
         snapshots.sort_by(|a, b| a.project.name.cmp(&b.project.name));
         Ok(snapshots)
     }
@@ -70,7 +70,13 @@ impl Store {
             let mut found = Vec::new();
             for project in &projects {
                 let latest = view.get(&LATEST_DEPLOYMENTS, project.as_str())?.unwrap_or_default();
-                found.push(latest.iter().filter(|it| it.finished_at > Some(since)).cloned().collect());
+                found.push(
+                    latest
+                        .iter()
+                        .filter(|deployment| deployment.finished_at > Some(since))
+                        .cloned()
+                        .collect(),
+                );
             }
             Ok(found)
         })

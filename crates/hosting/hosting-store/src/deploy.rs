@@ -150,10 +150,10 @@ fn begin(
     super::ingress::claim(
         db.conn,
         &new.project.id,
-        new.releases.iter().any(|it| !it.spec.domains.is_empty()),
+        new.releases.iter().any(|release| !release.spec.domains.is_empty()),
     )?;
     let mut details = json!({ "deployment": id, "services": new.items.len(), "message": new.message });
-    for (key, detail) in entry.after.iter().filter_map(|it| it.as_object()).flatten() {
+    for (key, detail) in entry.after.iter().filter_map(|after| after.as_object()).flatten() {
         details[key] = detail.clone();
     }
     audit::record(db, &entry.with(None, Some(details)))?;
@@ -224,7 +224,7 @@ fn insert_release(db: &Db<'_>, vault: &Vault, release: &Release) -> Result<(), S
             ciphertext,
         ))?;
     let sql = "INSERT INTO release_blob (release_id, sha256) VALUES ($1, $2) ON CONFLICT DO NOTHING";
-    for chunk in release.spec.container.uploads.values().flat_map(|it| &it.chunks) {
+    for chunk in release.spec.container.uploads.values().flat_map(|upload| &upload.chunks) {
         db.conn.prepare_cached(sql)?.execute((release.id.as_str(), chunk))?;
     }
     Ok(())

@@ -29,9 +29,10 @@ impl Store {
     /// The name of the source that deploys a project.
     pub async fn git_source_of(&self, project: &str) -> Result<Option<String>, StoreError> {
         let deploys = |row: &GitSourceRow| {
-            serde_json::from_str::<serde_json::Value>(&row.settings).is_ok_and(|it| it["project"] == project)
+            serde_json::from_str::<serde_json::Value>(&row.settings)
+                .is_ok_and(|settings| settings["project"] == project)
         };
-        Ok(self.git_sources(None).await?.into_iter().find(deploys).map(|it| it.name))
+        Ok(self.git_sources(None).await?.into_iter().find(deploys).map(|source| source.name))
     }
 
     /// The source with this name, or all sources by name.
@@ -61,7 +62,7 @@ impl Store {
     pub async fn put_git_source(&self, row: GitSourceRow, entry: AuditEntry) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let GitSourceRow { name, settings, status, scope, sealed, version } = &row;
-            let scope = scope.as_ref().map(|it| serde_json::json!(it).to_string());
+            let scope = scope.as_ref().map(|scope| serde_json::json!(scope).to_string());
             db.conn.execute(
                 "INSERT INTO git_source (name, settings, status, key_id, ciphertext, version, scope)
                  VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT (name) DO UPDATE SET settings = excluded.settings,

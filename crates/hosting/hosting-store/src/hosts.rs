@@ -152,7 +152,7 @@ impl Store {
                     .unwrap_or_default();
             scoped.record(scope.as_ref(), &before.labels, &after.labels);
             let sql = "UPDATE host SET scoped_labels = ?2, maintenance_since = ?3 WHERE id = ?1";
-            let maintenance_since = after.maintenance_since.map(|it| it.0);
+            let maintenance_since = after.maintenance_since.map(|since| since.0);
             db.conn.execute(sql, (id.as_str(), json::encode(&scoped, "label")?, maintenance_since))?;
             audit::record(db, &entry.with(Some(audit_state(&before)), Some(audit_state(&after))))?;
             Ok(after)

@@ -89,7 +89,7 @@ impl Store {
             let sql = "SELECT id, names, chain_pem, issuer, acme_directory, not_before, not_after, c.created_at, key_id,
                        ciphertext FROM ingress_certificate c JOIN secret s ON s.name = c.sealed_as ORDER BY id";
             let sealed = query_all(conn, sql, certificate)?.into_iter();
-            let (keys, certificates) = sealed.map(|(it, key)| ((it.id.clone(), key), it)).unzip();
+            let (keys, certificates) = sealed.map(|(cert, key)| ((cert.id.clone(), key), cert)).unzip();
             let sql = "SELECT name, cert_id, host_id, due_at, limited_until, ca_failures, check_failures, error
                        FROM acme_order ORDER BY name";
             let secret = format!("SELECT key_id, ciphertext FROM secret WHERE name = '{}'", DnsProvider::SEALED_AS);
@@ -141,11 +141,13 @@ pub(super) fn claim(conn: &Connection, project: &ProjectId, adds: bool) -> Resul
     let own = domains_of(conn, project.as_str())?;
     let mut insert =
         conn.prepare_cached("INSERT INTO project_domain VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING")?;
-    let releases = own.projects.iter().flat_map(|it| it.releases.values());
-    for (name, path) in releases.flat_map(|it| &it.spec.domains).map(Domain::key).collect::<BTreeSet<_>>() {
+    let releases = own.projects.iter().flat_map(|snapshot| snapshot.releases.values());
+    for (name, path) in
+        releases.flat_map(|release| &release.spec.domains).map(Domain::key).collect::<BTreeSet<_>>()
+    {
         insert.execute((name, path, project.as_str()))?;
     }
-    let claimed: BTreeSet<_> = own.claims().into_iter().map(|it| it.domain.key()).collect();
+    let claimed: BTreeSet<_> = own.claims().into_iter().map(|claim| claim.domain.key()).collect();
     let mut select = conn.prepare_cached(
         "SELECT project_id FROM project_domain WHERE name = ?1 AND path = ?2 UNION
          SELECT s.project_id FROM manual_domain m JOIN service s ON s.id = m.service_id WHERE m.name = ?1 AND m.path = ?2",
@@ -156,7 +158,7 @@ pub(super) fn claim(conn: &Connection, project: &ProjectId, adds: bool) -> Resul
     }
     rivals.remove(project.as_str());
     for rival in rivals {
-        if domains_of(conn, &rival)?.claims().iter().any(|it| claimed.contains(&it.domain.key())) {
+        if domains_of(conn, &rival)?.claims().iter().any(|claim| claimed.contains(&claim.domain.key())) {
             return Err(StoreError::Exists("the domain"));
         }
     }
@@ -185,48 +187,48 @@ fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
             return claim(conn, &service.project_id, true);
         }
         IngressWrite::RemoveDomain(domain) => conn.execute("DELETE FROM manual_domain WHERE name = ?1 AND path = ?2", domain.key())?,
-        IngressWrite::AddCertificate(it, key) => {
+        IngressWrite::AddCertificate(cert, key) => {
             conn.execute(
                 "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES (?1, ?2, ?3, ?4)",
-                (it.sealed_as(), &key.key_id, &key.ciphertext, it.created_at.0),
+                (cert.sealed_as(), &key.key_id, &key.ciphertext, cert.created_at.0),
             )?;
             conn.execute(
                 "INSERT INTO ingress_certificate VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
-                (it.id.as_str(), json::encode(&it.names, "certificate")?, &it.chain_pem, &it.issuer, &it.acme_directory, it.not_before.0, it.not_after.0, it.created_at.0, it.sealed_as()),
+                (cert.id.as_str(), json::encode(&cert.names, "certificate")?, &cert.chain_pem, &cert.issuer, &cert.acme_directory, cert.not_before.0, cert.not_after.0, cert.created_at.0, cert.sealed_as()),
             )?
         }
         IngressWrite::RemoveCertificate(id) => conn.execute(
             "DELETE FROM secret WHERE name IN (SELECT sealed_as FROM ingress_certificate WHERE id = ?1)",
             [id.as_str()],
         )?,
-        IngressWrite::PutOrder(it) => {
-            let (id, host) = it.attempt.as_ref().map(|(id, host)| (id.as_str(), host.as_str())).unzip();
+        IngressWrite::PutOrder(order) => {
+            let (id, host) = order.attempt.as_ref().map(|(id, host)| (id.as_str(), host.as_str())).unzip();
             conn.execute(
                 "INSERT INTO acme_order VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8) ON CONFLICT (name) DO UPDATE SET cert_id = ?2,
                  host_id = ?3, due_at = ?4, limited_until = ?5, ca_failures = ?6, check_failures = ?7, error = ?8",
-                (&it.name, id, host, it.due_at.0, it.limited_until.0, it.ca_failures, it.check_failures, &it.error),
+                (&order.name, id, host, order.due_at.0, order.limited_until.0, order.ca_failures, order.check_failures, &order.error),
             )?
         }
         IngressWrite::RemoveOrder(name) => conn.execute("DELETE FROM acme_order WHERE name = ?1", [name])?,
-        IngressWrite::Rules(it) if it.is_empty() => {
-            conn.execute("DELETE FROM domain_rules WHERE name = ?1 AND path = ?2", (&it.name, &it.access.path))?
+        IngressWrite::Rules(rules) if rules.is_empty() => {
+            conn.execute("DELETE FROM domain_rules WHERE name = ?1 AND path = ?2", (&rules.name, &rules.access.path))?
         }
-        IngressWrite::Rules(it) => conn.execute(
+        IngressWrite::Rules(rules) => conn.execute(
             "INSERT INTO domain_rules VALUES (?1, ?2, ?3) ON CONFLICT (name, path) DO UPDATE SET spec = ?3",
-            (&it.name, &it.access.path, json::encode(it, "access rules")?),
+            (&rules.name, &rules.access.path, json::encode(rules, "access rules")?),
         )?,
         IngressWrite::DnsSecret(None, _) => conn.execute("DELETE FROM secret WHERE name = ?1", [DnsProvider::SEALED_AS])?,
-        IngressWrite::DnsSecret(Some(it), now) => conn.execute(
+        IngressWrite::DnsSecret(Some(secret), now) => conn.execute(
             "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES (?1, ?2, ?3, ?4)
              ON CONFLICT (name) DO UPDATE SET key_id = ?2, ciphertext = ?3, updated_at = ?4",
-            (DnsProvider::SEALED_AS, &it.key_id, &it.ciphertext, now.0),
+            (DnsProvider::SEALED_AS, &secret.key_id, &secret.ciphertext, now.0),
         )?,
-        IngressWrite::AddTxtRecord(it) => conn.execute(
+        IngressWrite::AddTxtRecord(record) => conn.execute(
             "INSERT INTO acme_txt_record VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING",
-            (&it.name, &it.value, it.created_at.0),
+            (&record.name, &record.value, record.created_at.0),
         )?,
-        IngressWrite::RemoveTxtRecord(it) => {
-            conn.execute("DELETE FROM acme_txt_record WHERE name = ?1 AND value = ?2", (&it.name, &it.value))?
+        IngressWrite::RemoveTxtRecord(record) => {
+            conn.execute("DELETE FROM acme_txt_record WHERE name = ?1 AND value = ?2", (&record.name, &record.value))?
         }
     };
     Ok(())

@@ -28,6 +28,7 @@ pub mod past_replicas;
 pub mod project_records;
 pub mod project_sources;
 pub mod projects;
+pub mod recovery;
 pub mod registry;
 pub mod registry_grants;
 pub mod sealed;

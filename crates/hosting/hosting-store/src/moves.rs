@@ -46,7 +46,7 @@ impl Store {
             let sql = "SELECT document FROM volume_restore WHERE project = ?1 AND active";
             let row = |row: &Row<'_>| json::read::<Progress>(row, 0, "volume_restore");
             let restores = json::rows(&mut reader.conn.prepare_cached(sql)?, [&project], row)?;
-            Ok(restores.iter().any(|it| it.state != RestoreState::Starting))
+            Ok(restores.iter().any(|restore| restore.state != RestoreState::Starting))
         })
         .await
     }

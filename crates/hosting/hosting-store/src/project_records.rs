@@ -182,8 +182,8 @@ fn replace(conn: &Connection, id: &str, old: &Content, new: &Content) -> Result<
 }
 
 fn replicas_on(project: Option<&ProjectSnapshot>, host: &HostId) -> BTreeSet<ReplicaId> {
-    let replicas = project.into_iter().flat_map(|it| &it.replicas);
-    replicas.filter(|it| it.host_id == *host).map(|it| it.id.clone()).collect()
+    let replicas = project.into_iter().flat_map(|project| &project.replicas);
+    replicas.filter(|replica| replica.host_id == *host).map(|replica| replica.id.clone()).collect()
 }
 
 /// Claims the project's subnets, its domains, and those of its uploads that the server still has.
@@ -196,7 +196,7 @@ fn claim_resources(conn: &Connection, project: &ProjectSnapshot) -> Result<(), S
     }
     project.releases.values().try_for_each(|release| crate::sent::keep_uploads(conn, release))?;
     let sql = "SELECT 1 FROM manual_domain m JOIN service s ON s.id = m.service_id WHERE s.project_id = ?1";
-    let has_domains = project.releases.values().any(|it| !it.spec.domains.is_empty())
+    let has_domains = project.releases.values().any(|release| !release.spec.domains.is_empty())
         || conn.prepare_cached(sql)?.exists([id.as_str()])?;
     crate::ingress::claim(conn, id, has_domains)
 }

@@ -180,7 +180,7 @@ pub(super) fn insert(
     Ok(conn.query_row(
         "INSERT INTO project_source (project_id, deployment_id, complete, key_id, ciphertext)
          VALUES (?1, ?2, ?3, ?4, ?5) RETURNING id",
-        (project.as_str(), deployment.map(|it| it.0), i64::from(complete), sealed.key_id, sealed.ciphertext),
+        (project.as_str(), deployment.map(|id| id.0), i64::from(complete), sealed.key_id, sealed.ciphertext),
         |row| row.get(0),
     )?)
 }

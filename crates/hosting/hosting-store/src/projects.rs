@@ -31,7 +31,7 @@ impl Store {
         self.read(|reader| {
             let sql = "SELECT id, name, networks, volumes, created_at, version FROM project ORDER BY name";
             let all = json::rows(&mut reader.conn.prepare_cached(sql)?, [], project)?;
-            Ok(all.into_iter().filter(|it| !it.is_copy() && !is_hidden(&it.name)).collect())
+            Ok(all.into_iter().filter(|project| !project.is_copy() && !is_hidden(&project.name)).collect())
         })
         .await
     }
@@ -47,7 +47,7 @@ impl Store {
             let id = json::first(&mut select, [&key], |row| Ok(row.get::<_, String>(0)?))?;
             id.map_or(Ok(None), |id| view.get(&SNAPSHOT, &id))
         });
-        Ok(found.await?.filter(|it| !is_hidden(&it.project.name)).map(Arc::unwrap_or_clone))
+        Ok(found.await?.filter(|snapshot| !is_hidden(&snapshot.project.name)).map(Arc::unwrap_or_clone))
     }
 
     /// Returns those of these projects that exist and are not in the trash, without copying them.
@@ -56,7 +56,7 @@ impl Store {
         ids: Vec<ProjectId>,
     ) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
         let mut found = self.read_cached(move |view| snapshots(view, &ids)).await?;
-        found.retain(|it| !is_hidden(&it.project.name));
+        found.retain(|snapshot| !is_hidden(&snapshot.project.name));
         Ok(found)
     }
 
@@ -100,14 +100,16 @@ impl Store {
                 json::rows(&mut reader.conn.prepare_cached(&sql)?, (service.as_str(), limit), |row| {
                     release(row, Some(&vault))
                 })?;
-            if found.iter().any(|it| it.spec.shared.is_unknown()) {
+            if found.iter().any(|release| release.spec.shared.is_unknown()) {
                 let sql = "SELECT project_id FROM service WHERE id = ?1";
                 let row = |row: &Row<'_>| Ok(row.get::<_, String>(0)?);
                 let project = json::first(&mut reader.conn.prepare_cached(sql)?, [service.as_str()], row)?;
                 let snapshot =
                     project.map(|id| load_without_secrets(&reader.conn, &id)).transpose()?.flatten();
                 if let Some(ProjectSnapshot { project, networks, volumes, .. }) = snapshot {
-                    found.iter_mut().for_each(|it| backfill_shared(it, &project, &networks, &volumes));
+                    found
+                        .iter_mut()
+                        .for_each(|release| backfill_shared(release, &project, &networks, &volumes));
                 }
             }
             Ok(found)
@@ -179,13 +181,13 @@ impl Store {
         before: i64,
         limit: u32,
     ) -> Result<Vec<Deployment>, StoreError> {
-        let in_scope = scope.map(|it| store::sql::scopes::name_condition("p.name", "", &it.projects));
+        let in_scope = scope.map(|scope| store::sql::scopes::name_condition("p.name", "", &scope.projects));
         // The deployments of an isolated copy are listed only for that copy.
         let original =
             project.is_none().then(|| format!("{} AND p.{LIVE}", super::copies::is_original("p.name")));
         let in_scope = (in_scope.into_iter().chain(original))
             .reduce(|one, other| format!("({one}) AND {other}"))
-            .map(|it| format!("AND project_id IN (SELECT p.id FROM project p WHERE {it})"))
+            .map(|condition| format!("AND project_id IN (SELECT p.id FROM project p WHERE {condition})"))
             .unwrap_or_default();
         self.read_snapshot(move |reader| {
             let sql = format!(
@@ -194,7 +196,7 @@ impl Store {
             );
             let key = project.as_ref().map(ProjectId::as_str);
             let found = json::rows(&mut reader.conn.prepare_cached(&sql)?, (key, before, limit), deployment)?;
-            found.into_iter().map(|it| with_items(&reader.conn, it)).collect()
+            found.into_iter().map(|deployment| with_items(&reader.conn, deployment)).collect()
         })
         .await
     }
@@ -221,10 +223,10 @@ impl Store {
             );
             let mut found =
                 json::rows(&mut conn.prepare_cached(&sql)?, (project.as_str(), after.0), deployment)?;
-            found.sort_by_key(|it| std::cmp::Reverse(it.id));
-            let found = found.into_iter().map(|it| with_items(conn, it)).collect::<Result<Vec<_>, _>>()?;
-            let items = found.iter().flat_map(|it| &it.items);
-            let ids: BTreeSet<_> = items.flat_map(|it| it.from.iter().chain(&it.to)).collect();
+            found.sort_by_key(|deployment| std::cmp::Reverse(deployment.id));
+            let found = found.into_iter().map(|deployment| with_items(conn, deployment)).collect::<Result<Vec<_>, _>>()?;
+            let items = found.iter().flat_map(|deployment| &deployment.items);
+            let ids: BTreeSet<_> = items.flat_map(|item| item.from.iter().chain(&item.to)).collect();
             let sql = format!("SELECT {RELEASE} FROM service_release WHERE id = ?1");
             let mut releases = Vec::new();
             for id in ids {
@@ -247,7 +249,7 @@ pub(super) fn deployment_by_id(
 ) -> Result<Option<Deployment>, StoreError> {
     let sql = format!("SELECT {DEPLOYMENT} FROM deployment WHERE id = ?1");
     let found = json::first(&mut conn.prepare_cached(&sql)?, [id.0], deployment)?;
-    found.map(|it| with_items(conn, it)).transpose()
+    found.map(|deployment| with_items(conn, deployment)).transpose()
 }
 
 const RELEASE: &str =
@@ -265,7 +267,7 @@ pub(super) fn on_host(view: &View<'_>, host: &HostId) -> Result<Vec<Arc<ProjectS
     let found =
         json::rows(&mut view.conn.prepare_cached(sql)?, [host.as_str()], |row| Ok(row.get::<_, String>(0)?))?;
     let networks = view.get(&super::loads::NETWORKS, host.as_str())?.unwrap_or_default();
-    let with_networks = networks.iter().map(|(_, it)| it.project_id.as_str());
+    let with_networks = networks.iter().map(|(_, network)| network.project_id.as_str());
     let ids: BTreeSet<&str> = found.iter().map(String::as_str).chain(with_networks).collect();
     ids.into_iter().filter_map(|id| view.get(&SNAPSHOT, id).transpose()).collect()
 }
@@ -313,11 +315,14 @@ pub(super) fn load_snapshot(
          AND state IN ('running', 'rolling back') ORDER BY id DESC LIMIT 1"
     );
     let deployment = json::first(&mut conn.prepare_cached(&sql)?, [id], deployment)?;
-    let deployment = deployment.map(|it| with_items(conn, it)).transpose()?;
-    let mut referenced: BTreeSet<&ReleaseId> = services.iter().filter_map(|it| it.current.as_ref()).collect();
-    referenced.extend(replicas.iter().chain(jobs.iter().map(|it| &it.replica)).map(|it| &it.release_id));
-    let items = deployment.iter().flat_map(|it| &it.items);
-    referenced.extend(items.flat_map(|it| it.from.iter().chain(&it.to)));
+    let deployment = deployment.map(|deployment| with_items(conn, deployment)).transpose()?;
+    let mut referenced: BTreeSet<&ReleaseId> =
+        services.iter().filter_map(|service| service.current.as_ref()).collect();
+    referenced.extend(
+        replicas.iter().chain(jobs.iter().map(|job| &job.replica)).map(|replica| &replica.release_id),
+    );
+    let items = deployment.iter().flat_map(|deployment| &deployment.items);
+    referenced.extend(items.flat_map(|item| item.from.iter().chain(&item.to)));
     let sql = format!("SELECT {RELEASE} FROM service_release WHERE id = ?1");
     let mut statement = conn.prepare_cached(&sql)?;
     let mut releases = BTreeMap::new();
@@ -353,10 +358,10 @@ fn backfill_shared(
     if !shared.is_unknown() {
         return;
     }
-    let mut placed_specs: Vec<NetworkSpec> = networks.iter().map(|it| it.spec.clone()).collect();
-    placed_specs.sort_by_key(|it| !it.internal);
+    let mut placed_specs: Vec<NetworkSpec> = networks.iter().map(|network| network.spec.clone()).collect();
+    placed_specs.sort_by_key(|network| !network.internal);
     let networks: Vec<NetworkSpec> = project.networks.iter().cloned().chain(placed_specs).collect();
-    let volumes = project.volumes.iter().chain(volumes.iter().map(|it| &it.spec)).cloned();
+    let volumes = project.volumes.iter().chain(volumes.iter().map(|volume| &volume.spec)).cloned();
     *shared = SharedResources::of(container, &networks, &volumes.collect::<Vec<_>>());
 }
 

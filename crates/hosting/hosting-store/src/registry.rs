@@ -223,14 +223,13 @@ impl Store {
                 db.conn.query_row(RESOLVE, (&repository, &reference), |row| row.get(0)).optional()?;
             let key = (repository.clone(), digest.ok_or(StoreError::Missing("image"))?);
             let (catalog, is_tag) = (catalog(db.conn)?, key.1 != reference);
-            let releases = catalog.manifests.get(&key).into_iter().flat_map(|it| &it.releases);
-            let releases = releases.filter(|it| !is_tag || it.tag.as_ref() == Some(&reference));
-            let indexes = catalog
-                .manifests
-                .iter()
-                .filter(|(other, it)| !is_tag && other.0 == key.0 && it.children.contains(&key.1));
+            let releases = catalog.manifests.get(&key).into_iter().flat_map(|manifest| &manifest.releases);
+            let releases = releases.filter(|usage| !is_tag || usage.tag.as_ref() == Some(&reference));
+            let indexes = catalog.manifests.iter().filter(|(other, manifest)| {
+                !is_tag && other.0 == key.0 && manifest.children.contains(&key.1)
+            });
             let users: Vec<_> = releases
-                .map(|it| format!("release {}", it.release))
+                .map(|usage| format!("release {}", usage.release))
                 .chain(indexes.map(|((_, digest), _)| format!("index {digest}")))
                 .collect();
             if users.is_empty() {
@@ -342,7 +341,7 @@ fn add_releases(
         FROM service_release l JOIN service s ON s.id = l.service_id JOIN project p ON p.id = s.project_id";
     json::rows(&mut conn.prepare_cached(sql)?, [], |row| {
         let spec = projects::spec(row, 0)?;
-        for image in spec.container.images().filter(|it| it.registry() != DEFAULT_REGISTRY) {
+        for image in spec.container.images().filter(|image| image.registry() != DEFAULT_REGISTRY) {
             let repository = image.repository().to_owned();
             let mut digests: Vec<_> =
                 image.digest().into_iter().chain(spec.image_pins.values().map(String::as_str)).collect();

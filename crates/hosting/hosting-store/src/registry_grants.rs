@@ -24,7 +24,9 @@ pub struct RegistryGrants {
 impl RegistryGrants {
     /// Whether `host` gets the credential stored for `registry` on behalf of `project`.
     pub fn allows(&self, registry: &str, host: &HostId, project: &str) -> bool {
-        self.grants.get(registry).is_some_and(|it| it.allows(host, self.admin_hosts.contains(host), project))
+        self.grants
+            .get(registry)
+            .is_some_and(|grant| grant.allows(host, self.admin_hosts.contains(host), project))
     }
 }
 

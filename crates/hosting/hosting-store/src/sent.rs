@@ -156,7 +156,7 @@ impl Store {
                 )?;
             }
             let has_domains =
-                !domains.is_empty() || sent.releases.values().any(|it| !it.spec.domains.is_empty());
+                !domains.is_empty() || sent.releases.values().any(|release| !release.spec.domains.is_empty());
             super::ingress::claim(db.conn, &sent.project.id, has_domains)
         })
         .await
@@ -227,7 +227,7 @@ fn revert_services(conn: &Connection, sent: &ProjectSnapshot) -> Result<(), Stor
         [id],
     )?;
     for service in &sent.services {
-        let current = service.current.as_ref().map(|it| it.as_str());
+        let current = service.current.as_ref().map(|release| release.as_str());
         conn.execute(
             "INSERT INTO service (id, project_id, name, current, created_at) VALUES (?1, ?2, ?3, ?4, ?5)
              ON CONFLICT (id) DO UPDATE SET current = excluded.current",
@@ -272,7 +272,7 @@ pub(super) fn keep_uploads(conn: &Connection, release: &Release) -> Result<(), S
     let sql =
         "INSERT INTO release_blob (release_id, sha256) SELECT ?1, sha256 FROM content_blob WHERE sha256 = ?2
                ON CONFLICT DO NOTHING";
-    for chunk in release.spec.container.uploads.values().flat_map(|it| &it.chunks) {
+    for chunk in release.spec.container.uploads.values().flat_map(|upload| &upload.chunks) {
         conn.execute(sql, (release.id.as_str(), chunk))?;
     }
     Ok(())
@@ -282,12 +282,12 @@ fn revert_placements(db: &mut Db<'_>, sent: &ProjectSnapshot, now: RunningTime) 
     let id = &sent.project.id;
     db.conn.execute("UPDATE volume_place SET doomed = 0 WHERE project_id = ?1", [id.as_str()])?;
     db.conn.execute("DELETE FROM replica WHERE project_id = ?1", [id.as_str()])?;
-    let deleted = sent.volumes.iter().filter(|it| it.pending_deletion);
+    let deleted = sent.volumes.iter().filter(|volume| volume.pending_deletion);
     let writes = (sent.networks.iter().cloned().map(ProjectWrite::PutNetwork))
         .chain(sent.volumes.iter().cloned().map(ProjectWrite::PutVolume))
-        .chain(deleted.map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())))
-        .chain(sent.replicas.iter().map(|it| ProjectWrite::AddReplica(Box::new(it.clone()))))
-        .chain(sent.jobs.iter().map(|it| ProjectWrite::AddJob(Box::new(it.clone()))))
+        .chain(deleted.map(|volume| ProjectWrite::MarkVolumeForDeletion(volume.id.clone())))
+        .chain(sent.replicas.iter().map(|replica| ProjectWrite::AddReplica(Box::new(replica.clone()))))
+        .chain(sent.jobs.iter().map(|job| ProjectWrite::AddJob(Box::new(job.clone()))))
         .chain([ProjectWrite::Adoption(sent.adoption.clone())]);
     for write in writes {
         apply(db, id, &write, now)?;

@@ -280,7 +280,7 @@ pub(super) fn apply(
         ProjectWrite::Watch(id, watch) => {
             let sql = "UPDATE deployment SET watch_until = ?2, excused = ?3 WHERE id = ?1";
             let excused = json::encode(&watch.excused, "deployment watch")?;
-            db.conn.execute(sql, (id.0, watch.until.map(|it| it.0), excused))?;
+            db.conn.execute(sql, (id.0, watch.until.map(|until| until.0), excused))?;
         }
         ProjectWrite::AbandonVolume(id) => {
             db.conn.execute("DELETE FROM volume_place WHERE id = $1", [id.as_str()])?;
@@ -295,8 +295,8 @@ pub(super) fn apply(
             trash::release_volume(db.conn, id, *is_scratch, now)?
         }
         ProjectWrite::RestoreVolume(placement) => trash::restore_volume(db, placement)?,
-        ProjectWrite::TrashProject(it, deletion) => {
-            trash::trash_project(db.conn, project, it, deletion, now)?
+        ProjectWrite::TrashProject(trashed, deletion) => {
+            trash::trash_project(db.conn, project, trashed, deletion, now)?
         }
         ProjectWrite::RestoreProject(domains) => trash::restore_project(db.conn, project, domains)?,
     }
@@ -332,7 +332,7 @@ pub(super) fn insert_volume(db: &Db<'_>, placement: &VolumePlacement) -> Result<
 
 fn insert_replica(db: &Db<'_>, project: &ProjectId, replica: &Replica) -> Result<(), StoreError> {
     let addresses: Vec<(&str, Ipv4Addr)> =
-        replica.addresses.iter().map(|it| (it.network_id.as_str(), it.ip)).collect();
+        replica.addresses.iter().map(|address| (address.network_id.as_str(), address.ip)).collect();
     db.conn
         .prepare_cached(
             "INSERT INTO replica (id, service_id, project_id, release_id, host_id, number, phase, phase_since, addresses,

@@ -78,16 +78,17 @@ pub type ScheduleCursors = BTreeMap<(ServiceId, String), (String, RunningTime)>;
 impl TaskFilter {
     /// Times and IDs are parameters, because each different text stays in the cache of prepared statements.
     fn query(self) -> (String, Vec<Value>) {
-        let kinds: Vec<_> = self.kinds.iter().map(|it| format!("'{}'", it.as_str())).collect();
+        let kinds: Vec<_> = self.kinds.iter().map(|kind| format!("'{}'", kind.as_str())).collect();
         let mut conditions = vec!["TRUE".to_owned()];
         conditions.extend((!kinds.is_empty()).then(|| format!("kind IN ({})", kinds.join(", "))));
         conditions.extend(self.without_copies.then(|| super::copies::is_original("project")));
         conditions.extend(self.unfinished.then(|| "finished_at IS NULL".to_owned()));
-        conditions
-            .extend(self.scope.map(|it| store::sql::scopes::name_condition("project", "", &it.projects)));
+        conditions.extend(
+            self.scope.map(|scope| store::sql::scopes::name_condition("project", "", &scope.projects)),
+        );
         let mut values = Vec::new();
         for (comparison, value) in [
-            ("finished_at IS NULL OR finished_at >", self.active_since.map(|it| Value::Integer(it.0))),
+            ("finished_at IS NULL OR finished_at >", self.active_since.map(|since| Value::Integer(since.0))),
             ("project =", self.project.map(Value::Text)),
             ("service =", self.service.map(Value::Text)),
             ("name =", self.name.map(Value::Text)),
@@ -152,9 +153,10 @@ impl Store {
             let sql = "SELECT log_size FROM task WHERE id = $1 AND host_id = $2 AND finished_at IS NULL";
             let key = (log.id.as_str(), host.as_str());
             let size = json::first(&mut db.conn.prepare_cached(sql)?, key, |row| Ok(unsigned(row.get(0)?)))?;
-            let Some(size) = size.filter(|it| *it < MAX_LOG) else { return Ok(false) };
-            let known = size.checked_sub(log.offset).and_then(|it| usize::try_from(it).ok());
-            let Some(new) = known.and_then(|it| log.text.get(it..)).filter(|it| !it.is_empty()) else {
+            let Some(size) = size.filter(|size| *size < MAX_LOG) else { return Ok(false) };
+            let known = size.checked_sub(log.offset).and_then(|bytes| usize::try_from(bytes).ok());
+            let Some(new) = known.and_then(|known| log.text.get(known..)).filter(|text| !text.is_empty())
+            else {
                 return Ok(false);
             };
             let sql = "INSERT INTO task_log (task_id, start, bytes) VALUES ($1, $2, $3)";
@@ -188,7 +190,11 @@ impl Store {
     pub async fn host_builds_repository(&self, host: HostId, repository: String) -> Result<bool, StoreError> {
         let filter = TaskFilter { kinds: vec![TaskKind::Build], unfinished: true, ..TaskFilter::default() };
         let expected = (Some(host), Some(format!("{BUILT_IN_REGISTRY}/{repository}")));
-        Ok(self.tasks(filter).await?.into_iter().any(|it| (it.host_id, it.details.repository) == expected))
+        Ok(self
+            .tasks(filter)
+            .await?
+            .into_iter()
+            .any(|task| (task.host_id, task.details.repository) == expected))
     }
 
     /// Returns the last evaluation times of a project's cron jobs.

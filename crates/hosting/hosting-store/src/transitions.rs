@@ -93,7 +93,8 @@ pub(super) fn raise_approval_request(
     stages: &[Stage],
     now: RunningTime,
 ) -> Result<(), StoreError> {
-    let waiting = |stages: &[Stage]| stages.iter().position(|it| it.state == StageState::AwaitingApproval);
+    let waiting =
+        |stages: &[Stage]| stages.iter().position(|stage| stage.state == StageState::AwaitingApproval);
     let Some(index) = waiting(stages) else { return Ok(()) };
     let sql = "SELECT p.name, i.canary FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
                JOIN project p ON p.id = d.project_id WHERE d.id = $1 AND i.service_id = $2";

@@ -30,14 +30,14 @@ impl Adoption {
         let inside = self.paths.iter().rev().find_map(|(adopted, path)| {
             Some(resolve(path, Path::new(subpath).strip_prefix(adopted).ok()?.to_str()?))
         });
-        let contains = || self.paths.keys().any(|it| bind::overlaps(it, subpath));
+        let contains = || self.paths.keys().any(|adopted| bind::overlaps(adopted, subpath));
         inside.or_else(|| self.in_directory(subpath).filter(|_| contains()))
     }
 
     /// Whether a host path is one that [`host_path`](Self::host_path) can return.
     pub fn contains(&self, path: &str) -> bool {
         let in_directory = !self.directory.is_empty() && Path::new(path).starts_with(&self.directory);
-        in_directory || self.paths.values().any(|it| Path::new(path).starts_with(it))
+        in_directory || self.paths.values().any(|adopted| Path::new(path).starts_with(adopted))
     }
 
     /// The path that Docker Compose would give a relative bind mount.

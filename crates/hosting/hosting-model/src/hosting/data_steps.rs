@@ -74,7 +74,7 @@ impl DataSteps {
 
     /// Whether a volume of this service is replaced.
     pub fn reloads(&self, service: &str) -> bool {
-        self.reloads.iter().any(|it| it.service == service)
+        self.reloads.iter().any(|reload| reload.service == service)
     }
 
     /// Whether a service has been cut off from its clients for the last dump of an upgrade.

@@ -100,9 +100,10 @@ impl DnsProvider {
 
     /// The longest of its zones that contains a name.
     pub fn zone_of(&self, name: &str) -> Option<&str> {
-        let contains =
-            |zone: &&str| name.strip_suffix(*zone).is_some_and(|it| it.is_empty() || it.ends_with('.'));
-        self.zones.iter().map(String::as_str).filter(contains).max_by_key(|it| it.len())
+        let contains = |zone: &&str| {
+            name.strip_suffix(*zone).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
+        };
+        self.zones.iter().map(String::as_str).filter(contains).max_by_key(|zone| zone.len())
     }
 }
 
@@ -201,7 +202,8 @@ impl Domains {
     /// One project, with those of the manual domains that belong to it.
     #[must_use]
     pub fn of_project(&self, project: &Arc<ProjectSnapshot>) -> Self {
-        let manual = self.manual.iter().filter(|(id, _)| project.services.iter().any(|it| it.id == *id));
+        let manual =
+            self.manual.iter().filter(|(id, _)| project.services.iter().any(|service| service.id == *id));
         Self { projects: vec![project.clone()], manual: manual.cloned().collect() }
     }
 
@@ -215,11 +217,16 @@ impl Domains {
         for project in &self.projects {
             for service in &project.services {
                 let current = service.current.as_ref().and_then(|id| project.releases.get(id));
-                let next =
-                    project.desired(service).release.filter(|it| Some(&it.id) != service.current.as_ref());
-                let declared =
-                    current.into_iter().chain(next).flat_map(|it| &it.spec.domains).map(|it| (it, false));
-                let added = manual.get(&service.id).into_iter().flatten().map(|it| (*it, true));
+                let next = project
+                    .desired(service)
+                    .release
+                    .filter(|release| Some(&release.id) != service.current.as_ref());
+                let declared = current
+                    .into_iter()
+                    .chain(next)
+                    .flat_map(|release| &release.spec.domains)
+                    .map(|domain| (domain, false));
+                let added = manual.get(&service.id).into_iter().flatten().map(|domain| (*domain, true));
                 claims.extend(declared.chain(added).map(|(domain, manual)| Claim {
                     project,
                     service,

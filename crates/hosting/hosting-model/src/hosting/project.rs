@@ -198,17 +198,20 @@ pub struct NetworkPlacement {
 impl NetworkPlacement {
     /// The address of its bridge.
     pub fn gateway(&self) -> Ipv4Addr {
-        self.spec.gateway.filter(|it| self.subnet.contains(*it)).unwrap_or_else(|| self.subnet.gateway())
+        self.spec
+            .gateway
+            .filter(|gateway| self.subnet.contains(*gateway))
+            .unwrap_or_else(|| self.subnet.gateway())
     }
 
     /// The identifier of its engine network, which projects can share.
     pub fn engine_id(&self) -> &NetworkId {
-        self.spec.joined.as_ref().map_or(&self.id, |it| &it.id)
+        self.spec.joined.as_ref().map_or(&self.id, |joined| &joined.id)
     }
 
     /// The name under which other projects join it, as its project declares it now.
     pub fn global_name(&self, project: &Project) -> String {
-        let declared = project.networks.iter().find(|it| it.name == self.spec.name);
+        let declared = project.networks.iter().find(|network| network.name == self.spec.name);
         declared.unwrap_or(&self.spec).global_name(&project.name)
     }
 }

@@ -43,8 +43,10 @@ pub struct DesiredReplicas<'a> {
 impl ProjectSnapshot {
     /// Returns what a service should run: its new release during a deployment, otherwise its current one.
     pub fn desired(&self, service: &Service) -> DesiredReplicas<'_> {
-        let running = self.deployment.as_ref().filter(|it| it.state == DeploymentState::Running);
-        let item = running.and_then(|it| it.items.iter().find(|item| item.service_id == service.id));
+        let running =
+            self.deployment.as_ref().filter(|deployment| deployment.state == DeploymentState::Running);
+        let item =
+            running.and_then(|deployment| deployment.items.iter().find(|item| item.service_id == service.id));
         let id = match item {
             Some(item) => item.to.as_ref(),
             None => service.current.as_ref(),
@@ -58,8 +60,11 @@ impl ProjectSnapshot {
         if release.spec.scale != crate::service::Scale::Global {
             return release.spec.scale.count();
         }
-        let hosts: BTreeSet<_> =
-            self.replicas_of(&release.service_id).filter(|it| it.is_active()).map(|it| &it.host_id).collect();
+        let hosts: BTreeSet<_> = self
+            .replicas_of(&release.service_id)
+            .filter(|replica| replica.is_active())
+            .map(|replica| &replica.host_id)
+            .collect();
         u32::try_from(hosts.len()).unwrap_or(u32::MAX).max(u32::from(!release.spec.is_collector()))
     }
 
@@ -79,7 +84,7 @@ impl ProjectSnapshot {
 
     /// Its replicas and the containers of its job runs.
     pub fn containers(&self) -> impl Iterator<Item = &Replica> {
-        self.replicas.iter().chain(self.jobs.iter().map(|it| &it.replica))
+        self.replicas.iter().chain(self.jobs.iter().map(|job| &job.replica))
     }
 
     pub fn service(&self, name: &str) -> Option<&Service> {
@@ -97,13 +102,14 @@ impl ProjectSnapshot {
     /// The hosts that have replicas, volumes or adopted directories of this project.
     pub fn hosts(&self) -> BTreeSet<&HostId> {
         let replicas = self.replicas.iter().map(|replica| &replica.host_id);
-        let adopted = self.adoption.iter().map(|it| &it.host_id);
+        let adopted = self.adoption.iter().map(|adoption| &adoption.host_id);
         replicas.chain(self.volumes.iter().map(|volume| &volume.host_id)).chain(adopted).collect()
     }
 
     /// Whether a host has containers or volumes of this project.
     pub fn is_on(&self, host: &HostId) -> bool {
-        self.containers().any(|it| it.host_id == *host) || self.volumes.iter().any(|it| it.host_id == *host)
+        self.containers().any(|replica| replica.host_id == *host)
+            || self.volumes.iter().any(|volume| volume.host_id == *host)
     }
 
     /// The project without the containers, networks and volumes of other hosts.
@@ -112,10 +118,10 @@ impl ProjectSnapshot {
             project: self.project.clone(),
             services: self.services.clone(),
             releases: self.releases.clone(),
-            replicas: self.replicas.iter().filter(|it| it.host_id == *host).cloned().collect(),
-            jobs: self.jobs.iter().filter(|it| it.replica.host_id == *host).cloned().collect(),
-            networks: self.networks.iter().filter(|it| it.host_id == *host).cloned().collect(),
-            volumes: self.volumes.iter().filter(|it| it.host_id == *host).cloned().collect(),
+            replicas: self.replicas.iter().filter(|replica| replica.host_id == *host).cloned().collect(),
+            jobs: self.jobs.iter().filter(|job| job.replica.host_id == *host).cloned().collect(),
+            networks: self.networks.iter().filter(|network| network.host_id == *host).cloned().collect(),
+            volumes: self.volumes.iter().filter(|volume| volume.host_id == *host).cloned().collect(),
             deployment: self.deployment.clone(),
             adoption: self.adoption.clone(),
         }
@@ -123,13 +129,23 @@ impl ProjectSnapshot {
 
     /// Whether `part` equals `part_on(host)`, apart from details that no desired state depends on. It allocates nothing.
     pub fn has_part(&self, host: &HostId, part: &Self) -> bool {
-        fn key(it: &Replica) -> impl PartialEq {
-            (&it.id, &it.release_id, it.number, it.phase, &it.addresses, it.state(), it.is_ready())
+        fn key(replica: &Replica) -> impl PartialEq {
+            (
+                &replica.id,
+                &replica.release_id,
+                replica.number,
+                replica.phase,
+                &replica.addresses,
+                replica.state(),
+                replica.is_ready(),
+            )
         }
-        let deployment = |it: &Self| it.deployment.as_ref().map(|it| (it.id, it.state));
-        self.containers().filter(|it| it.host_id == *host).map(key).eq(part.containers().map(key))
-            && self.networks.iter().filter(|it| it.host_id == *host).eq(&part.networks)
-            && self.volumes.iter().filter(|it| it.host_id == *host).eq(&part.volumes)
+        let deployment = |snapshot: &Self| {
+            snapshot.deployment.as_ref().map(|deployment| (deployment.id, deployment.state))
+        };
+        self.containers().filter(|replica| replica.host_id == *host).map(key).eq(part.containers().map(key))
+            && self.networks.iter().filter(|network| network.host_id == *host).eq(&part.networks)
+            && self.volumes.iter().filter(|volume| volume.host_id == *host).eq(&part.volumes)
             && deployment(self) == deployment(part)
             && (&self.services, &self.releases, &self.adoption)
                 == (&part.services, &part.releases, &part.adoption)

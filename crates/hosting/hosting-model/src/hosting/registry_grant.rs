@@ -24,7 +24,7 @@ impl RegistryGrant {
     /// Whether `host` gets the credential to pull or push for `project`.
     pub fn allows(&self, host: &HostId, joined_by_admin: bool, project: &str) -> bool {
         let hosts = [Self::ALL, host.as_str()].into_iter().chain(joined_by_admin.then_some(Self::ADMIN));
-        hosts.into_iter().any(|it| self.hosts.contains(it))
-            && [Self::ALL, owning_project(project)].into_iter().any(|it| self.projects.contains(it))
+        hosts.into_iter().any(|name| self.hosts.contains(name))
+            && [Self::ALL, owning_project(project)].into_iter().any(|name| self.projects.contains(name))
     }
 }

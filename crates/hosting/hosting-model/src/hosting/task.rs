@@ -134,7 +134,7 @@ impl Task {
 
     /// Whether it has ended successfully.
     pub fn has_succeeded(&self) -> bool {
-        self.outcome.as_ref().is_some_and(|it| it.status == Status::Succeeded)
+        self.outcome.as_ref().is_some_and(|outcome| outcome.status == Status::Succeeded)
     }
 
     /// The image that a build pushed, by digest.

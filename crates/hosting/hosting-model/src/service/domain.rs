@@ -24,16 +24,18 @@ pub fn parse(text: &str) -> Result<Domain, String> {
     let (name, path) =
         (name.strip_suffix('.').unwrap_or(&name).to_ascii_lowercase(), path.trim_end_matches('/'));
     let mut labels = name.strip_prefix("*.").unwrap_or(&name).split('.');
-    let is_label =
-        |it: &str| (1..=63).contains(&it.len()) && is_alphanumeric_or(it, b"-") && it.trim_matches('-') == it;
-    let is_segment = |it: &str| !matches!(it, "" | "." | "..") && is_alphanumeric_or(it, b"-._~@");
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len()) && is_alphanumeric_or(label, b"-") && label.trim_matches('-') == label
+    };
+    let is_segment =
+        |segment: &str| !matches!(segment, "" | "." | "..") && is_alphanumeric_or(segment, b"-._~@");
     if name.contains(':') {
         invalid("leave out the scheme and port; the container port is a separate option")
     } else if !name.is_ascii() {
         invalid("it has characters that an international domain name cannot have")
     } else if name.len() > 253 || !labels.clone().all(is_label) {
         invalid("expected a DNS name such as shop.example.com or *.example.com")
-    } else if labels.next_back().is_some_and(|last| last.bytes().all(|it| it.is_ascii_digit())) {
+    } else if labels.next_back().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit())) {
         invalid("expected a DNS name, not an IP address")
     } else if path.len() > 255 || !path.split('/').skip(1).all(is_segment) {
         invalid("the path must be a prefix such as /api: at most 255 letters, digits and /-._~@")
@@ -43,7 +45,7 @@ pub fn parse(text: &str) -> Result<Domain, String> {
 }
 
 fn is_alphanumeric_or(text: &str, punctuation: &[u8]) -> bool {
-    text.bytes().all(|it| it.is_ascii_alphanumeric() || punctuation.contains(&it))
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || punctuation.contains(&byte))
 }
 
 /// Parses a protocol name and returns whether it is h2c.
@@ -69,10 +71,11 @@ pub fn bind(domain: Domain, port: Option<u16>, spec: &ServiceSpec) -> Result<Dom
     if !(1..=MAX_TIMEOUT_MS).contains(&domain.timeout_ms) {
         return Err("the timeout must be between 1ms and 24h".to_owned());
     }
-    let exposed = spec.container.engine.config.get("ExposedPorts").and_then(|it| it.as_object());
+    let exposed = spec.container.engine.config.get("ExposedPorts").and_then(|ports| ports.as_object());
     let exposed =
         exposed.into_iter().flatten().filter_map(|(port, _)| port.strip_suffix("/tcp")?.parse().ok());
-    let published = spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp).map(|it| it.container);
+    let published =
+        spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.container);
     let declared: BTreeSet<u16> = published.chain(exposed).collect();
     let port = match (port, declared.first()) {
         (Some(0), _) => return Err("the port must be between 1 and 65535".to_owned()),

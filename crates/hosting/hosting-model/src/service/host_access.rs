@@ -34,7 +34,7 @@ impl ServiceSpec {
             {
                 needs.push(HostAccess::Path(path.clone()));
             }
-            if let Some(mode) = mount.propagation.as_ref().filter(|it| it.ends_with("shared")) {
+            if let Some(mode) = mount.propagation.as_ref().filter(|mode| mode.ends_with("shared")) {
                 needs.push(HostAccess::Option(format!("propagation: {mode}")));
             }
         }
@@ -49,11 +49,11 @@ impl ServiceSpec {
             }
         }
         // The bridge would take over the host's route to these addresses.
-        let subnets = self.shared.networks.iter().filter_map(|it| it.fixed_subnet());
+        let subnets = self.shared.networks.iter().filter_map(|network| network.fixed_subnet());
         needs.extend(
             subnets
-                .filter(|it| !it.base.is_private())
-                .map(|it| HostAccess::Option(format!("public subnet {it}"))),
+                .filter(|subnet| !subnet.base.is_private())
+                .map(|subnet| HostAccess::Option(format!("public subnet {subnet}"))),
         );
         needs.extend(self.container.engine.host_access().into_iter().map(HostAccess::Option));
         needs.extend(host_capabilities(&self.container.security.cap_add).into_iter().map(HostAccess::Option));

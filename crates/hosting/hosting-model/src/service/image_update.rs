@@ -71,7 +71,10 @@ impl<'a> TrackedImage<'a> {
     /// Finds the release's check.
     pub fn new(release: &'a Release, checks: &'a [Check]) -> Self {
         let image = release.spec.container.image.to_string();
-        Self { release, check: checks.iter().find(|it| it.image == image && it.at >= release.created_at) }
+        Self {
+            release,
+            check: checks.iter().find(|check| check.image == image && check.at >= release.created_at),
+        }
     }
 
     /// The registry digest that the release's tag resolved to.
@@ -102,7 +105,7 @@ impl<'a> TrackedImage<'a> {
         let wait = |check: &Check| {
             Duration::from_millis(if check.result.is_ok() { interval } else { interval.min(RETRY_MS) })
         };
-        action != Action::Off && self.check.is_none_or(|it| it.at.after(wait(it)) <= now)
+        action != Action::Off && self.check.is_none_or(|check| check.at.after(wait(check)) <= now)
     }
 }
 

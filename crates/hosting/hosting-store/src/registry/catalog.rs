@@ -88,9 +88,10 @@ impl Catalog {
 
     /// Finds unreferenced manifests and blobs by mark and sweep.
     pub fn garbage(&self, keep: RetentionPolicy) -> Garbage {
-        let retained = |it: &ImageUse| it.active || keep.releases.is_none_or(|count| it.newer < count);
-        let roots = self.manifests.iter().filter(|(_, it)| {
-            it.user_tagged || it.touched_at > keep.since || it.releases.iter().any(retained)
+        let retained =
+            |usage: &ImageUse| usage.active || keep.releases.is_none_or(|count| usage.newer < count);
+        let roots = self.manifests.iter().filter(|(_, manifest)| {
+            manifest.user_tagged || manifest.touched_at > keep.since || manifest.releases.iter().any(retained)
         });
         let (manifests, blobs) = self.reachable(roots.map(|(key, _)| key.clone()).collect());
         let mut garbage = Garbage::default();

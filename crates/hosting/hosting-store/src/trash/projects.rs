@@ -50,9 +50,10 @@ impl Store {
     /// Loads a project that is in the trash, under its own name.
     pub async fn trashed_project(&self, entry: &Entry) -> Result<Option<ProjectSnapshot>, StoreError> {
         let (id, vault) = (entry.id.clone(), self.vault());
-        let load = self.read_snapshot(move |it| crate::projects::load_snapshot(&it.conn, &id, Some(&vault)));
+        let load =
+            self.read_snapshot(move |reader| crate::projects::load_snapshot(&reader.conn, &id, Some(&vault)));
         let mut snapshot = load.await?;
-        snapshot.iter_mut().for_each(|it| it.project.name.clone_from(&entry.project));
+        snapshot.iter_mut().for_each(|snapshot| snapshot.project.name.clone_from(&entry.project));
         Ok(snapshot)
     }
 }
@@ -125,7 +126,7 @@ fn take_schedules(conn: &Connection, project: &str) -> Result<Vec<Schedule>, Sto
                LEFT JOIN ownership o ON o.kind = 'backup-schedule' AND o.name = s.id WHERE s.project = ?1";
     let row = |row: &Row<'_>| {
         let (author, account): (Option<String>, Option<i64>) = (row.get(2)?, row.get(3)?);
-        Ok(Schedule { id: row.get(0)?, document: row.get(1)?, owner: author.map(|it| (it, account)) })
+        Ok(Schedule { id: row.get(0)?, document: row.get(1)?, owner: author.map(|author| (author, account)) })
     };
     let schedules = json::rows(&mut conn.prepare_cached(sql)?, [project], row)?;
     for schedule in &schedules {

@@ -13,9 +13,9 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters};
+use server_base::routes;
 use store::StoreError;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::auth::can_see_repository;
 use super::manifests::format_reference;

@@ -78,7 +78,7 @@ impl Piece {
     pub fn parse(name: &str) -> Option<Self> {
         let (start, rest) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         let (end, at) = rest.split_once('-')?;
-        let at = Some(WallTime(at.parse().ok()?)).filter(|it| it.0 != 0);
+        let at = Some(WallTime(at.parse().ok()?)).filter(|time| time.0 != 0);
         let piece = Self { start: start.parse().ok()?, end: end.parse().ok()?, at };
         (piece.start < piece.end && piece.to_string() == name).then_some(piece)
     }
@@ -107,7 +107,8 @@ impl Stop {
             }
         };
         // An earlier recovery by hand may have left its target, and PostgreSQL allows only one.
-        let earlier = ["", "_lsn", "_name", "_time", "_xid"].map(|it| format!("recovery_target{it} = ''"));
+        let earlier =
+            ["", "_lsn", "_name", "_time", "_xid"].map(|suffix| format!("recovery_target{suffix} = ''"));
         let own = [
             target.as_str(),
             "recovery_target_action = promote",
@@ -119,7 +120,7 @@ impl Stop {
             "muster.replay = on",
         ];
         let lines = earlier.iter().map(String::as_str).chain(own);
-        std::iter::once("\n").chain(lines.flat_map(|it| [it, " # muster replay\n"])).collect()
+        std::iter::once("\n").chain(lines.flat_map(|line| [line, " # muster replay\n"])).collect()
     }
 }
 
@@ -132,13 +133,14 @@ pub struct Incomplete {
 
 /// The first of a log's sorted pieces, which restore it to a time.
 pub fn needed(pieces: &[Piece], at: WallTime) -> Result<(&[Piece], Stop), Incomplete> {
-    let starts = std::iter::once(0).chain(pieces.iter().map(|it| it.end));
-    let unbroken = &pieces[..pieces.iter().zip(starts).take_while(|(it, start)| it.start == *start).count()];
-    let point = unbroken.iter().position(|it| it.at == Some(at)).map(|it| (it, Stop::Point(at)));
-    let later = || unbroken.iter().position(|it| it.at > Some(at)).map(|it| (it, Stop::Time(at)));
+    let starts = std::iter::once(0).chain(pieces.iter().map(|piece| piece.end));
+    let unbroken =
+        &pieces[..pieces.iter().zip(starts).take_while(|(piece, start)| piece.start == *start).count()];
+    let point = unbroken.iter().position(|piece| piece.at == Some(at)).map(|index| (index, Stop::Point(at)));
+    let later = || unbroken.iter().position(|piece| piece.at > Some(at)).map(|index| (index, Stop::Time(at)));
     match point.or_else(later) {
         Some((last, stop)) => Ok((&pieces[..=last], stop)),
-        None => Err(Incomplete { after: unbroken.iter().rev().find_map(|it| it.at) }),
+        None => Err(Incomplete { after: unbroken.iter().rev().find_map(|piece| piece.at) }),
     }
 }
 
@@ -178,7 +180,7 @@ pub fn parse_time(text: &str, now: WallTime) -> Option<WallTime> {
         Some(now.to_zoned_datetime(TimeZone::UTC).checked_add(span).ok()?.timestamp())
     };
     let with_zone = || {
-        let (local, zone) = text.rsplit_once(' ').filter(|it| it.0.contains(':'))?;
+        let (local, zone) = text.rsplit_once(' ').filter(|(local, _)| local.contains(':'))?;
         if zone.starts_with(['+', '-']) {
             return format!("{local}{zone}").parse().ok();
         }
@@ -188,7 +190,7 @@ pub fn parse_time(text: &str, now: WallTime) -> Option<WallTime> {
     };
     let found =
         (text == "now").then_some(now).or_else(|| text.parse().ok()).or_else(relative).or_else(with_zone);
-    found.map(|it| WallTime(it.as_millisecond()))
+    found.map(|timestamp| WallTime(timestamp.as_millisecond()))
 }
 
 /// A time in RFC 3339.
