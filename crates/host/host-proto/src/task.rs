@@ -214,6 +214,9 @@ pub struct Outcome {
     /// Why it did not succeed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Set for a failure that the server treats specially. Older agents omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<FailureCause>,
     /// `sha256:…` of what it produced: an image manifest or an archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
@@ -232,6 +235,35 @@ impl Outcome {
     pub fn failed(error: impl Into<String>) -> Self {
         Self::new(Status::Failed, error)
     }
+
+    /// The outcome of a backup whose volume has no files.
+    pub fn empty_volume() -> Self {
+        Self { cause: Some(FailureCause::EmptyVolume), ..Self::failed(backup::EMPTY_VOLUME_ERROR) }
+    }
+
+    /// Whether a backup failed because its volume has no files.
+    pub fn is_empty_volume(&self) -> bool {
+        if self.status != Status::Failed {
+            return false;
+        }
+        match self.cause {
+            Some(cause) => cause == FailureCause::EmptyVolume,
+            // Older agents send only the text. All of it must match: other errors quote paths and Docker's messages.
+            None => self.error.as_deref() == Some(backup::EMPTY_VOLUME_ERROR),
+        }
+    }
+}
+
+/// A failure that the server treats specially.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum FailureCause {
+    /// The volume of a backup has no files.
+    EmptyVolume,
+    /// A cause from a newer version. It counts as an ordinary failure.
+    #[serde(other)]
+    Unknown,
 }
 
 /// Success, or the kind of failure.
@@ -301,6 +333,22 @@ mod tests {
             "oci-layout:///x",
         ] {
             assert!(!is_remote(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_its_cause_or_an_older_agents_exact_error_means_an_empty_volume() {
+        for (json, is_empty) in [
+            (r#"{"status":"failed","cause":"empty_volume","error":"no files"}"#, true),
+            (r#"{"status":"failed","error":"cannot archive the volume: it is empty"}"#, true),
+            (r#"{"status":"failed","error":"cannot archive the volume: log: it is empty"}"#, false),
+            (
+                r#"{"status":"failed","cause":"later","error":"cannot archive the volume: it is empty"}"#,
+                false,
+            ),
+            (r#"{"status":"lost","cause":"empty_volume"}"#, false),
+        ] {
+            assert_eq!(serde_json::from_str::<Outcome>(json).unwrap().is_empty_volume(), is_empty, "{json}");
         }
     }
 

@@ -72,37 +72,40 @@ async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
                 .ok_or_else(|| "the dump command wrote nothing to standard output".into());
         }
         BackupLocation::Volume(name) => {
-            let (root, _) = engine.volume_directory(name).await.map_err(|it| it.text)?;
+            let (root, _) = engine.volume_directory(name).await.map_err(|error| error.text)?;
             (root.canonicalize().unwrap_or(root), Vec::new())
         }
         BackupLocation::Directory(directory) => {
-            let root = engine.directory_path(directory).await.map_err(|it| it.text)?;
+            let root = engine.directory_path(directory).await.map_err(|error| error.text)?;
             (root, directory.except.iter().map(PathBuf::from).collect())
         }
     };
-    let mut source = archive::Source { root, except, spool: None };
+    let mut source = archive::FileTree { root, except, spool: None };
     let stopped = match job.stop && (!job.only_if_needed || needs_stop(task, source.clone()).await?) {
-        true => Some(engine.stop_users(&job.source).await.map_err(|it| it.text)?),
+        true => Some(engine.stop_users(&job.source).await.map_err(|error| error.text)?),
         false => None,
     };
     source.spool = stopped.is_none().then(|| task.directory.clone());
     let copy = async {
         let packed = pack(source, writer).await;
         let Some(stopped) = stopped else { return packed };
-        let restarted = engine.user_of(&job.source).await.map_err(|it| it.text);
+        let restarted = engine.user_of(&job.source).await.map_err(|error| error.text);
         stopped.resume().await;
         if restarted?.is_some() {
             return Err("a container started on the volume during the backup; try again".to_owned());
         }
         packed
     };
-    let ((digest, _), xattrs) = join_transfer(upload, copy).await?;
-    Ok(Outcome { digest: Some(digest), xattrs, ..Outcome::default() })
+    let ((digest, _), packed) = join_transfer(upload, copy).await?;
+    Ok(match packed {
+        Packed::Archive { xattrs } => Outcome { digest: Some(digest), xattrs, ..Outcome::default() },
+        Packed::EmptyVolume => Outcome::empty_volume(),
+    })
 }
 
-async fn needs_stop(task: &Task, source: archive::Source) -> Result<bool, String> {
+async fn needs_stop(task: &Task, source: archive::FileTree) -> Result<bool, String> {
     let found = tokio::task::spawn_blocking(move || databases::needing_stop(&source.root, &source.except));
-    let Some(path) = found.await.map_err(|it| it.to_string())? else { return Ok(false) };
+    let Some(path) = found.await.map_err(|error| error.to_string())? else { return Ok(false) };
     task.log.line(&format!("Stopping its containers, because of the database at {}", path.display()));
     Ok(true)
 }
@@ -116,11 +119,25 @@ async fn join_transfer<T, S>(
     Ok((transferred?, staged?))
 }
 
-async fn pack(source: archive::Source, writer: DuplexStream) -> Result<bool, String> {
+enum Packed {
+    Archive { xattrs: bool },
+    EmptyVolume,
+}
+
+async fn pack(source: archive::FileTree, writer: DuplexStream) -> Result<Packed, String> {
     let mut out = io::BufWriter::with_capacity(PIPE_CAPACITY / 4, SyncIoBridge::new(writer));
-    let packed =
-        tokio::task::spawn_blocking(move || source.pack(&mut out).and_then(|it| out.flush().map(|()| it)));
-    packed.await.map_err(|it| it.to_string())?.map_err(|error| format!("cannot archive the volume: {error}"))
+    let packing = tokio::task::spawn_blocking(move || -> io::Result<bool> {
+        let xattrs = source.pack(&mut out)?;
+        out.flush()?;
+        Ok(xattrs)
+    });
+    match packing.await.map_err(|error| error.to_string())? {
+        Ok(xattrs) => Ok(Packed::Archive { xattrs }),
+        Err(error) => match error.downcast::<archive::EmptyVolume>() {
+            Ok(archive::EmptyVolume) => Ok(Packed::EmptyVolume),
+            Err(error) => Err(format!("cannot archive the volume: {error}")),
+        },
+    }
 }
 
 async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
@@ -170,12 +187,36 @@ async fn wait_for_empty_volume(engine: &Engine, name: &str) -> Result<PathBuf, S
     let deadline = tokio::time::Instant::now() + VOLUME_TIMEOUT;
     loop {
         match engine.volume_directory(name).await {
-            Ok((root, true)) if root.read_dir().is_ok_and(|mut it| it.next().is_none()) => return Ok(root),
+            Ok((root, true)) if root.read_dir().is_ok_and(|mut entries| entries.next().is_none()) => {
+                return Ok(root);
+            }
             Ok(_) => return Err(format!("volume {name} is not a new, empty volume")),
             Err(error) if tokio::time::Instant::now() > deadline => {
                 return Err(format!("volume {name} was not created; see muster hosts show ({})", error.text));
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_volume_without_files_is_reported_as_empty() {
+        let volume = tempfile::tempdir().unwrap();
+        let tree = archive::FileTree { root: volume.path().to_owned(), except: Vec::new(), spool: None };
+        let (_reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
+        assert!(matches!(pack(tree, writer).await, Ok(Packed::EmptyVolume)));
+    }
+
+    #[tokio::test]
+    async fn an_unreadable_volume_is_not_reported_as_empty() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().join("loop");
+        std::os::unix::fs::symlink(&root, &root).unwrap();
+        let (_reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
+        assert!(pack(archive::FileTree { root, except: Vec::new(), spool: None }, writer).await.is_err());
     }
 }

@@ -23,8 +23,8 @@ pub const DIRECTORIES: &str = "backup_directories";
 pub const LOADERS: &str = "restore_loaders";
 /// The feature of an agent that restores an item with a [`Replay`].
 pub const REPLAY: &str = "log_replay";
-/// Ends the error of a backup whose volume has no files. It is part of the protocol.
-pub const EMPTY_VOLUME: &str = "it is empty";
+/// The error of a backup whose volume has no files. Older agents and servers know that case only by this text.
+pub const EMPTY_VOLUME_ERROR: &str = "cannot archive the volume: it is empty";
 
 /// Back up a volume. The result's digest is that of the zstd stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

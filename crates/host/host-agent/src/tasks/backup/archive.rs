@@ -23,7 +23,7 @@ pub(super) const SINGLE_FILE: &str = ".muster-file";
 
 /// What to archive.
 #[derive(Debug, Clone)]
-pub(super) struct Source {
+pub(super) struct FileTree {
     /// A directory or a file. The path has no links.
     pub(super) root: PathBuf,
     pub(super) except: Vec<PathBuf>,
@@ -31,21 +31,27 @@ pub(super) struct Source {
     pub(super) spool: Option<PathBuf>,
 }
 
+/// The payload of the I/O error for a volume without files.
+#[derive(Debug, thiserror::Error)]
+#[error("it is empty")]
+pub(super) struct EmptyVolume;
+
 struct Packer<W: Write> {
     tar: Builder<W>,
-    source: Source,
+    source: FileTree,
     /// The first path seen for each hard-linked file, by device and inode.
     links: HashMap<(u64, u64), PathBuf>,
     has_xattrs: bool,
 }
 
-impl Source {
+impl FileTree {
     /// Returns whether any entry has extended attributes. An empty directory is an error, because it usually indicates
     /// a misconfiguration.
     pub(super) fn pack(self, out: impl Write) -> io::Result<bool> {
-        let is_directory = self.root.is_dir();
+        // `is_dir` hides errors. A volume that cannot be read must not count as empty, which waives a required backup.
+        let is_directory = self.root.try_exists()? && self.root.is_dir();
         if !self.root.is_file() && (!is_directory || self.root.read_dir()?.next().is_none()) {
-            return Err(io::Error::other(host_proto::task::backup::EMPTY_VOLUME));
+            return Err(io::Error::other(EmptyVolume));
         }
         let file = self.root.file_name().filter(|_| !is_directory).map(ToOwned::to_owned);
         let path = self.root.parent().filter(|_| !is_directory).unwrap_or(&self.root);
@@ -68,7 +74,7 @@ impl Source {
 
 /// Archives a whole directory that nothing writes to.
 pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<bool> {
-    Source { root: root.canonicalize()?, except: Vec::new(), spool: None }.pack(out)
+    FileTree { root: root.canonicalize()?, except: Vec::new(), spool: None }.pack(out)
 }
 
 fn header(metadata: &Metadata) -> Header {
