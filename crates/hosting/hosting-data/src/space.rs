@@ -9,6 +9,7 @@ use host_proto::volume_check::{VolumeCheck, VolumeChecked};
 use host_proto::{Frame, ToAgent, ToServer};
 use hosting_core::live::{LinkCommand, disks};
 use hosting_model::hosting::{Host, ProjectSnapshot, VolumePlacement};
+use hosting_model::service::bind;
 use scheduler::desired::engine_volume_name;
 use server_base::http::problem::ApiError;
 use store::StoreError;
@@ -22,19 +23,31 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// What must stay free, in addition to a twentieth of the data.
 const HEADROOM: u64 = 16 << 20;
 
+/// Asks a host for the size of a volume, by its name in the engine.
+pub(crate) async fn measure(context: &Context, host: &HostId, volume: String) -> Option<VolumeChecked> {
+    ask(context, host, VolumeCheck { volume: Some(volume), measure: true, ..free_space_check() }).await
+}
+
+/// Asks a host whether a container uses a volume, by its name in the engine.
+pub(crate) async fn is_in_use(context: &Context, host: &HostId, volume: String) -> Option<bool> {
+    ask(context, host, VolumeCheck { volume: Some(volume), ..free_space_check() }).await?.in_use
+}
+
+fn free_space_check() -> VolumeCheck {
+    VolumeCheck { check_id: server_base::random::number(1 << 48), volume: None, measure: false }
+}
+
 /// Returns `None` if the host is not connected, its agent is too old, or it does not answer in time.
-pub(crate) async fn ask(
-    context: &Context,
-    host: &HostId,
-    volume: Option<String>,
-    measure: bool,
-) -> Option<VolumeChecked> {
+async fn ask(context: &Context, host: &HostId, check: VolumeCheck) -> Option<VolumeChecked> {
     let live = &context.services.live;
-    let (check_id, (sender, mut responses)) = (server_base::random::number(1 << 48), mpsc::channel(256));
-    let request = Frame::notification(ToAgent::VolumeCheck(VolumeCheck { check_id, volume, measure }));
-    if !live.supports(host, FEATURE)
-        || !live.send_command(host, LinkCommand::Request(Box::new(request), Some(sender)))
-    {
+    if !live.supports(host, FEATURE) {
+        return None;
+    }
+    let check_id = check.check_id;
+    let timeout = if check.measure { MEASURE_TIMEOUT } else { ANSWER_TIMEOUT };
+    let (sender, mut responses) = mpsc::channel(256);
+    let request = Frame::notification(ToAgent::VolumeCheck(check));
+    if !live.send_command(host, LinkCommand::Request(Box::new(request), Some(sender))) {
         return None;
     }
     let response = async {
@@ -46,7 +59,7 @@ pub(crate) async fn ask(
             }
         }
     };
-    tokio::time::timeout(if measure { MEASURE_TIMEOUT } else { ANSWER_TIMEOUT }, response).await.ok()?
+    tokio::time::timeout(timeout, response).await.ok()?
 }
 
 /// The space that a volume occupies, if its host says.
@@ -55,40 +68,41 @@ pub(crate) async fn volume_bytes(
     snapshot: &ProjectSnapshot,
     volume: &VolumePlacement,
 ) -> Option<u64> {
-    if hosting_model::service::bind::is_directory(&volume.spec.name) {
+    if volume.spec.name.as_live().is_some_and(bind::is_directory) {
         return None;
     }
-    ask(context, &volume.host_id, Some(engine_volume_name(snapshot, volume)), true).await?.bytes
+    measure(context, &volume.host_id, engine_volume_name(snapshot, volume)).await?.bytes
 }
 
 /// Refuses if a host is known to lack the room for this much data in new volumes.
 pub(crate) async fn require(context: &Context, host: &HostId, bytes: u64) -> Result<(), ApiError> {
     let host = context.store.host(host.as_str()).await?.ok_or(StoreError::Missing("host"))?;
-    let answer = ask(context, &host.id, None, false).await.and_then(|it| it.free_bytes);
+    let answer = ask(context, &host.id, free_space_check()).await.and_then(|checked| checked.free_bytes);
+    let Some(free) = answer.or_else(|| reported_free_bytes(context, &host)) else { return Ok(()) };
     let needed = bytes.saturating_add(bytes / 20).saturating_add(HEADROOM);
-    match answer.or_else(|| reported_free_bytes(context, &host)).filter(|free| *free < needed) {
-        Some(free) => Err(ApiError::conflict(format!(
-            "not enough space on {}: {} is needed and {} is free; see muster trash for what can be purged",
-            host.name,
-            format_bytes(needed),
-            format_bytes(free)
-        ))),
-        None => Ok(()),
+    if free >= needed {
+        return Ok(());
     }
+    Err(ApiError::conflict(format!(
+        "not enough space on {}: {} is needed and {} is free; see muster trash for what can be purged",
+        host.name,
+        format_bytes(needed),
+        format_bytes(free)
+    )))
 }
 
 fn reported_free_bytes(context: &Context, host: &Host) -> Option<u64> {
     let disks = disks::latest(&host.facts, context.services.live.status(&host.id).metrics.as_deref());
     let root = Path::new(&host.facts.docker.as_ref()?.root_dir);
-    let holding = disks.iter().filter(|it| root.starts_with(&it.mount));
-    holding.max_by_key(|it| it.mount.len()).map(|it| it.free_bytes)
+    let holding = disks.iter().filter(|disk| root.starts_with(&disk.mount));
+    holding.max_by_key(|disk| disk.mount.len()).map(|disk| disk.free_bytes)
 }
 
 /// Rounds up to a tenth of a gibibyte, or to a mebibyte.
 pub(crate) fn format_bytes(bytes: u64) -> String {
-    let tenths = bytes.saturating_mul(10).div_ceil(1 << 30);
-    match bytes < 10 << 30 {
-        true => format!("{} MiB", bytes.div_ceil(1 << 20)),
-        false => format!("{}.{} GiB", tenths / 10, tenths % 10),
+    if bytes < 10 << 30 {
+        return format!("{} MiB", bytes.div_ceil(1 << 20));
     }
+    let tenths = bytes.saturating_mul(10).div_ceil(1 << 30);
+    format!("{}.{} GiB", tenths / 10, tenths % 10)
 }

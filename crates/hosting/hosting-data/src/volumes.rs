@@ -3,10 +3,12 @@
 //!
 //! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`restore`], [`schedule`], [`retention`],
 //! [`declared`], [`method`], [`manifest`], [`scan`], [`tested`], [`conditions`], [`continuous`].
+//! [`refusal`] and [`backup_failure`] name what can go wrong.
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
 
 pub(crate) mod backup;
+mod backup_failure;
 mod conditions;
 pub(crate) mod continuous;
 pub(crate) mod declared;
@@ -15,6 +17,7 @@ mod method;
 mod parts;
 mod ranges;
 pub(crate) mod records;
+mod refusal;
 pub(crate) mod restore;
 mod retention;
 mod routes;
@@ -33,7 +36,7 @@ use age::x25519::Identity;
 pub(crate) use conditions::{Protection, watch};
 use host_proto::id::{HostId, TaskId};
 use host_proto::limits::MAX_TEXT_CHARS;
-use host_proto::task::{JOBS, Job, JobKind, Outcome};
+use host_proto::task::{JOBS, Job, JobKind, Outcome, Status};
 use hosting_model::hosting::{ProjectSnapshot, Task};
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
@@ -44,10 +47,9 @@ use scheduler::Presence;
 use server_base::blobs::files::FileBlobs;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{Wake, Workflow};
-use store::StoreError;
+use server_base::tasks::workflow::{Runner, Wake, Workflow};
+use store::{RESTORED_AT, StoreError};
 use tokio::sync::Mutex;
-use tokio::task::{AbortHandle, JoinSet};
 pub(crate) use transfer::backup_endpoint;
 
 use crate::Context;
@@ -64,6 +66,7 @@ pub(crate) const KEY_EXPORTED: &str = "backup_key_exported";
 const TIMEOUT: Duration = Duration::from_hours(24);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SCHEDULE_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_CONCURRENT_TRANSFERS: usize = 4;
 
 /// The backup state of one server process.
 #[derive(Debug)]
@@ -84,13 +87,12 @@ impl Backups {
     pub(crate) fn open(blobs: &FileBlobs) -> Self {
         let directory = blobs.backend().path(DIRECTORY);
         let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
-        let (changes, creating_key, uploads) = Default::default();
         Self {
             directory,
             offsite_changed: tokio::sync::Notify::new(),
-            changes,
-            creating_key,
-            uploads,
+            changes: Mutex::new(()),
+            creating_key: Mutex::new(()),
+            uploads: parts::Uploads::default(),
             log_locks: continuous::Locks::default(),
         }
     }
@@ -102,31 +104,68 @@ pub(crate) async fn run(context: Context) {
     if let Err(error) = identity(&context).await {
         tracing::warn!("cannot create the backup key: {}", error.detail());
     }
-    tokio::join!(advance_loop(&context), scan::run(&context));
-}
-
-async fn advance_loop(context: &Context) {
-    let (transfers, mirrored) = Default::default();
-    context.run_workflow(BackupsAndRestores { context, transfers, mirrored }).await;
+    let workflow = BackupsAndRestores {
+        context: &context,
+        transfers: BTreeMap::new(),
+        mirrored: declared::Mirrored::new(),
+    };
+    tokio::join!(context.run_workflow(workflow), scan::run(&context));
 }
 
 struct BackupsAndRestores<'a> {
     context: &'a Context,
-    transfers: Transfers,
+    /// The backups whose file is being uploaded, verified or deleted, each with its state when that began.
+    transfers: BTreeMap<String, BackupState>,
     mirrored: declared::Mirrored,
 }
 
 impl Workflow for BackupsAndRestores<'_> {
     const NAME: &'static str = "backups and restores";
 
-    async fn step(&mut self) -> Result<Wake, ApiError> {
+    async fn step(&mut self, runner: &mut Runner) -> Result<Wake, ApiError> {
         if let Err(error) = declared::mirror_all(self.context, &mut self.mirrored).await {
             tracing::warn!("cannot update declared backup schedules: {error}");
         }
-        if advance(self.context, &mut self.transfers).await? {
+        let backups: Vec<BackupRecord> = self.context.store.records(Filter::Active).await?;
+        let restores: Vec<RestoreRecord> = self.context.store.records(Filter::Active).await?;
+        let is_busy = !backups.is_empty() || !restores.is_empty();
+        for backup in backups {
+            match backup.state {
+                BackupState::Running => backup::await_host(self.context, &backup).await?,
+                _ => self.ensure_transfer(runner, backup),
+            }
+        }
+        for restore in restores {
+            restore::advance(self.context, restore).await?;
+        }
+        schedule::start_due(self.context).await?;
+        if is_busy {
             return Ok(Wake::After(BUSY_POLL_INTERVAL));
         }
         Ok(Wake::after_if(has_schedules(self.context).await?, SCHEDULE_INTERVAL))
+    }
+}
+
+impl BackupsAndRestores<'_> {
+    /// Starts the transfer that a backup's state requires.
+    fn ensure_transfer(&mut self, runner: &mut Runner, backup: BackupRecord) {
+        self.transfers.retain(|id, _| runner.is_running(id));
+        if let Some(&started_as) = self.transfers.get(&backup.id) {
+            // The upload must stop before the deletion starts, or it could write the file again.
+            if backup.state == BackupState::Deleting && started_as != BackupState::Deleting {
+                runner.cancel(&backup.id);
+            }
+            return;
+        }
+        if backup.retry_at > clock::now() {
+            return;
+        }
+        if runner.running_count() >= MAX_CONCURRENT_TRANSFERS {
+            return;
+        }
+        let id = backup.id.clone();
+        self.transfers.insert(id.clone(), backup.state);
+        runner.spawn(&id, Box::pin(backup::transfer(self.context.clone(), backup)));
     }
 }
 
@@ -134,52 +173,13 @@ pub(crate) async fn has_schedules(context: &Context) -> Result<bool, StoreError>
     Ok(!context.store.records::<records::ScheduleRecord>(Filter::Project(None)).await?.is_empty())
 }
 
-/// Uploads, verifications and deletions in progress, by backup.
-#[derive(Default)]
-struct Transfers {
-    tasks: JoinSet<()>,
-    running: BTreeMap<String, (BackupState, AbortHandle)>,
-}
-
-impl Transfers {
-    const MAX_CONCURRENT: usize = 4;
-
-    /// Starts the transfer that a backup's state requires. A deletion first aborts the upload.
-    fn ensure(&mut self, context: &Context, backup: BackupRecord) {
-        while self.tasks.try_join_next().is_some() {}
-        self.running.retain(|_, (_, task)| !task.is_finished());
-        let is_due = RunningTime(backup.retry_at) <= clock::now();
-        match self.running.get(&backup.id) {
-            Some((BackupState::Uploading | BackupState::Verifying, task))
-                if backup.state == BackupState::Deleting =>
-            {
-                task.abort();
-            }
-            None if is_due && self.running.len() < Self::MAX_CONCURRENT => {
-                let (id, state) = (backup.id.clone(), backup.state);
-                self.running.insert(id, (state, self.tasks.spawn(backup::transfer(context.clone(), backup))));
-            }
-            _ => {}
-        }
+/// When an earlier release restored the server's database. Those releases recorded no loss, and had only one clock.
+async fn legacy_restore(context: &Context) -> Result<Option<RunningTime>, StoreError> {
+    let setting = context.store.setting(RESTORED_AT).await?;
+    if context.history.lost_at().is_some() {
+        return Ok(None);
     }
-}
-
-/// Returns whether anything is in progress.
-async fn advance(context: &Context, transfers: &mut Transfers) -> Result<bool, ApiError> {
-    let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
-    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    let busy = !backups.is_empty() || !restores.is_empty();
-    for backup in backups {
-        match backup.state {
-            BackupState::Running => backup::await_host(context, &backup).await?,
-            _ => transfers.ensure(context, backup),
-        }
-    }
-    for restore in restores {
-        restore::advance(context, restore).await?;
-    }
-    schedule::start_due(context).await?;
-    Ok(busy)
+    Ok(setting.and_then(|millis| millis.parse().ok()).map(RunningTime))
 }
 
 /// The age identity of this server, which is created on first use.
@@ -192,10 +192,8 @@ pub(crate) async fn identity(context: &Context) -> Result<Identity, ApiError> {
     }
     let identity = Identity::generate();
     let sealed = context.sealer.seal(IDENTITY_SECRET, identity.to_string().expose_secret().as_bytes());
-    context
-        .store
-        .put_secret(IDENTITY_SECRET, sealed.map_err(|error| ApiError::internal(&error))?, clock::now())
-        .await?;
+    let sealed = sealed.map_err(|error| ApiError::internal(&error))?;
+    context.store.put_secret(IDENTITY_SECRET, sealed, clock::now()).await?;
     Ok(identity)
 }
 
@@ -205,7 +203,7 @@ pub(crate) async fn identities(context: &Context) -> Result<Vec<Identity>, ApiEr
     if let Some(sealed) = context.store.secret(IMPORTED_SECRET).await? {
         let text =
             context.sealer.open(IMPORTED_SECRET, &sealed).map_err(|error| ApiError::internal(&error))?;
-        all.extend(String::from_utf8_lossy(&text).lines().filter_map(|it| it.parse::<Identity>().ok()));
+        all.extend(String::from_utf8_lossy(&text).lines().filter_map(|line| line.parse::<Identity>().ok()));
     }
     Ok(all)
 }
@@ -229,8 +227,10 @@ pub(crate) fn launch(
 /// Returns a host's name, or an error if it cannot run a job.
 pub(crate) async fn require_host(context: &Context, id: &HostId) -> Result<String, ApiError> {
     let name = context.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))?.name;
+    if context.services.live.supports(id, JOBS) {
+        return Ok(name);
+    }
     match context.services.live.presence(id) {
-        _ if context.services.live.supports(id, JOBS) => Ok(name),
         Presence::Online => Err(ApiError::conflict(format!(
             "host {name} is reconnecting, or its agent is too old; see muster hosts upgrade"
         ))),
@@ -240,26 +240,29 @@ pub(crate) async fn require_host(context: &Context, id: &HostId) -> Result<Strin
 
 /// Returns a task's outcome, if it has finished.
 pub(crate) async fn outcome(context: &Context, id: &TaskId) -> Result<Option<Outcome>, StoreError> {
-    Ok(context
-        .store
-        .task(id.clone())
-        .await?
-        .map_or_else(|| Some(Outcome::failed("its task has expired")), |it| it.outcome))
+    Ok(match context.store.task(id.clone()).await? {
+        Some(task) => task.outcome,
+        None => Some(Outcome::failed("its task has expired")),
+    })
 }
 
 /// The last line of a task's log.
 pub(crate) async fn last_line(context: &Context, task: TaskId) -> Result<Option<String>, StoreError> {
-    let size = context.store.task(task.clone()).await?.map_or(0, |it| it.log_size);
+    let size = context.store.task(task.clone()).await?.map_or(0, |task| task.log_size);
     let bytes = context.store.task_log(task, size.saturating_sub(4096)).await?;
     let mut line = String::from_utf8_lossy(&bytes).trim_end().lines().next_back().map(str::to_owned);
-    line.iter_mut().for_each(|it| host_proto::trim::sanitize_line(it, MAX_TEXT_CHARS));
+    if let Some(line) = &mut line {
+        host_proto::trim::sanitize_line(line, MAX_TEXT_CHARS);
+    }
     Ok(line)
 }
 
 /// Returns the error message of a task that did not succeed.
 pub(crate) fn failure(outcome: Outcome) -> Option<String> {
-    let failed = outcome.status != host_proto::task::Status::Succeeded;
-    failed.then(|| outcome.error.unwrap_or_else(|| outcome.status.as_str().replace('_', " ")))
+    if outcome.status == Status::Succeeded {
+        return None;
+    }
+    Some(outcome.error.unwrap_or_else(|| outcome.status.as_str().replace('_', " ")))
 }
 
 pub(crate) async fn project(context: &Context, name: &str) -> Result<ProjectSnapshot, ApiError> {

@@ -2,26 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use host_proto::id::VolumeId;
 use hosting_api::volumes::BackupMode;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::Schedule;
 use hosting_store::backups::{Filter, Record};
-use model::RunningTime;
 use model::alert::{Owner, Rule};
-use model::condition::{Condition, Subject};
+use model::condition::{Condition, ObjectKind, Subject};
 use scheduler::storage::restore_tests::{TestRun, TestedBackups};
-use scheduler::storage::{BackupRun, ScheduledBackups, VolumeHost};
+use scheduler::storage::{BackupRun, ScheduledBackups, VolumeConditions, VolumeHost};
 use server_base::clock;
 use store::StoreError;
 
+use super::continuous::log;
 use super::declared;
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
 use super::tested::TestRecord;
 use crate::Context;
-
-const RULES: &[Rule] =
-    &[Rule::VolumeShared, Rule::VolumeMissing, Rule::BackupOverdue, Rule::RestoreTestFailed];
 
 /// `others` adds the subjects about the server's own backups, which have the same rules.
 pub(crate) fn watch<F>(context: &Context, others: fn(Context) -> F)
@@ -29,19 +25,23 @@ where
     F: Future<Output = Result<Vec<Subject>, StoreError>> + Send + 'static,
 {
     let task_context = context.clone();
-    server_base::status::watch(context, RULES, move || {
-        let (own, others) = (subjects(task_context.clone()), others(task_context.clone()));
+    server_base::status::watch(context, &[ObjectKind::Volume], move || {
+        let own = subjects(task_context.clone());
+        let others = others(task_context.clone());
         async { Ok::<_, StoreError>([own.await?, others.await?].concat()) }
     });
 }
 
 async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
-    let (hosts, mut subjects, mut has_backups) =
-        (context.services.volume_hosts(None).await?, Vec::new(), false);
+    let hosts = context.services.volume_hosts(None).await?;
     let mut backups = by_project::<BackupRecord>(&context).await?;
     let mut tests = by_project::<TestRecord>(&context).await?;
     let schedules = by_project::<ScheduleRecord>(&context).await?;
-    let (offsite, mut on_server) = (super::target::offsite_name(&context).await?, Vec::new());
+    let offsite = super::target::offsite_name(&context).await?;
+
+    let mut subjects = Vec::new();
+    let mut on_server = Vec::new();
+    let mut has_backups = false;
     for snapshot in context.store.project_snapshots().await? {
         let name = &snapshot.project.name;
         let protection = Protection {
@@ -53,22 +53,16 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
             backups: backups.remove(name).into_iter().flatten().filter(is_lasting).collect(),
             tests: tests.remove(name).unwrap_or_default(),
         };
-        let is_on_server = |volume: &&String| {
-            protection.verified(volume).next().is_some()
-                && protection.verified(volume).all(|it| !it.location.starts_with("s3://"))
-        };
-        on_server.extend(
-            protection
-                .schedules
-                .iter()
-                .map(|it| &it.volume)
-                .filter(is_on_server)
-                .map(|it| format!("{name}/{it}")),
-        );
+        for schedule in &protection.schedules {
+            if protection.is_only_on_server(&schedule.volume) {
+                on_server.push(format!("{name}/{}", schedule.volume));
+            }
+        }
         has_backups |= protection.backups.iter().any(BackupRecord::is_restorable);
-        subjects.extend(protection.conditions(&snapshot, &hosts).into_iter().map(|it| it.1));
+        subjects.extend(protection.conditions(&snapshot, &hosts).into_iter().map(|volume| volume.subject));
     }
     subjects.extend(only_on_server(&on_server, offsite.as_deref()));
+    // With an off-site target, the recovery file has the key.
     if has_backups && offsite.is_none() && context.store.setting(super::KEY_EXPORTED).await?.is_none() {
         let message =
             "Nobody has exported the backup key. If this server is lost, no volume backup can be read.";
@@ -125,27 +119,58 @@ impl Protection {
 
     /// A volume's backups that are verified at their target.
     pub(crate) fn verified<'a>(&'a self, volume: &'a str) -> impl Iterator<Item = &'a BackupRecord> {
-        self.backups.iter().filter(move |it| it.volume == volume && it.state == BackupState::Succeeded)
+        self.backups
+            .iter()
+            .filter(move |backup| backup.volume == volume && backup.state == BackupState::Succeeded)
+    }
+
+    fn is_only_on_server(&self, volume: &str) -> bool {
+        let has_backup = self.verified(volume).next().is_some();
+        let has_backup_in_bucket = self.verified(volume).any(|backup| backup.location.starts_with("s3://"));
+        has_backup && !has_backup_in_bucket
     }
 
     pub(crate) fn tested(&self, volume: &str) -> TestedBackups {
-        let record = self.schedules.iter().find(|it| it.volume == volume);
-        let schedule = record.and_then(|it| {
-            let cron = Schedule::parse(&it.restore_test.as_ref()?.cron, Some(&it.time_zone))
-                .ok()?
-                .on(clock::calendar());
-            Some((cron, RunningTime(it.set_at)))
+        let record = self.schedules.iter().find(|record| record.volume == volume);
+        let schedule = record.and_then(|record| {
+            let test = record.restore_test.as_ref()?;
+            let cron = Schedule::parse(&test.cron, Some(&record.time_zone)).ok()?;
+            Some((cron.on(clock::calendar()), record.set_at))
         });
         let run = |test: &TestRecord| TestRun {
             state: test.state,
             created_at: test.created_at,
-            has_backup: self.verified(volume).any(|it| it.id == test.backup),
+            has_backup: self.verified(volume).any(|backup| backup.id == test.backup),
         };
         TestedBackups {
             schedule,
-            backups: self.verified(volume).map(|it| it.started_at()).collect(),
-            runs: self.tests.iter().filter(|it| it.volume == volume).map(run).collect(),
+            backups: self.verified(volume).map(BackupRecord::started_at).collect(),
+            runs: self.tests.iter().filter(|test| test.volume == volume).map(run).collect(),
         }
+    }
+
+    fn scheduled_backups(&self, record: &ScheduleRecord) -> Option<ScheduledBackups> {
+        let mut runs = Vec::new();
+        for backup in self.backups.iter().filter(|backup| backup.volume == record.volume) {
+            let state =
+                if backup.is_still_empty(&self.backups) { BackupState::Succeeded } else { backup.state };
+            runs.push(BackupRun {
+                state,
+                has_error: backup.failure.is_some(),
+                created_at: backup.started_at(),
+            });
+        }
+        let is_continuous = record.max_log_mib.is_some();
+        Some(ScheduledBackups {
+            volume: record.volume.clone(),
+            cron: record.cron.clone(),
+            schedule: record.schedule()?,
+            set_at: record.set_at,
+            is_live: record.options.mode == Some(BackupMode::Live),
+            covered: record.covered.clone(),
+            log: if is_continuous { log::status(self.verified(&record.volume)) } else { None },
+            runs,
+        })
     }
 
     /// The volumes of the project with their conditions.
@@ -153,27 +178,9 @@ impl Protection {
         &self,
         snapshot: &ProjectSnapshot,
         hosts: &[VolumeHost],
-    ) -> Vec<(Option<VolumeId>, Subject)> {
-        let run = |it: &BackupRecord| BackupRun {
-            state: if it.is_still_empty(&self.backups) { BackupState::Succeeded } else { it.state },
-            has_error: it.error.is_some(),
-            created_at: it.started_at(),
-        };
-        let with_backups = |record: &ScheduleRecord| {
-            Some(ScheduledBackups {
-                volume: record.volume.clone(),
-                cron: record.cron.clone(),
-                schedule: record.schedule()?,
-                set_at: RunningTime(record.set_at),
-                is_live: record.options.mode == Some(BackupMode::Live),
-                covered: record.covered.clone(),
-                log: record
-                    .max_log_mib
-                    .and_then(|_| super::continuous::log::status(self.verified(&record.volume))),
-                runs: self.backups.iter().filter(|it| it.volume == record.volume).map(run).collect(),
-            })
-        };
-        let schedules: Vec<_> = self.schedules.iter().filter_map(with_backups).collect();
+    ) -> Vec<VolumeConditions> {
+        let schedules: Vec<_> =
+            self.schedules.iter().filter_map(|record| self.scheduled_backups(record)).collect();
         scheduler::storage::conditions(
             snapshot,
             hosts,
@@ -187,6 +194,7 @@ impl Protection {
 #[cfg(test)]
 mod tests {
     use hosting_model::hosting::copy::CopyState;
+    use model::RunningTime;
 
     use super::*;
 

@@ -16,18 +16,18 @@ use host_proto::id::ReplicaId;
 use host_proto::task::JOBS;
 use host_proto::task::backup::REPLAY;
 use hosting_api::volumes::NewBackup;
-use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
+use hosting_model::hosting::{ProjectSnapshot, Replica, VolumePlacement};
 use hosting_store::backups::Filter;
 use log::{Log, is_open};
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{Wake, Workflow};
+use server_base::tasks::workflow::{Runner, Wake, Workflow};
 pub(super) use ship::Locks;
 use store::{AuditEntry, StoreError};
-use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 
-use super::records::{BackupRecord, BackupState, ScheduleRecord};
+use super::records::{BackupRecord, BackupState, RestorePoint, ScheduleRecord};
+use super::refusal::BackupRefusal;
 use super::{backup, declared, notify_changed};
 use crate::Context;
 
@@ -36,62 +36,90 @@ const INTERVAL: Duration = Duration::from_secs(27);
 const RETRY_INTERVAL: Duration = Duration::from_secs(7);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a deployment or a restore waits for the log to reach its target.
-const PATIENCE: Duration = Duration::from_secs(20);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Extends every open log.
 pub(crate) async fn run(context: Context) {
-    context.run_workflow(Logs { context: &context, tasks: JoinSet::new(), rounds: BTreeMap::new() }).await;
+    context.run_workflow(Logs { context: &context, rounds: BTreeMap::new() }).await;
 }
 
 struct Logs<'a> {
     context: &'a Context,
-    tasks: JoinSet<()>,
     /// The latest round of each base.
     rounds: BTreeMap<String, Round>,
 }
 
 struct Round {
-    task: AbortHandle,
     started: Instant,
     replica: Option<ReplicaId>,
+}
+
+impl Round {
+    /// Whether the round after this one is due. `new_bases` have had no round yet.
+    fn is_next_due(
+        &self,
+        base: &BackupRecord,
+        replica: Option<&ReplicaId>,
+        new_bases: &[&BackupRecord],
+    ) -> bool {
+        // A log must reach the next base.
+        if new_bases.iter().any(|new| new.project == base.project && new.volume == base.volume) {
+            return true;
+        }
+        // A new container may run on other data, which needs a base at once.
+        if replica.is_some() && replica != self.replica.as_ref() {
+            return true;
+        }
+        let has_failed = base.log.as_ref().is_some_and(|log| log.error.is_some());
+        let interval = if has_failed { RETRY_INTERVAL } else { INTERVAL };
+        self.started.elapsed() >= interval
+    }
 }
 
 impl Workflow for Logs<'_> {
     const NAME: &'static str = "continuous backups";
 
-    async fn step(&mut self) -> Result<Wake, ApiError> {
+    async fn step(&mut self, runner: &mut Runner) -> Result<Wake, ApiError> {
         let mut bases: Vec<BackupRecord> = self.context.store.records(Filter::Project(None)).await?;
         bases.retain(is_open);
-        while self.tasks.try_join_next().is_some() {}
-        self.rounds.retain(|id, _| bases.iter().any(|it| it.id == *id));
-        let new: Vec<_> = bases.iter().filter(|it| !self.rounds.contains_key(&it.id)).collect();
+        self.rounds.retain(|id, _| bases.iter().any(|base| base.id == *id));
+        let new_bases: Vec<_> = bases.iter().filter(|base| !self.rounds.contains_key(&base.id)).collect();
         for base in &bases {
-            let snapshot = self.context.store.project(&base.project).await?;
-            let replica = snapshot.and_then(|it| exec::database_replica(&it, &base.volume)).map(|it| it.id);
-            let has_failed = base.log.as_ref().is_some_and(|it| it.error.is_some());
-            let interval = if has_failed { RETRY_INTERVAL } else { INTERVAL };
-            // A new container may run on other data, which needs a base at once. And a log must reach the next base.
-            let has_successor = new.iter().any(|it| it.project == base.project && it.volume == base.volume);
-            let has_changed = |last: &Round| has_successor || (replica.is_some() && last.replica != replica);
-            let is_due = |last: &Round| {
-                last.task.is_finished() && (last.started.elapsed() >= interval || has_changed(last))
-            };
-            if self.rounds.get(&base.id).is_none_or(is_due) {
-                let (context, id) = (self.context.clone(), base.id.clone());
-                let task = self.tasks.spawn(async move {
-                    ship::round(&context, &id).await;
-                });
-                self.rounds.insert(base.id.clone(), Round { task, started: Instant::now(), replica });
+            let replica =
+                running_database(self.context, &base.project, &base.volume).await?.map(|replica| replica.id);
+            if runner.is_running(&base.id) {
+                continue;
             }
+            if let Some(last) = self.rounds.get(&base.id)
+                && !last.is_next_due(base, replica.as_ref(), &new_bases)
+            {
+                continue;
+            }
+            let context = self.context.clone();
+            let id = base.id.clone();
+            let round = async move {
+                ship::round(&context, &id).await;
+            };
+            runner.spawn(&base.id, Box::pin(round));
+            self.rounds.insert(base.id.clone(), Round { started: Instant::now(), replica });
         }
         Ok(Wake::after_if(!bases.is_empty(), POLL_INTERVAL))
     }
 }
 
+async fn running_database(
+    context: &Context,
+    project: &str,
+    volume: &str,
+) -> Result<Option<Replica>, StoreError> {
+    let Some(snapshot) = context.store.project(project).await? else { return Ok(None) };
+    Ok(exec::database_replica(&snapshot, volume))
+}
+
 /// A volume's backups, the newest first.
 async fn backups_of(context: &Context, project: &str, volume: &str) -> Result<Vec<BackupRecord>, StoreError> {
     let mut all: Vec<BackupRecord> = context.store.records(Filter::Project(Some(project.to_owned()))).await?;
-    all.retain(|it| it.volume == volume);
+    all.retain(|backup| backup.volume == volume);
     Ok(all)
 }
 
@@ -101,11 +129,7 @@ async fn max_log_mib(
     snapshot: &ProjectSnapshot,
     volume: &str,
 ) -> Result<Option<u32>, StoreError> {
-    Ok(declared::schedules(context, snapshot)
-        .await?
-        .iter()
-        .find(|it| it.volume == volume)
-        .and_then(|it| it.max_log_mib))
+    Ok(declared::schedule_of(context, snapshot, volume).await?.and_then(|schedule| schedule.max_log_mib))
 }
 
 /// The log for a scheduled backup, if that is to be a base.
@@ -114,11 +138,10 @@ pub(super) async fn new_log(
     snapshot: &ProjectSnapshot,
     volume: &VolumePlacement,
 ) -> Result<Option<Log>, ApiError> {
-    let Some(max_mib) = max_log_mib(context, snapshot, &volume.spec.name).await? else { return Ok(None) };
+    let Some(name) = volume.spec.name.as_live() else { return Ok(None) };
+    let Some(max_mib) = max_log_mib(context, snapshot, name).await? else { return Ok(None) };
     if context.services.live.has_feature(&volume.host_id, REPLAY) == Some(false) {
-        return Err(ApiError::conflict(
-            "its host's agent is too old for continuous backups; see muster hosts upgrade",
-        ));
+        return Err(BackupRefusal::AgentLacksReplay.into());
     }
     Ok(Some(Log { max_mib, ..Log::default() }))
 }
@@ -132,38 +155,39 @@ pub(super) async fn needs_base(context: &Context, schedule: &ScheduleRecord) -> 
     if log::has_base(&backups, schedule.options.target.as_deref()) {
         return Ok(false);
     }
-    let snapshot = context.store.project(&schedule.project).await?;
-    let replica = snapshot.and_then(|it| exec::database_replica(&it, &schedule.volume));
-    Ok(replica.is_some_and(|it| {
-        context.services.live.supports(&it.host_id, JOBS)
-            && log::next_attempt(&backups, it.created_at) <= clock::now()
-    }))
+    let Some(replica) = running_database(context, &schedule.project, &schedule.volume).await? else {
+        return Ok(false);
+    };
+    if !context.services.live.supports(&replica.host_id, JOBS) {
+        return Ok(false);
+    }
+    Ok(log::next_attempt(&backups, replica.created_at) <= clock::now())
 }
 
 /// Marks the present in a volume's log, and records that as a backup. `None` if it has no log that reaches its target.
 pub(super) async fn restore_point(
     context: &Context,
-    (project, volume): (&str, &str),
+    project: &str,
+    volume: &str,
     entry: &AuditEntry,
-    temporary: bool,
+    trigger: backup::Trigger,
 ) -> Result<Option<BackupRecord>, StoreError> {
     let Some(base) = backups_of(context, project, volume).await?.into_iter().find(is_open) else {
         return Ok(None);
     };
-    let Ok(Some(at)) = timeout(PATIENCE, ship::round(context, &base.id)).await else { return Ok(None) };
+    let Ok(Some(at)) = timeout(FLUSH_TIMEOUT, ship::round(context, &base.id)).await else { return Ok(None) };
     let request = NewBackup { project: base.project, volume: base.volume, ..NewBackup::default() };
     let point = BackupRecord {
-        point: Some((base.id, at)),
+        point: Some(RestorePoint { base: base.id, at }),
         state: BackupState::Succeeded,
-        finished_at: Some(clock::now().0),
-        temporary,
+        finished_at: Some(clock::now()),
         host: base.host,
         mode: base.mode,
         engine: base.engine,
         service: base.service,
         target: base.target,
         location: base.location,
-        ..backup::record(context, &request, entry, false)?
+        ..backup::record(context, &request, entry, trigger)?
     };
     let after = serde_json::json!({ "backup": point.id });
     let entry = entry.clone().with_object(format!("volume/{project}/{volume}")).with(None, Some(after));
@@ -176,12 +200,14 @@ pub(super) async fn restore_point(
 pub(crate) async fn measure_inherited(context: &Context) -> Result<(), ApiError> {
     let offsite = super::target::offsite_name(context).await?;
     for base in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
-        if is_open(&base) && log::is_inherited(&base, context.history.lost_at()) {
-            ship::round(context, &base.id).await;
-            let open = context.store.record(&base.id).await?.filter(is_open);
-            if let Some(log) = open.filter(|it| Some(&it.target) == offsite.as_ref()).and_then(|it| it.log) {
-                return Err(ApiError::conflict(log.error.unwrap_or_default()));
-            }
+        if !log::is_unmeasured(&base, context.history.lost_at()) {
+            continue;
+        }
+        // The round ends an inherited log once it has listed its pieces.
+        ship::round(context, &base.id).await;
+        let Some(still_open) = context.store.record(&base.id).await?.filter(is_open) else { continue };
+        if Some(&still_open.target) == offsite.as_ref() {
+            return Err(ApiError::conflict(still_open.log.and_then(|log| log.error).unwrap_or_default()));
         }
     }
     Ok(())

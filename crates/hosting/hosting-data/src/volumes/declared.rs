@@ -25,16 +25,14 @@ fn record(
     declaration: &Declared<'_>,
     offsite: Option<&str>,
 ) -> ScheduleRecord {
-    let (spec, now) = (declaration.spec, clock::now().0);
+    let spec = declaration.spec;
+    let now = clock::now();
     let mode = match declaration.mode() {
         Mode::Dump => BackupMode::Dump,
         Mode::Stop => BackupMode::Stop,
         Mode::Live => BackupMode::Live,
     };
     let Retention { last, daily, weekly, monthly } = spec.retention;
-    let test = &spec.restore_test;
-    let by_default = || (declaration.is_database && !test.off).then(|| expand_schedule("weekly", TEST_HOUR));
-    let test_cron = test.cron.clone().or_else(by_default);
     ScheduleRecord {
         project: project.to_owned(),
         volume,
@@ -56,8 +54,35 @@ fn record(
         // Adding the line must not stop a service.
         starts_early: mode != BackupMode::Stop && declaration.max_log_mib().is_none(),
         max_log_mib: declaration.max_log_mib(),
-        restore_test: test_cron.map(|cron| RestoreTestSchedule { cron, check: test.check.clone() }),
+        restore_test: restore_test(declaration),
     }
+}
+
+/// A database is tested weekly unless its declaration says otherwise.
+fn restore_test(declaration: &Declared<'_>) -> Option<RestoreTestSchedule> {
+    let test = &declaration.spec.restore_test;
+    let cron = match &test.cron {
+        Some(cron) => cron.clone(),
+        None if declaration.is_database && !test.off => expand_schedule("weekly", TEST_HOUR),
+        None => return None,
+    };
+    Some(RestoreTestSchedule { cron, check: test.check.clone() })
+}
+
+/// Carries a stored schedule's progress over to its current declaration.
+fn with_progress(mut new: ScheduleRecord, old: &ScheduleRecord) -> ScheduleRecord {
+    let has_same_times = old.cron == new.cron && old.time_zone == new.time_zone;
+    let has_same_kind = old.max_log_mib.is_some() == new.max_log_mib.is_some();
+    if has_same_times && has_same_kind && old.retention == new.retention {
+        new.checked_at = old.checked_at;
+        new.set_at = old.set_at;
+    }
+    // Only another target needs a first backup again.
+    if !old.starts_early && old.options.target == new.options.target {
+        new.starts_early = false;
+    }
+    new.lost_at = old.lost_at;
+    new
 }
 
 /// A project's schedules as its services declare them now. `stored` may lag behind a deployment.
@@ -66,22 +91,13 @@ pub(super) fn effective(
     stored: &[ScheduleRecord],
     offsite: Option<&str>,
 ) -> Vec<ScheduleRecord> {
-    let mut all: Vec<_> = stored.iter().filter(|it| it.declared_by.is_none()).cloned().collect();
+    let mut all: Vec<_> = stored.iter().filter(|schedule| schedule.declared_by.is_none()).cloned().collect();
     for (volume, declaration) in declared(snapshot) {
         let new = record(&snapshot.project.name, volume, &declaration, offsite);
-        match stored.iter().find(|it| it.volume == new.volume) {
+        match stored.iter().find(|old| old.volume == new.volume) {
             None => all.push(new),
             Some(old) if old.declared_by.is_none() => {}
-            Some(old) => {
-                let is_same = (&old.cron, &old.time_zone, old.retention)
-                    == (&new.cron, &new.time_zone, new.retention)
-                    && old.max_log_mib.is_some() == new.max_log_mib.is_some();
-                let (checked_at, set_at) =
-                    if is_same { (old.checked_at, old.set_at) } else { (new.checked_at, new.set_at) };
-                let starts_early =
-                    new.starts_early && (old.starts_early || old.options.target != new.options.target);
-                all.push(ScheduleRecord { checked_at, set_at, starts_early, lost_at: old.lost_at, ..new });
-            }
+            Some(old) => all.push(with_progress(new, old)),
         }
     }
     all
@@ -97,6 +113,15 @@ pub(crate) async fn schedules(
     snapshot: &ProjectSnapshot,
 ) -> Result<Vec<ScheduleRecord>, StoreError> {
     Ok(effective(snapshot, &stored(context, snapshot).await?, offsite_name(context).await?.as_deref()))
+}
+
+/// A volume's [`effective`] schedule.
+pub(super) async fn schedule_of(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    volume: &str,
+) -> Result<Option<ScheduleRecord>, StoreError> {
+    Ok(schedules(context, snapshot).await?.into_iter().find(|schedule| schedule.volume == volume))
 }
 
 /// Mirrors the projects that have changed.
@@ -116,17 +141,22 @@ pub(super) async fn mirror_all(context: &Context, mirrored: &mut Mirrored) -> Re
 pub(super) async fn mirror(context: &Context, project: &str) -> Result<(), StoreError> {
     let _changes = context.backups.changes.lock().await;
     let Some(snapshot) = context.store.project(project).await? else { return Ok(()) };
-    let (old, now) = (stored(context, &snapshot).await?, clock::now());
+    let old = stored(context, &snapshot).await?;
+    let now = clock::now();
     let new = effective(&snapshot, &old, offsite_name(context).await?.as_deref());
-    let entry = |action, it: &ScheduleRecord| AuditEntry::system(now, action, format!("volume/{}", it.id()));
-    for gone in old.iter().filter(|old| new.iter().all(|it| it.volume != old.volume)) {
+    let entry = |action, schedule: &ScheduleRecord| {
+        AuditEntry::system(now, action, format!("volume/{}", schedule.id()))
+    };
+    for gone in old.iter().filter(|old| new.iter().all(|kept| kept.volume != old.volume)) {
         context
             .store
             .delete_record::<ScheduleRecord>(&gone.id(), Some(entry("backup-schedule.delete", gone)))
             .await?;
     }
-    for mut changed in new.into_iter().filter(|it| !old.contains(it)) {
-        if !old.iter().any(|it| it.volume == changed.volume && it.set_at == changed.set_at) {
+    for mut changed in new.into_iter().filter(|schedule| !old.contains(schedule)) {
+        let is_set_anew =
+            !old.iter().any(|before| before.volume == changed.volume && before.set_at == changed.set_at);
+        if is_set_anew {
             changed.lost_at = context.history.lost_at();
         }
         let after = serde_json::json!(changed.view(&snapshot));

@@ -7,6 +7,7 @@ use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use super::records::BackupRecord;
 
 const MAGIC: [u8; 4] = 0x184D_2A5B_u32.to_le_bytes();
+const HEADER_SIZE: u64 = 8;
 const MAX_SIZE: u32 = 1 << 20;
 
 pub(super) fn frame(backup: &BackupRecord) -> io::Result<Vec<u8>> {
@@ -17,8 +18,9 @@ pub(super) fn frame(backup: &BackupRecord) -> io::Result<Vec<u8>> {
 
 /// Splits a decrypted file into its manifest and the stream that the host sent.
 pub(super) fn split(mut plaintext: impl Read) -> io::Result<(Option<BackupRecord>, impl Read)> {
-    let ((mut start, size), mut manifest) = (header(&mut plaintext)?, None);
-    if let Some(size) = size {
+    let mut start = read_header(&mut plaintext)?;
+    let mut manifest = None;
+    if let Some(size) = manifest_size(&start) {
         manifest = Some(serde_json::from_reader(plaintext.by_ref().take(size))?);
         start.clear();
     }
@@ -27,14 +29,20 @@ pub(super) fn split(mut plaintext: impl Read) -> io::Result<(Option<BackupRecord
 
 /// Moves from the start of a decrypted file to an offset in the stream that the host sent.
 pub(super) fn skip_to(plaintext: &mut (impl Read + Seek), offset: u64) -> io::Result<()> {
-    let (start, size) = header(plaintext)?;
-    plaintext.seek(SeekFrom::Start(size.map_or(0, |it| start.len() as u64 + it) + offset)).map(drop)
+    let header = read_header(plaintext)?;
+    let stream_start = manifest_size(&header).map_or(0, |size| HEADER_SIZE + size);
+    plaintext.seek(SeekFrom::Start(stream_start + offset))?;
+    Ok(())
 }
 
-/// Reads the first 8 bytes. Returns them, with the manifest's size if they are a manifest frame header.
-fn header(plaintext: &mut impl Read) -> io::Result<(Vec<u8>, Option<u64>)> {
-    let mut start = Vec::new();
-    plaintext.take(8).read_to_end(&mut start)?;
-    let size = start.strip_prefix(&MAGIC).and_then(|size| size.try_into().ok());
-    Ok((start, size.map(|it| u32::from_le_bytes(it).min(MAX_SIZE).into())))
+fn read_header(plaintext: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut header = Vec::new();
+    plaintext.take(HEADER_SIZE).read_to_end(&mut header)?;
+    Ok(header)
+}
+
+/// `None` unless these bytes are the header of a manifest frame.
+fn manifest_size(header: &[u8]) -> Option<u64> {
+    let size = header.strip_prefix(&MAGIC)?.try_into().ok()?;
+    Some(u32::from_le_bytes(size).min(MAX_SIZE).into())
 }

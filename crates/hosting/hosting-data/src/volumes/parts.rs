@@ -49,8 +49,8 @@ pub(super) async fn receive(
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let (host, offset) =
-        (transfer::authenticate_host(&context, &headers).await?, transfer::offset(&headers)?);
+    let host = transfer::authenticate_host(&context, &headers).await?;
+    let offset = transfer::offset(&headers)?;
     transfer::running_backup(&context, &id, &host).await?;
     let part = axum::body::to_bytes(body, MAX_PART).await.map_err(|_| ApiError::too_large(MAX_PART))?;
     let upload = {
@@ -63,25 +63,28 @@ pub(super) async fn receive(
     let mut upload = upload.lock().await;
     let overlap = upload.received.checked_sub(offset).ok_or_else(interrupted)?;
     let new = part.slice(usize::try_from(overlap).unwrap_or(usize::MAX).min(part.len())..);
-    let (length, is_last) = (new.len() as u64, headers.contains_key(LAST_HEADER));
+    let length = new.len() as u64;
+    let is_last = headers.contains_key(LAST_HEADER);
     let is_open = upload.parts.send(Some(new)).await.is_ok();
     upload.received += length;
     if is_last {
         let _ = upload.parts.send(None).await;
     }
     if is_last || !is_open {
-        let outcome = upload.outcome.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        let outcome = upload.outcome.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
         outcome.ok_or_else(interrupted)??;
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
 fn start(context: &Context, id: &str, host: HostId) -> Upload {
-    let ((parts, queue), (report, outcome)) = (mpsc::channel(1), watch::channel(None));
-    let (context, id) = (context.clone(), id.to_owned());
-    let source = Source { context: context.clone(), id: id.clone(), host: host.clone(), queue };
+    let (parts, queue) = mpsc::channel(1);
+    let (report, outcome) = watch::channel(None);
+    let context = context.clone();
+    let id = id.to_owned();
+    let reader = PartReader { context: context.clone(), id: id.clone(), host: host.clone(), queue };
     context.base.clone().spawn(async move {
-        let chunks = stream::try_unfold(source, Source::next).boxed();
+        let chunks = stream::try_unfold(reader, PartReader::next).boxed();
         report.send_replace(Some(transfer::store(&context, &id, &host, chunks).await));
         tokio::time::sleep(PART_TIMEOUT).await;
         lock(&context.backups.uploads).remove(&id);
@@ -89,14 +92,14 @@ fn start(context: &Context, id: &str, host: HostId) -> Upload {
     Upload { parts, received: 0, outcome }
 }
 
-struct Source {
+struct PartReader {
     context: Context,
     id: String,
     host: HostId,
     queue: mpsc::Receiver<Option<Bytes>>,
 }
 
-impl Source {
+impl PartReader {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         let mut stopping = self.context.base.stopping.clone();
         for _ in 0..PART_TIMEOUT.as_secs() / CHECK_INTERVAL.as_secs() {

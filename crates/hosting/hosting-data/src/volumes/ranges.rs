@@ -29,7 +29,7 @@ impl Read for RangeReader {
             let rest = Handle::current().block_on(self.object.read(Some(self.position..self.size)))?;
             self.download = Some(SyncIoBridge::new(StreamReader::new(rest)));
         }
-        let count = self.download.as_mut().map_or(Ok(0), |it| it.read(buffer))?;
+        let count = self.download.as_mut().map_or(Ok(0), |download| download.read(buffer))?;
         self.position += count as u64;
         Ok(count)
     }

@@ -1,20 +1,21 @@
-//! The stored forms of backups, restores and schedules, and their API views. Times are Unix milliseconds.
+//! The stored forms of backups, restores and schedules, and their API views.
 
 use host_proto::id::{HostId, TaskId, VolumeId};
-use host_proto::task::backup::EMPTY_VOLUME;
 use hosting_api::volumes::{
     Backup, BackupMode, BackupOptions, BackupRetention, BackupSchedule, ContinuousPart, Restore,
     RestoreTestSchedule,
 };
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::schedule::Schedule;
+use hosting_model::service::backup::Engine;
 pub(crate) use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::{Record, Table};
 use model::{RunningTime, WallTime};
-use scheduler::storage::{Engine, MountPoints, database_service};
-use serde::{Deserialize, Serialize};
+use scheduler::storage::{MountPoints, database_service};
+use serde::{Deserialize, Serialize, Serializer};
 use server_base::clock;
 
+pub(crate) use super::backup_failure::BackupFailure;
 use super::continuous::log::{Log, Replay};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -24,10 +25,11 @@ pub(crate) struct BackupRecord {
     pub(crate) project: String,
     pub(crate) volume: String,
     pub(crate) host: String,
-    /// The task and its host. Absent if it could not start.
-    pub(crate) task: Option<(TaskId, HostId)>,
+    /// Absent if it could not start.
+    pub(crate) task: Option<HostTask>,
     pub(crate) state: BackupState,
-    pub(crate) error: Option<String>,
+    #[serde(flatten, with = "super::backup_failure::stored")]
+    pub(crate) failure: Option<BackupFailure>,
     pub(crate) mode: BackupMode,
     /// Whether the host stops the containers for a live copy if it finds a database other than SQLite.
     pub(crate) may_stop: bool,
@@ -51,21 +53,47 @@ pub(crate) struct BackupRecord {
     pub(crate) xattrs: bool,
     /// Number of consecutive failed uploads or deletions, and the time of the next retry.
     pub(crate) failures: u32,
-    pub(crate) retry_at: i64,
+    pub(crate) retry_at: RunningTime,
     pub(crate) scheduled: bool,
     /// `History::lost_at` when it began.
     pub(crate) lost_at: Option<RunningTime>,
     pub(crate) created_by: String,
     /// Wall time, because a backup outlives its database.
-    pub(crate) created_at: i64,
-    pub(crate) finished_at: Option<i64>,
+    pub(crate) created_at: WallTime,
+    pub(crate) finished_at: Option<RunningTime>,
     pub(crate) warnings: Vec<String>,
     /// Set for the base of a continuous backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log: Option<Log>,
-    /// Set for a restore point, which has no file: its base, and its time in that log.
+    /// Set for a restore point, which has no file.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) point: Option<(String, WallTime)>,
+    pub(crate) point: Option<RestorePoint>,
+}
+
+/// The task that takes a backup. Stored as a pair.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct HostTask {
+    pub(crate) id: TaskId,
+    pub(crate) host: HostId,
+}
+
+impl Serialize for HostTask {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.id, &self.host).serialize(serializer)
+    }
+}
+
+/// A time in the log of a base backup. Stored as a pair.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct RestorePoint {
+    pub(crate) base: String,
+    pub(crate) at: WallTime,
+}
+
+impl Serialize for RestorePoint {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.base, &self.at).serialize(serializer)
+    }
 }
 
 /// Checksums and size of a stored backup.
@@ -90,10 +118,10 @@ pub(crate) struct RestoreRecord {
     pub(crate) state: RestoreState,
     /// The task of this state, and when the state began.
     pub(crate) task: Option<TaskId>,
-    pub(crate) since: i64,
+    pub(crate) since: RunningTime,
     pub(crate) error: Option<String>,
     pub(crate) created_by: String,
-    pub(crate) created_at: i64,
+    pub(crate) created_at: RunningTime,
     /// `History::lost_at` when it was created.
     #[serde(default)]
     pub(crate) lost_at: Option<RunningTime>,
@@ -119,8 +147,8 @@ pub(crate) struct RestoreVolume {
     pub(crate) volume: String,
     /// The new volume.
     pub(crate) volume_id: VolumeId,
-    /// For a dump: the service and the command that load it.
-    pub(crate) load: Option<(String, String)>,
+    /// Set for a dump.
+    pub(crate) load: Option<DumpLoad>,
     /// Whether the dump is loaded before the switch, beside the running service.
     #[serde(default)]
     pub(crate) is_beside: bool,
@@ -128,6 +156,19 @@ pub(crate) struct RestoreVolume {
     pub(crate) replay: Option<Replay>,
     #[serde(default)]
     pub(crate) xattrs: bool,
+}
+
+/// The command that loads a dump, and the service that runs it. Stored as a pair.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct DumpLoad {
+    pub(crate) service: String,
+    pub(crate) command: String,
+}
+
+impl Serialize for DumpLoad {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.service, &self.command).serialize(serializer)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,10 +180,10 @@ pub(crate) struct ScheduleRecord {
     pub(crate) retention: BackupRetention,
     pub(crate) options: BackupOptions,
     /// Occurrences until this time have been handled.
-    pub(crate) checked_at: i64,
+    pub(crate) checked_at: RunningTime,
     /// When an operator set it.
     #[serde(default)]
-    pub(crate) set_at: i64,
+    pub(crate) set_at: RunningTime,
     /// `History::lost_at` at that time.
     #[serde(default)]
     pub(crate) lost_at: Option<RunningTime>,
@@ -206,43 +247,78 @@ impl Record for ScheduleRecord {
     }
 }
 
-fn time(at: i64) -> String {
-    clock::rfc3339(RunningTime(at))
+/// A warning about a backup or a schedule.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BackupWarning {
+    #[error(
+        "{service} is a database, and a live copy of its files may not restore; use --mode stop or --dump-command"
+    )]
+    LiveDatabase { service: String },
+    #[error(
+        "this replaces x-muster.backup of {service}, with its restore test, until muster volumes unschedule {schedule}"
+    )]
+    ReplacesDeclaration { service: String, schedule: String },
 }
 
 /// Why a backup of a volume in this mode may not restore.
-pub(crate) fn warnings(snapshot: &ProjectSnapshot, volume: &str, mode: BackupMode) -> Vec<String> {
-    let database = database_service(snapshot, volume).filter(|_| mode == BackupMode::Live);
-    Vec::from_iter(database.map(|service| {
-        format!(
-            "{service} is a database, and a live copy of its files may not restore; use --mode stop or --dump-command"
-        )
-    }))
+pub(super) fn mode_warning(
+    snapshot: &ProjectSnapshot,
+    volume: &str,
+    mode: BackupMode,
+) -> Option<BackupWarning> {
+    if mode != BackupMode::Live {
+        return None;
+    }
+    let service = database_service(snapshot, volume)?.to_owned();
+    Some(BackupWarning::LiveDatabase { service })
 }
 
 impl BackupRecord {
     /// When it began, in running time.
     pub(crate) fn started_at(&self) -> RunningTime {
-        clock::from_wall(WallTime(self.created_at))
+        clock::from_wall(self.created_at)
     }
 
     /// The time that restoring it returns to.
     pub(crate) fn restores_to(&self) -> WallTime {
-        let until = self.log.as_ref().and_then(|it| it.period).map(|it| it.until);
-        until.or(self.point.as_ref().map(|it| it.1)).unwrap_or(WallTime(self.created_at))
+        if let Some(period) = self.log.as_ref().and_then(|log| log.period) {
+            return period.until;
+        }
+        self.point.as_ref().map_or(self.created_at, |point| point.at)
+    }
+
+    /// Its failure, for display.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.failure.as_ref().map(ToString::to_string)
+    }
+
+    pub(crate) fn is_running_for(&self, project: &str, volume: &str) -> bool {
+        self.state == BackupState::Running && self.project == project && self.volume == volume
+    }
+
+    /// The size of its file, as received or as a scan found it. `None` if it never had a file.
+    pub(super) fn stored_size(&self) -> Option<u64> {
+        self.file.as_ref().map(|file| file.size).or(self.scanned_size)
+    }
+
+    /// Enters a state whose transfer is due at once.
+    pub(super) fn queue_transfer(&mut self, state: BackupState) {
+        self.state = state;
+        self.failure = None;
+        self.failures = 0;
+        self.retry_at = RunningTime::default();
     }
 
     /// Whether it failed because the volume has no files, so that nothing can be lost.
     pub(crate) fn found_nothing(&self) -> bool {
-        self.mode != BackupMode::Dump && self.error.as_ref().is_some_and(|it| it.ends_with(EMPTY_VOLUME))
+        self.mode != BackupMode::Dump && self.failure == Some(BackupFailure::EmptyVolume)
     }
 
     /// Whether it found nothing in the files of an app, and no backup among `others` ever has. That is no fault.
     pub(crate) fn is_still_empty(&self, others: &[Self]) -> bool {
-        self.scheduled
-            && self.mode == BackupMode::Live
-            && self.found_nothing()
-            && !others.iter().any(|it| it.volume == self.volume && it.is_restorable())
+        let is_scheduled_live_copy = self.scheduled && self.mode == BackupMode::Live;
+        let had_files = |other: &Self| other.volume == self.volume && other.is_restorable();
+        is_scheduled_live_copy && self.found_nothing() && !others.iter().any(had_files)
     }
 
     pub(crate) fn is_restorable(&self) -> bool {
@@ -259,8 +335,8 @@ impl BackupRecord {
     }
 
     pub(crate) fn view(&self) -> Backup {
-        let base = self.log.as_ref().map(|it| ContinuousPart::Base { log_bytes: it.bytes });
-        let point = self.point.clone().map(|(base, _)| ContinuousPart::RestorePoint { base });
+        let base = self.log.as_ref().map(|log| ContinuousPart::Base { log_bytes: log.bytes });
+        let point = self.point.clone().map(|point| ContinuousPart::RestorePoint { base: point.base });
         Backup {
             continuous: base.or(point),
             restores_to: Some(clock::rfc3339(self.restores_to())),
@@ -269,20 +345,20 @@ impl BackupRecord {
             volume: self.volume.clone(),
             host: self.host.clone(),
             state: self.state.into(),
-            error: self.error.clone().or_else(|| self.log.as_ref()?.error.clone()),
+            error: self.error().or_else(|| self.log.as_ref()?.error.clone()),
             mode: self.mode,
             target: self.target.clone(),
             location: self.location.clone(),
-            size_bytes: self.file.as_ref().map(|it| it.size),
-            sha256: self.file.as_ref().map(|it| it.sha256.clone()),
+            size_bytes: self.file.as_ref().map(|file| file.size),
+            sha256: self.file.as_ref().map(|file| file.sha256.clone()),
             restorable: self.is_restorable(),
             restore_command: self.restore_command.clone(),
-            database: self.engine.map(|it| it.title().to_owned()),
-            deployment: self.deployment.map(|it| it.to_string()),
+            database: self.engine.map(|engine| engine.title().to_owned()),
+            deployment: self.deployment.map(|number| number.to_string()),
             scheduled: self.scheduled,
             created_by: self.created_by.clone(),
-            created_at: clock::rfc3339(WallTime(self.created_at)),
-            finished_at: self.finished_at.map(time),
+            created_at: clock::rfc3339(self.created_at),
+            finished_at: self.finished_at.map(clock::rfc3339),
             warnings: self.warnings.clone(),
         }
     }
@@ -291,7 +367,7 @@ impl BackupRecord {
 impl RestoreVolume {
     /// The backup whose file is restored.
     pub(crate) fn source(&self) -> &str {
-        self.replay.as_ref().map_or(&self.backup, |it| &it.base)
+        self.replay.as_ref().map_or(&self.backup, |replay| &replay.base)
     }
 
     /// Whether the service itself loads the dump, after the switch.
@@ -301,33 +377,43 @@ impl RestoreVolume {
 }
 
 impl RestoreRecord {
+    pub(super) fn restores(&self, volume: &str) -> bool {
+        self.items.iter().any(|item| item.volume == volume)
+    }
+
+    /// Whether this is one of its new volumes.
+    pub(super) fn fills(&self, volume: &VolumeId) -> bool {
+        self.items.iter().any(|item| item.volume_id == *volume)
+    }
+
     pub(crate) fn reads(&self, backup: &str) -> bool {
-        self.items.iter().any(|it| it.backup == backup || it.source() == backup)
+        self.items.iter().any(|item| item.backup == backup || item.source() == backup)
     }
 
     pub(crate) fn view(&self) -> Restore {
         Restore {
             id: self.id.clone(),
             project: self.project.clone(),
-            backups: self.items.iter().map(|it| it.backup.clone()).collect(),
-            volumes: self.items.iter().map(|it| it.volume.clone()).collect(),
+            backups: self.items.iter().map(|item| item.backup.clone()).collect(),
+            volumes: self.items.iter().map(|item| item.volume.clone()).collect(),
             services: self.services.clone(),
             host: self.host.clone(),
             state: self.state.into(),
             error: self.error.clone(),
             created_by: self.created_by.clone(),
-            created_at: time(self.created_at),
-            finished_at: (!self.is_active()).then(|| time(self.since)),
+            created_at: clock::rfc3339(self.created_at),
+            finished_at: (!self.is_active()).then(|| clock::rfc3339(self.since)),
         }
     }
 }
 
 impl ScheduleRecord {
     pub(crate) fn schedule(&self) -> Option<Schedule> {
-        Schedule::parse(&self.cron, Some(&self.time_zone)).ok().map(|it| it.on(clock::calendar()))
+        Schedule::parse(&self.cron, Some(&self.time_zone)).ok().map(|schedule| schedule.on(clock::calendar()))
     }
 
     pub(crate) fn view(&self, snapshot: &ProjectSnapshot) -> BackupSchedule {
+        let warning = mode_warning(snapshot, &self.volume, self.options.mode.unwrap_or_default());
         BackupSchedule {
             cron: self.cron.clone(),
             time_zone: self.time_zone.clone(),
@@ -336,8 +422,62 @@ impl ScheduleRecord {
             declared_by: self.declared_by.clone(),
             continuous: self.max_log_mib.is_some(),
             restore_test: self.restore_test.clone(),
-            next_at: self.schedule().and_then(|it| it.next(clock::now())).map(clock::rfc3339),
-            warnings: warnings(snapshot, &self.volume, self.options.mode.unwrap_or_default()),
+            next_at: self.schedule().and_then(|schedule| schedule.next(clock::now())).map(clock::rfc3339),
+            warnings: warning.iter().map(ToString::to_string).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use host_proto::task::backup::EMPTY_VOLUME_ERROR;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn read(stored: &Value) -> BackupRecord {
+        serde_json::from_str(&stored.to_string()).unwrap()
+    }
+
+    #[test]
+    fn an_older_record_found_nothing_only_with_the_exact_error() {
+        for (mode, error, found_nothing) in [
+            ("stop", Some("cannot archive the volume: it is empty"), true),
+            ("stop", Some("cannot archive the volume: queue.db: it is empty"), false),
+            ("stop", Some("cannot upload to s3: it is empty"), false),
+            ("stop", None, false),
+            ("dump", Some("cannot archive the volume: it is empty"), false),
+        ] {
+            let backup = read(&json!({ "mode": mode, "error": error }));
+            assert_eq!(backup.found_nothing(), found_nothing, "{mode}: {error:?}");
+            assert_eq!(backup.error().as_deref(), error);
+        }
+    }
+
+    #[test]
+    fn the_stored_kind_of_a_failure_decides_and_not_its_text() {
+        let lookalike = BackupFailure::Storage(EMPTY_VOLUME_ERROR.to_owned());
+        for (failure, found_nothing) in [(BackupFailure::EmptyVolume, true), (lookalike, false)] {
+            let mut stored = json!(BackupRecord { failure: Some(failure), ..BackupRecord::default() });
+            assert_eq!(stored["error"], EMPTY_VOLUME_ERROR);
+            assert_eq!(read(&stored).found_nothing(), found_nothing);
+            stored["error"] = json!("reworded");
+            assert_eq!(read(&stored).found_nothing(), found_nothing);
+        }
+    }
+
+    #[test]
+    fn times_and_pairs_keep_their_released_stored_form() {
+        let released = json!({
+            "task": ["tsk_1", "hst_1"], "point": ["bak_1", 4], "error": null,
+            "created_at": 1, "finished_at": 2, "retry_at": 3,
+        });
+        let stored = json!(read(&released));
+        for (field, value) in released.as_object().unwrap() {
+            assert_eq!(stored.get(field), Some(value), "{field}");
+        }
+        let load: DumpLoad = serde_json::from_str(r#"["db","load"]"#).unwrap();
+        assert_eq!(load.service, "db");
+        assert_eq!(json!(load), json!(["db", "load"]));
     }
 }

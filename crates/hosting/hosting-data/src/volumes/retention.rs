@@ -1,48 +1,120 @@
 //! Decides which scheduled backups of a volume have expired (R76). Pure.
 
+use std::time::Duration;
+
 use hosting_api::volumes::BackupRetention;
-use model::WallTime;
+use model::{RunningTime, WallTime};
 use server_base::clock;
 
-use super::records::{BackupRecord, BackupState};
+use super::records::{BackupRecord, BackupState, ScheduleRecord};
 
 const DAY_MS: i64 = 86_400_000;
 /// Number of failed backups kept as history.
 const KEPT_FAILURES: u32 = 10;
+const MAX_CLOCK_SKEW: Duration = Duration::from_mins(10);
+
+/// Selects the backups that a schedule's retention applies to.
+pub(super) struct Scope<'a> {
+    pub(super) schedule: &'a ScheduleRecord,
+    /// `History::lost_at`.
+    pub(super) lost_at: Option<RunningTime>,
+    /// When an earlier release restored the server. It recorded no loss.
+    pub(super) legacy_restore: Option<RunningTime>,
+    pub(super) now: WallTime,
+}
+
+impl Scope<'_> {
+    pub(super) fn contains(&self, backup: &BackupRecord) -> bool {
+        if backup.volume != self.schedule.volume {
+            return false;
+        }
+        // A backup that is dated in the future would displace every new one.
+        if backup.created_at > self.now.after(MAX_CLOCK_SKEW) {
+            return false;
+        }
+        // A restored schedule may keep less than the lost one did, so it spares earlier backups until it is set again.
+        !self.both_predate_server_restore(backup)
+    }
+
+    fn both_predate_server_restore(&self, backup: &BackupRecord) -> bool {
+        if self.schedule.lost_at != self.lost_at && backup.lost_at != self.lost_at {
+            return true;
+        }
+        let Some(restored_at) = self.legacy_restore else { return false };
+        // Those releases had only one clock.
+        self.schedule.set_at < restored_at && backup.created_at < WallTime(restored_at.0)
+    }
+}
+
+/// Keeps the newest backup in each of a number of periods.
+struct Rule {
+    remaining: u32,
+    period_of: fn(&BackupRecord) -> String,
+    last_period: String,
+}
+
+impl Rule {
+    fn new(periods: u32, period_of: fn(&BackupRecord) -> String) -> Self {
+        Self { remaining: periods, period_of, last_period: String::new() }
+    }
+
+    /// Offers the next older backup, and returns whether the rule keeps it.
+    fn offer(&mut self, backup: &BackupRecord) -> bool {
+        let period = (self.period_of)(backup);
+        if self.remaining == 0 || period == self.last_period {
+            return false;
+        }
+        self.remaining -= 1;
+        self.last_period = period;
+        true
+    }
+}
 
 /// Returns the expired backups among a volume's backups, which must be sorted newest first. Each state is counted
 /// separately, so a failed or still uploading backup never displaces a verified one.
 pub(super) fn expired<'a>(backups: &[&'a BackupRecord], keep: BackupRetention) -> Vec<&'a BackupRecord> {
     let failures = BackupRetention { last: KEPT_FAILURES, ..BackupRetention::default() };
+    let mut expired = expired_in_state(backups, BackupState::Succeeded, keep);
+    expired.extend(expired_in_state(backups, BackupState::Uploading, keep));
+    expired.extend(expired_in_state(backups, BackupState::Failed, failures));
+    expired
+}
+
+fn expired_in_state<'a>(
+    backups: &[&'a BackupRecord],
+    state: BackupState,
+    keep: BackupRetention,
+) -> Vec<&'a BackupRecord> {
+    let mut last = Rule::new(keep.last, |backup| backup.id.clone());
+    let mut daily = Rule::new(keep.daily, |backup| day(backup).to_string());
+    // Weeks begin on Monday, and 1970 began on a Thursday.
+    let mut weekly = Rule::new(keep.weekly, |backup| ((day(backup) + 3) / 7).to_string());
+    let mut monthly = Rule::new(keep.monthly, |backup| format!("{:.7}", clock::rfc3339(backup.created_at)));
     let mut expired = Vec::new();
-    for (state, keep) in
-        [(BackupState::Succeeded, keep), (BackupState::Uploading, keep), (BackupState::Failed, failures)]
-    {
-        let periods: [fn(&BackupRecord) -> String; 4] = [
-            |it| it.id.clone(),
-            |it| (it.created_at / DAY_MS).to_string(),
-            // 1970 began on a Thursday.
-            |it| ((it.created_at / DAY_MS + 3) / 7).to_string(),
-            |it| format!("{:.7}", clock::rfc3339(WallTime(it.created_at))),
-        ];
-        let mut rules =
-            [keep.last, keep.daily, keep.weekly, keep.monthly].map(|remaining| (remaining, String::new()));
-        for backup in backups.iter().filter(|it| it.scheduled && it.state == state) {
+    for &backup in backups.iter().filter(|backup| backup.scheduled && backup.state == state) {
+        let mut is_kept = false;
+        if state == BackupState::Succeeded
+            && let Some(log) = &backup.log
+        {
             // The logs of the latest and the daily bases must leave no gap between them.
-            let is_recent = rules[..2].iter().any(|it| it.0 > 0);
-            let mut kept = state == BackupState::Succeeded
-                && backup.log.as_ref().is_some_and(|it| is_recent || it.end.is_none());
-            for ((remaining, last), period) in rules.iter_mut().zip(periods.map(|period| period(backup))) {
-                if *remaining > 0 && *last != period {
-                    *remaining -= 1;
-                    *last = period;
-                    kept = true;
-                }
-            }
-            expired.extend((!kept).then_some(*backup));
+            let is_recent = last.remaining > 0 || daily.remaining > 0;
+            let is_growing = log.end.is_none();
+            is_kept = is_recent || is_growing;
+        }
+        // One backup can count for several rules, so each must see it.
+        for rule in [&mut last, &mut daily, &mut weekly, &mut monthly] {
+            is_kept |= rule.offer(backup);
+        }
+        if !is_kept {
+            expired.push(backup);
         }
     }
     expired
+}
+
+/// Days since 1970, in UTC.
+const fn day(backup: &BackupRecord) -> i64 {
+    backup.created_at.0 / DAY_MS
 }
 
 #[cfg(test)]
@@ -52,7 +124,7 @@ mod tests {
     fn kept(backups: &[(&str, BackupState, bool)], keep: BackupRetention) -> Vec<String> {
         let record = |&(day, state, scheduled): &(&str, _, _)| BackupRecord {
             id: day.to_owned(),
-            created_at: clock::parse(&format!("2026-{day}:00:00Z")).unwrap().0,
+            created_at: clock::parse(&format!("2026-{day}:00:00Z")).unwrap(),
             state,
             scheduled,
             ..BackupRecord::default()
@@ -83,7 +155,7 @@ mod tests {
         use crate::volumes::continuous::log::{End, Log};
 
         let base = |hour: i64| BackupRecord {
-            created_at: hour * DAY_MS / 24,
+            created_at: WallTime(hour * DAY_MS / 24),
             state: BackupState::Succeeded,
             scheduled: true,
             log: Some(Log { end: Some(End::Superseded).filter(|_| hour != 1), ..Log::default() }),
@@ -91,7 +163,7 @@ mod tests {
         };
         let bases = [60, 55, 50, 30, 25, 3, 1].map(base);
         let expired = expired(&bases.each_ref(), BackupRetention { daily: 2, ..BackupRetention::default() });
-        assert_eq!(Vec::from_iter(expired.iter().map(|it| it.created_at * 24 / DAY_MS)), [25, 3]);
+        assert_eq!(Vec::from_iter(expired.iter().map(|it| it.created_at.0 * 24 / DAY_MS)), [25, 3]);
     }
 
     #[test]

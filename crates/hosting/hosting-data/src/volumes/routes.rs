@@ -9,35 +9,38 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use hosting::context::hide_task_output;
+use hosting::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
+use hosting::services::service_json;
 use hosting_api::services::Plan;
 use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, RestorablePeriod, Restore, VolumeList};
 use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::copy::CopyState;
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
+use hosting_model::service::VolumeRole;
 use hosting_model::states::VolumeState;
-use hosting_store::ProjectWrite;
 use hosting_store::backups::{Filter, Record};
 use hosting_store::trash::Deletion;
+use hosting_store::{Consent, ProjectWrite};
+use model::condition::Subject;
 use model::{Role, RunningTime};
 use scheduler::Presence;
-use scheduler::restore::{REPLACED, RESTORING, base_name, services_of, users};
-use scheduler::storage::database_in;
+use scheduler::restore::{services_using, users};
+use scheduler::storage::VolumeHost;
 use scheduler::storage::directories::with_directories;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathParam};
+use server_base::routes;
 use store::StoreError;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::backup::request::database_on;
 use super::conditions::Protection;
 use super::records::{BackupRecord, BackupState, RestoreRecord, RestoreState, ScheduleRecord};
 use super::tested::TestRecord;
 use crate::Context;
-use hosting::context::hide_task_output;
-use hosting::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
-use hosting::services::service_json;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
@@ -66,7 +69,8 @@ pub(crate) async fn find_for<R: Record>(
     noun: &str,
     id: &str,
 ) -> Result<R, ApiError> {
-    let found = context.store.record::<R>(id).await?.filter(|it| caller.can_access_project(it.project()));
+    let found =
+        context.store.record::<R>(id).await?.filter(|record| caller.can_access_project(record.project()));
     found.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
 }
 
@@ -88,7 +92,9 @@ fn schedule_view(caller: &Caller, snapshot: &ProjectSnapshot, schedule: &Schedul
     let mut view = schedule.view(snapshot);
     caller.mask_command(&mut view.options.dump_command);
     caller.mask_command(&mut view.options.restore_command);
-    view.restore_test.iter_mut().for_each(|it| caller.mask_command(&mut it.check));
+    if let Some(test) = &mut view.restore_test {
+        caller.mask_command(&mut test.check);
+    }
     view
 }
 
@@ -101,15 +107,16 @@ async fn load_projects(context: &Context) -> Result<Vec<ProjectSnapshot>, StoreE
 }
 
 fn state(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> VolumeState {
-    let name = &volume.spec.name;
-    match () {
-        () if volume.pending_deletion => VolumeState::Deleting,
-        () if name.starts_with(RESTORING) => VolumeState::Restoring,
-        () if name.starts_with(REPLACED) => VolumeState::Replaced,
-        () if users(snapshot, volume).next().is_some() || !services_of(snapshot, name).is_empty() => {
-            VolumeState::InUse
-        }
-        () => VolumeState::Unused,
+    if volume.pending_deletion {
+        return VolumeState::Deleting;
+    }
+    let is_mounted = users(snapshot, volume).next().is_some();
+    let is_declared = !services_using(snapshot, &volume.spec.name).is_empty();
+    match volume.spec.name.role {
+        VolumeRole::Restoring => VolumeState::Restoring,
+        VolumeRole::Replaced => VolumeState::Replaced,
+        VolumeRole::Live if is_mounted || is_declared => VolumeState::InUse,
+        VolumeRole::Live => VolumeState::Unused,
     }
 }
 
@@ -128,75 +135,100 @@ async fn list(
     };
     let projects: Vec<_> = projects.iter().map(with_directories).collect();
     let host_ids: BTreeSet<_> =
-        projects.iter().flat_map(|it| &it.volumes).map(|it| it.host_id.clone()).collect();
+        projects.iter().flat_map(|project| &project.volumes).map(|volume| volume.host_id.clone()).collect();
     let hosts = context.services.volume_hosts(Some(host_ids.into_iter().collect())).await?;
-    let (mut items, mut has_backups) = (Vec::new(), false);
-    for snapshot in
-        projects.iter().filter(|it| !it.volumes.is_empty() && caller.can_access_project(&it.project.name))
-    {
-        let protection = Protection::load(&context, snapshot).await?;
-        let Protection { schedules, backups, tests } = &protection;
-        let restores: Vec<RestoreRecord> =
-            context.store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
-        has_backups |= backups.iter().any(BackupRecord::is_restorable);
-        for (id, subject) in protection.conditions(snapshot, &hosts) {
-            let Some(volume) = snapshot.volumes.iter().find(|it| Some(&it.id) == id.as_ref()) else {
-                continue;
-            };
-            let Some(host) = hosts.iter().find(|it| it.host.id == volume.host_id) else { continue };
-            let name = &volume.spec.name;
-            let mut volume_backups = backups
-                .iter()
-                .filter(|it| it.volume == *name && it.state != BackupState::Deleting)
-                .peekable();
-            items.push(HostVolume {
-                id: volume.id.to_string(),
-                project: snapshot.project.name.clone(),
-                name: base_name(name).to_owned(),
-                docker_name: scheduler::desired::engine_volume_name(snapshot, volume),
-                host: host.host.name.clone(),
-                host_online: host.presence == Presence::Online,
-                state: state(snapshot, volume).into(),
-                services: services_of(snapshot, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
-                created_at: clock::rfc3339(volume.created_at),
-                schedule: schedules
-                    .iter()
-                    .find(|it| it.volume == *name)
-                    .map(|it| schedule_view(&caller, snapshot, it)),
-                last_backup: volume_backups.peek().map(|it| backup_view(&caller, it)),
-                last_success_at: volume_backups
-                    .filter(|it| it.state == BackupState::Succeeded)
-                    .map(BackupRecord::restores_to)
-                    .max()
-                    .map(clock::rfc3339),
-                restorable_periods: restorable_periods(backups, name),
-                database: database_in(snapshot, name).map(|it| it.1.engine.title().to_owned()),
-                last_restore_test: tests.iter().find(|it| it.volume == *name).map(|it| it.view(&caller)),
-                last_restored_at: last_restored(name, tests, &restores).map(clock::rfc3339),
-                conditions: context.status.json(&subject.name, subject.conditions),
-            });
+    let mut items = Vec::new();
+    let mut has_backups = false;
+    for snapshot in &projects {
+        if snapshot.volumes.is_empty() || !caller.can_access_project(&snapshot.project.name) {
+            continue;
         }
+        let project = ProjectVolumes {
+            context: &context,
+            caller: &caller,
+            snapshot,
+            protection: Protection::load(&context, snapshot).await?,
+            restores: context.store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?,
+        };
+        has_backups |= project.protection.backups.iter().any(BackupRecord::is_restorable);
+        items.extend(project.views(&hosts));
     }
     items.sort_by(|a, b| (&a.project, &a.name, &b.id).cmp(&(&b.project, &b.name, &a.id)));
     let key_needs_export = has_backups && context.store.setting(super::KEY_EXPORTED).await?.is_none();
     Ok(Json(VolumeList { items, key_needs_export }))
 }
 
-fn restorable_periods(backups: &[BackupRecord], volume: &str) -> Vec<RestorablePeriod> {
-    let periods = super::continuous::log::periods(backups.iter().filter(|it| it.volume == volume));
-    periods
+/// One project's part of the volume list.
+struct ProjectVolumes<'a> {
+    context: &'a Context,
+    caller: &'a Caller,
+    snapshot: &'a ProjectSnapshot,
+    protection: Protection,
+    restores: Vec<RestoreRecord>,
+}
+
+impl ProjectVolumes<'_> {
+    fn views(&self, hosts: &[VolumeHost]) -> Vec<HostVolume> {
+        let mut views = Vec::new();
+        for conditions in self.protection.conditions(self.snapshot, hosts) {
+            let Some(id) = conditions.id else { continue };
+            let Some(volume) = self.snapshot.volumes.iter().find(|volume| volume.id == id) else { continue };
+            let Some(host) = hosts.iter().find(|view| view.host.id == volume.host_id) else { continue };
+            views.push(self.view(volume, host, conditions.subject));
+        }
+        views
+    }
+
+    fn view(&self, volume: &VolumePlacement, host: &VolumeHost, subject: Subject) -> HostVolume {
+        let Self { context, caller, snapshot, protection, restores } = self;
+        // Schedules, backups and tests are shown only with the live volume of their name.
+        let name = &volume.spec.name;
+        let schedule = protection.schedules.iter().find(|schedule| name.is_live_named(&schedule.volume));
+        let backups: Vec<_> =
+            protection.backups.iter().filter(|backup| name.is_live_named(&backup.volume)).collect();
+        let last_backup = backups.iter().find(|backup| backup.state != BackupState::Deleting);
+        let verified = backups.iter().filter(|backup| backup.state == BackupState::Succeeded);
+        let last_test = protection.tests.iter().find(|test| name.is_live_named(&test.volume));
+        let restored_at = name.as_live().and_then(|name| last_restored(name, &protection.tests, restores));
+        HostVolume {
+            id: volume.id.to_string(),
+            project: snapshot.project.name.clone(),
+            name: name.base.clone(),
+            docker_name: scheduler::desired::engine_volume_name(snapshot, volume),
+            host: host.host.name.clone(),
+            host_online: host.presence == Presence::Online,
+            state: state(snapshot, volume).into(),
+            services: services_using(snapshot, name).iter().map(|user| user.service.name.clone()).collect(),
+            created_at: clock::rfc3339(volume.created_at),
+            schedule: schedule.map(|schedule| schedule_view(caller, snapshot, schedule)),
+            last_backup: last_backup.map(|backup| backup_view(caller, backup)),
+            last_success_at: verified.map(|backup| backup.restores_to()).max().map(clock::rfc3339),
+            restorable_periods: restorable_periods(&backups),
+            database: database_on(snapshot, volume).map(|found| found.database.engine.title().to_owned()),
+            last_restore_test: last_test.map(|test| test.view(caller)),
+            last_restored_at: restored_at.map(clock::rfc3339),
+            conditions: context.status.json(&subject.name, subject.conditions),
+        }
+    }
+}
+
+fn restorable_periods(backups: &[&BackupRecord]) -> Vec<RestorablePeriod> {
+    super::continuous::log::periods(backups.iter().copied())
         .iter()
-        .map(|it| RestorablePeriod { from: clock::rfc3339(it.from), until: clock::rfc3339(it.until) })
+        .map(|period| RestorablePeriod {
+            from: clock::rfc3339(period.from),
+            until: clock::rfc3339(period.until),
+        })
         .collect()
 }
 
 /// When a restore of a volume last worked, in a test or for real.
 fn last_restored(volume: &str, tests: &[TestRecord], restores: &[RestoreRecord]) -> Option<RunningTime> {
-    let tested = tests.iter().filter(|it| it.volume == volume && it.state == CopyState::Passed);
+    let tested = tests.iter().filter(|test| test.volume == volume && test.state == CopyState::Passed);
     let restored = restores
         .iter()
-        .filter(|it| it.state == RestoreState::Succeeded && it.items.iter().any(|it| it.volume == volume));
-    tested.filter_map(|it| it.finished_at).chain(restored.map(|it| RunningTime(it.since))).max()
+        .filter(|restore| restore.state == RestoreState::Succeeded && restore.restores(volume));
+    tested.filter_map(|test| test.finished_at).chain(restored.map(|restore| restore.since)).max()
 }
 
 /// Moves an unused or replaced volume to the trash. Its backups are kept. Requires the admin role.
@@ -220,41 +252,60 @@ async fn try_delete(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Admin)?;
     let projects = load_projects(context).await?;
-    let found = projects
-        .iter()
-        .find_map(|snapshot| Some((snapshot, snapshot.volumes.iter().find(|it| it.id.as_str() == id)?)));
+    let found = projects.iter().find_map(|snapshot| {
+        Some((snapshot, snapshot.volumes.iter().find(|volume| volume.id.as_str() == id)?))
+    });
     let (snapshot, volume) = found
         .ok_or_else(|| ApiError::not_found(format!("volume {id:?} not found; see muster volumes list")))?;
-    if (matches!(state(snapshot, volume), VolumeState::InUse | VolumeState::Restoring) && !volume.spec.lost)
-        || volume.spec.moving.is_some()
-    {
+    if is_in_use(snapshot, volume) {
         return Err(ApiError::conflict(
             "the volume is in use; only an unused or replaced volume can be deleted",
         ));
     }
-    if snapshot.volumes.iter().any(|it| it.spec.isolated && !it.pending_deletion) {
+    if snapshot.volumes.iter().any(|other| other.spec.isolated && !other.pending_deletion) {
         return Err(ApiError::conflict(
             "the project is loading a dump, and returns to its old volume if that fails; wait for it to end",
         ));
     }
     if dry_run {
-        let (project, state) = (snapshot.project.name.clone(), state(snapshot, volume).as_str());
         let host = service_json::host_name(&service_json::hosts(context).await?, &volume.host_id);
-        let summary = format!(
-            "Delete volume {project}/{} ({state}). Its backups are kept.",
-            base_name(&volume.spec.name)
-        );
-        let name = scheduler::desired::engine_volume_name(snapshot, volume);
-        let destructive = vec![RiskKind::DeletedData.to(&[&name], format!(
-            "moves the Docker volume {name} on {host} to the trash, which then deletes it with all its data"
-        ))];
-        let kept = context.trash_retention;
-        let line = format!("= the trash keeps it {kept}; to bring it back: muster trash restore {id}");
-        return Ok(preview(Plan { project, ..Plan::new(summary, destructive, [line]) }));
+        return Ok(preview(deletion_plan(context, snapshot, volume, &host)));
     }
     let entry =
         caller.entry("volume.delete", format!("volume/{}/{}", snapshot.project.name, volume.spec.name));
     let deletion = ProjectWrite::TrashVolume(volume.id.clone(), Deletion::new(&caller.name(), "deleted"));
-    context.services.write_volumes(snapshot, vec![deletion], vec![entry]).await?;
+    let consent = Consent::default().delete([&volume.id]);
+    context.services.write_volumes(snapshot, &consent, vec![deletion], vec![entry]).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn is_in_use(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
+    if volume.spec.moving.is_some() {
+        return true;
+    }
+    // Its services wait for a lost volume, and deleting it lets them start empty.
+    if volume.spec.lost {
+        return false;
+    }
+    matches!(state(snapshot, volume), VolumeState::InUse | VolumeState::Restoring)
+}
+
+fn deletion_plan(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    volume: &VolumePlacement,
+    host: &str,
+) -> Plan {
+    let project = snapshot.project.name.clone();
+    let state = state(snapshot, volume).as_str();
+    let summary =
+        format!("Delete volume {project}/{} ({state}). Its backups are kept.", volume.spec.name.base);
+    let name = scheduler::desired::engine_volume_name(snapshot, volume);
+    let loss = format!(
+        "moves the Docker volume {name} on {host} to the trash, which then deletes it with all its data"
+    );
+    let destructive = vec![RiskKind::DeletedData.to(&[&name], loss)];
+    let kept = context.trash_retention;
+    let line = format!("= the trash keeps it {kept}; to bring it back: muster trash restore {}", volume.id);
+    Plan { project, ..Plan::new(summary, destructive, [line]) }
 }

@@ -12,14 +12,16 @@ use hosting_store::backups::Filter;
 use server_base::blobs::s3::describe;
 use server_base::clock;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{self, Runner, Trigger, Wake, Workflow};
+use store::StoreError;
 
-use super::backup::target_location;
+use super::backup::{key_segment, target_location};
 use super::continuous::folder;
-use super::records::{BackupRecord, BackupState};
+use super::records::{BackupFailure, BackupRecord, BackupState};
 use super::target::{TargetRecord, is_safe_name, remote};
+use super::transfer::Inspection;
 use super::{notify_changed, transfer};
 use crate::Context;
-use crate::volumes::backup::key_segment;
 
 const SCAN_INTERVAL: Duration = Duration::from_hours(1);
 const FIRST_RETRY: Duration = Duration::from_secs(5);
@@ -37,17 +39,73 @@ struct Listing {
     local: BTreeMap<String, u64>,
 }
 
+impl Listing {
+    fn size_of(&self, backup: &BackupRecord) -> Option<u64> {
+        self.files.get(&backup.key).copied()
+    }
+
+    /// Whether the listing disagrees with a backup's record.
+    fn contradicts(&self, backup: &BackupRecord) -> bool {
+        let size = self.size_of(backup);
+        let belongs_here = backup.target == self.target;
+        match backup.state {
+            BackupState::Succeeded => belongs_here && size != backup.file.as_ref().map(|file| file.size),
+            BackupState::Uploading => belongs_here && !self.local.contains_key(&backup.key),
+            BackupState::Missing => size.is_some(),
+            BackupState::Failed => {
+                let has_new_file = size.is_some() && size != backup.scanned_size;
+                // Only complete backups reach a bucket, but a crash can leave a failed one on the server's disk.
+                let may_be_complete = self.is_bucket || backup.scanned_size.is_some();
+                has_new_file && may_be_complete
+            }
+            BackupState::Running | BackupState::Verifying | BackupState::Deleting => false,
+        }
+    }
+
+    fn candidate(&self, mut backup: BackupRecord, previous_state: Option<BackupState>) -> Candidate {
+        backup.queue_transfer(BackupState::Verifying);
+        backup.target.clone_from(&self.target);
+        backup.location = format!("{}/{}", self.location, backup.key);
+        backup.scanned_size = self.size_of(&backup);
+        Candidate { backup, previous_state }
+    }
+}
+
+/// A backup whose file must be read.
+struct Candidate {
+    backup: BackupRecord,
+    /// `None` if the file had no record.
+    previous_state: Option<BackupState>,
+}
+
 /// Scans all targets immediately, and then periodically.
 pub(super) async fn run(context: &Context) {
-    let (retry, mut failures) = (backoff::Exponential::new(FIRST_RETRY, SCAN_INTERVAL), 0_u32);
-    loop {
-        let targets = context.store.records::<TargetRecord>(Filter::Project(None)).await;
-        let mut complete = targets.is_ok();
-        for name in targets.iter().flatten().map(|it| it.name.as_str()).chain([SERVER_TARGET]) {
-            complete &= scan_or_warn(context, name).await;
+    workflow::run(Scans { context, failures: 0 }, &context.base.store, Trigger::None).await;
+}
+
+struct Scans<'a> {
+    context: &'a Context,
+    /// Consecutive steps that could not scan every target.
+    failures: u32,
+}
+
+impl Workflow for Scans<'_> {
+    const NAME: &'static str = "scans of backup targets";
+
+    async fn step(&mut self, _: &mut Runner) -> Result<Wake, ApiError> {
+        let targets = self.context.store.records::<TargetRecord>(Filter::Project(None)).await;
+        let mut is_complete = targets.is_ok();
+        for target in targets.unwrap_or_default() {
+            is_complete &= scan_or_warn(self.context, &target.name).await;
         }
-        tokio::time::sleep(if complete { SCAN_INTERVAL } else { retry.delay(failures) }).await;
-        failures = if complete { 0 } else { failures.saturating_add(1) };
+        is_complete &= scan_or_warn(self.context, SERVER_TARGET).await;
+        if is_complete {
+            self.failures = 0;
+            return Ok(Wake::Exactly(SCAN_INTERVAL));
+        }
+        let delay = backoff::Exponential::new(FIRST_RETRY, SCAN_INTERVAL).delay(self.failures);
+        self.failures = self.failures.saturating_add(1);
+        Ok(Wake::Exactly(delay))
     }
 }
 
@@ -59,101 +117,97 @@ pub(super) async fn scan_or_warn(context: &Context, target: &str) -> bool {
 /// Compares a target with the records. Returns the backups queued for verification.
 pub(crate) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRecord>, ApiError> {
     let known: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
-    let (record, location) = (context.store.record(target).await?, target_location(context, target).await?);
+    let record = context.store.record(target).await?;
+    let location = target_location(context, target).await?;
     let listing = tokio::time::timeout(LIST_TIMEOUT, list(context, record))
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()))
         .map_err(|error| ApiError::conflict(format!("cannot scan backup target {target}: {error}")))?;
-    let mut started = Vec::new();
-    for (before, backup) in
-        backups_to_verify(&known, &Listing { target: target.to_owned(), location, ..listing })
-    {
-        let _changes = context.backups.changes.lock().await;
-        // A backup that changed during the listing is left for the next scan.
-        if context.store.record::<BackupRecord>(&backup.id).await?.map(|it| it.state) == before
-            && context.store.trash_entry(&backup.id).await?.is_none()
-        {
-            // Its log may have grown meanwhile.
-            let new = backup.clone();
-            let replace = move |it: &mut BackupRecord| {
-                *it = BackupRecord { log: it.log.take(), ..new.clone() };
-                true
-            };
-            if context.store.change_record(&backup.id, None, replace).await?.is_none() {
-                context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
-            }
-            notify_changed(context, &backup.project);
-            started.push(backup);
-        }
+    let listing = Listing { target: target.to_owned(), location, ..listing };
+    let mut queued = Vec::new();
+    for candidate in backups_to_verify(&known, &listing) {
+        queued.extend(queue_verification(context, candidate).await?);
     }
-    Ok(started)
+    Ok(queued)
+}
+
+async fn queue_verification(
+    context: &Context,
+    candidate: Candidate,
+) -> Result<Option<BackupRecord>, StoreError> {
+    let Candidate { backup, previous_state } = candidate;
+    let _changes = context.backups.changes.lock().await;
+    // A backup that changed during the listing is left for the next scan.
+    let stored: Option<BackupRecord> = context.store.record(&backup.id).await?;
+    if stored.map(|stored| stored.state) != previous_state {
+        return Ok(None);
+    }
+    // The trash hides a record and keeps its file, which then looks unknown.
+    if context.store.trash_entry(&backup.id).await?.is_some() {
+        return Ok(None);
+    }
+    let new = backup.clone();
+    let replace = move |stored: &mut BackupRecord| {
+        // Its log may have grown meanwhile.
+        *stored = BackupRecord { log: stored.log.take(), ..new.clone() };
+        true
+    };
+    if context.store.change_record(&backup.id, None, replace).await?.is_none() {
+        context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
+    }
+    notify_changed(context, &backup.project);
+    Ok(Some(backup))
 }
 
 async fn list(context: &Context, target: Option<TargetRecord>) -> Result<Listing, String> {
     let directory = context.backups.directory.clone();
     let local = server_base::tasks::blocking(move || list_directory(&directory, "")).await;
     let local = local.map_err(describe)?.map_err(describe)?;
-    let (is_bucket, files) = match remote(context, target, "")? {
-        Some(prefix) => {
-            (true, prefix.list_except(folder::ROOT).await.map_err(describe)?.into_iter().collect())
-        }
-        None => (false, local.clone()),
+    let bucket = remote(context, target, "")?;
+    let files = match &bucket {
+        Some(prefix) => prefix.list_except(folder::ROOT).await.map_err(describe)?.into_iter().collect(),
+        None => local.clone(),
     };
-    Ok(Listing { is_bucket, files, local, ..Listing::default() })
+    Ok(Listing { is_bucket: bucket.is_some(), files, local, ..Listing::default() })
 }
 
 /// Lists files down to the depth of a backup key.
 fn list_directory(root: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>> {
     let mut files = BTreeMap::new();
-    for entry in match root.join(prefix).read_dir() {
+    let entries = match root.join(prefix).read_dir() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
         entries => entries?,
-    } {
+    };
+    let may_descend = prefix.matches('/').count() < 2;
+    for entry in entries {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let key = format!("{prefix}{name}");
-        match root.join(&key).metadata() {
-            _ if key == folder::ROOT => {}
-            Ok(found) if found.is_file() => files.extend([(key, found.len())]),
-            Ok(found) if found.is_dir() && is_safe_name(&name) && prefix.matches('/').count() < 2 => {
-                files.extend(list_directory(root, &format!("{key}/"))?);
-            }
-            _ => {}
+        if key == folder::ROOT {
+            continue;
+        }
+        let Ok(metadata) = root.join(&key).metadata() else { continue };
+        if metadata.is_file() {
+            files.insert(key, metadata.len());
+        } else if metadata.is_dir() && may_descend && is_safe_name(&name) {
+            files.extend(list_directory(root, &format!("{key}/"))?);
         }
     }
     Ok(files)
 }
 
-/// Returns the backups that need verification, each with its previous state.
-fn backups_to_verify(known: &[BackupRecord], listing: &Listing) -> Vec<(Option<BackupState>, BackupRecord)> {
-    let size = |it: &BackupRecord| listing.files.get(&it.key).copied();
-    let needs_verification = |it: &&BackupRecord| match it.state {
-        BackupState::Succeeded => {
-            it.target == listing.target && size(it) != it.file.as_ref().map(|it| it.size)
+/// The records that the listing contradicts, and then the files without a record.
+fn backups_to_verify(known: &[BackupRecord], listing: &Listing) -> Vec<Candidate> {
+    let mut candidates = Vec::new();
+    for backup in known.iter().filter(|backup| listing.contradicts(backup)) {
+        candidates.push(listing.candidate(backup.clone(), Some(backup.state)));
+    }
+    let known_ids: BTreeSet<_> = known.iter().map(|backup| backup.id.as_str()).collect();
+    for found in listing.files.keys().filter_map(|key| from_key(key)) {
+        if !known_ids.contains(found.id.as_str()) {
+            candidates.push(listing.candidate(found, None));
         }
-        BackupState::Uploading => it.target == listing.target && !listing.local.contains_key(&it.key),
-        BackupState::Missing => size(it).is_some(),
-        // Only complete backups reach a bucket, but a crash can leave a failed one on the server's disk.
-        BackupState::Failed => {
-            size(it).is_some()
-                && size(it) != it.scanned_size
-                && (listing.is_bucket || it.scanned_size.is_some())
-        }
-        BackupState::Running | BackupState::Verifying | BackupState::Deleting => false,
-    };
-    let ids: BTreeSet<_> = known.iter().map(|it| &it.id).collect();
-    let found = listing.files.keys().filter_map(|key| from_key(key)).filter(|it| !ids.contains(&it.id));
-    let suspect = known.iter().filter(needs_verification).map(|it| (Some(it.state), it.clone()));
-    let verifying = |backup: BackupRecord| BackupRecord {
-        state: BackupState::Verifying,
-        target: listing.target.clone(),
-        location: format!("{}/{}", listing.location, backup.key),
-        scanned_size: size(&backup),
-        error: None,
-        failures: 0,
-        retry_at: 0,
-        ..backup
-    };
-    suspect.chain(found.map(|it| (None, it))).map(|(state, backup)| (state, verifying(backup))).collect()
+    }
+    candidates
 }
 
 /// Builds a backup record from its key. It is not marked as scheduled, so retention never deletes it.
@@ -166,10 +220,11 @@ pub(crate) fn from_key(key: &str) -> Option<BackupRecord> {
         (id, "dump.zst.age" | "base.zst.age") => (id, BackupMode::Dump),
         _ => return None,
     };
-    if !(id.starts_with("bak_")
-        && time.len() == 15
-        && [project, volume, time, id].into_iter().all(is_safe_name))
-    {
+    if !id.starts_with("bak_") || time.len() != 15 {
+        return None;
+    }
+    // Safe names are ASCII, so the time can be sliced.
+    if ![project, volume, time, id].into_iter().all(is_safe_name) {
         return None;
     }
     let time = format!("{}-{}-{}:{}:{}Z", &time[..4], &time[4..6], &time[6..11], &time[11..13], &time[13..]);
@@ -181,7 +236,7 @@ pub(crate) fn from_key(key: &str) -> Option<BackupRecord> {
         key: key.to_owned(),
         created_by: "scan".to_owned(),
         log: key.ends_with(".base.zst.age").then(Default::default),
-        created_at: clock::parse(&time)?.0,
+        created_at: clock::parse(&time)?,
         ..BackupRecord::default()
     })
 }
@@ -189,10 +244,15 @@ pub(crate) fn from_key(key: &str) -> Option<BackupRecord> {
 /// Returns the name of a backup's volume. A backup without a manifest, and thus without a host, has only the sanitized
 /// name from its key.
 pub(super) fn volume_name(snapshot: &ProjectSnapshot, backup: &BackupRecord) -> String {
-    let names = snapshot.volumes.iter().map(|it| &it.spec.name);
-    let matching: BTreeSet<_> =
-        names.filter(|it| backup.host.is_empty() && key_segment(it) == backup.volume).collect();
-    matching.first().copied().filter(|_| matching.len() == 1).unwrap_or(&backup.volume).clone()
+    if !backup.host.is_empty() {
+        return backup.volume.clone();
+    }
+    let names = snapshot.volumes.iter().map(|volume| volume.spec.name.to_string());
+    let matching: BTreeSet<_> = names.filter(|name| key_segment(name) == backup.volume).collect();
+    match matching.first() {
+        Some(only) if matching.len() == 1 => only.clone(),
+        _ => backup.volume.clone(),
+    }
 }
 
 /// Reads a backup's file and records the result. Errors are retried.
@@ -201,67 +261,94 @@ pub(super) async fn verify(
     backup: &BackupRecord,
     target: Option<TargetRecord>,
 ) -> Result<(), String> {
+    let inspection = inspect_file(context, backup, target).await?;
+    let mut backup = backup.clone();
+    backup.failure = None;
+    backup.finished_at.get_or_insert(clock::now());
+    match inspection {
+        None => {
+            backup.state = BackupState::Missing;
+            backup.failure = Some(BackupFailure::FileMissing { target: backup.target.clone() });
+        }
+        Some(Inspection::Unreadable(error)) => {
+            backup.state = BackupState::Failed;
+            backup.failure = Some(BackupFailure::FileUnreadable { error: error.to_string() });
+        }
+        Some(Inspection::Intact { file, .. }) if backup.file.as_ref().is_some_and(|known| *known != file) => {
+            backup.state = BackupState::Failed;
+            backup.failure = Some(BackupFailure::FileReplaced);
+        }
+        Some(Inspection::Intact { file, manifest }) => {
+            backup.state = BackupState::Succeeded;
+            backup.file = Some(file);
+            complete_record(context, &mut backup, manifest).await.map_err(describe)?;
+        }
+    }
+    if let Some(failure) = &backup.failure {
+        tracing::warn!(
+            backup = backup.id,
+            "a backup of {}/{} is unusable: {failure}",
+            backup.project,
+            backup.volume
+        );
+    }
+    let id = backup.id.clone();
+    let finish = move |stored: &mut BackupRecord| {
+        if stored.state != BackupState::Verifying {
+            return false;
+        }
+        // Importing a key changes this time, because a verification that began without the key must be repeated.
+        if stored.retry_at != backup.retry_at {
+            return false;
+        }
+        stored.clone_from(&backup);
+        true
+    };
+    context.store.change_record(&id, None, finish).await.map_err(describe)?;
+    Ok(())
+}
+
+/// `None` if the file does not exist.
+async fn inspect_file(
+    context: &Context,
+    backup: &BackupRecord,
+    target: Option<TargetRecord>,
+) -> Result<Option<Inspection>, String> {
     let opened = match remote(context, target, &backup.key)? {
         Some(object) => object.read(None).await,
         None => transfer::read_local(context, backup).await,
     };
-    let mut backup = backup.clone();
-    let verdict = match opened {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err((BackupState::Missing, format!("its file is not at {}", backup.target)))
-        }
-        opened => {
-            let chunks = opened.map_err(describe)?;
-            let identities = super::identities(context).await.map_err(|error| error.detail().to_owned())?;
-            let read = tokio::task::spawn_blocking(move || transfer::inspect(chunks, &identities));
-            match read.await.map_err(describe)?.map_err(describe)? {
-                Ok((file, manifest)) if backup.file.as_ref().is_none_or(|known| *known == file) => {
-                    backup.file = Some(file);
-                    Ok(manifest)
-                }
-                Ok(_) => Err((BackupState::Failed, "its file was replaced: checksum mismatch".to_owned())),
-                Err(error) => Err((
-                    BackupState::Failed,
-                    format!(
-                        "its file is corrupt or has another server's key: {error}; see muster volumes import-key"
-                    ),
-                )),
-            }
-        }
+    let chunks = match opened {
+        Ok(chunks) => chunks,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(describe(error)),
     };
-    backup.state = BackupState::Succeeded;
-    backup.error = None;
-    backup.finished_at.get_or_insert(clock::now().0);
-    match verdict {
-        Ok(Some(manifest)) if backup.host.is_empty() => {
-            backup.engine = manifest.engine;
-            let BackupRecord { volume, host, mode, service, restore_command, xattrs, created_by, .. } =
-                manifest;
-            backup =
-                BackupRecord { volume, host, mode, service, restore_command, xattrs, created_by, ..backup };
-        }
-        Ok(_) => {
-            if let Some(snapshot) = context.store.project(&backup.project).await.map_err(describe)? {
-                backup.volume = volume_name(&snapshot, &backup);
-            }
-        }
-        Err((state, error)) => {
-            tracing::warn!(
-                backup = backup.id,
-                "a backup of {}/{} is unusable: {error}",
-                backup.project,
-                backup.volume
-            );
-            backup.state = state;
-            backup.error = Some(error);
-        }
+    let identities = super::identities(context).await.map_err(|error| error.detail().to_owned())?;
+    let reading = tokio::task::spawn_blocking(move || transfer::inspect(chunks, &identities));
+    reading.await.map_err(describe)?.map(Some).map_err(describe)
+}
+
+/// Fills in what a record from [`from_key`] lacks. Only such a record has no host.
+async fn complete_record(
+    context: &Context,
+    backup: &mut BackupRecord,
+    manifest: Option<Box<BackupRecord>>,
+) -> Result<(), StoreError> {
+    if backup.host.is_empty()
+        && let Some(manifest) = manifest
+    {
+        backup.volume = manifest.volume;
+        backup.host = manifest.host;
+        backup.mode = manifest.mode;
+        backup.engine = manifest.engine;
+        backup.service = manifest.service;
+        backup.restore_command = manifest.restore_command;
+        backup.xattrs = manifest.xattrs;
+        backup.created_by = manifest.created_by;
+    } else if let Some(snapshot) = context.store.project(&backup.project).await? {
+        backup.volume = volume_name(&snapshot, backup);
     }
-    let id = backup.id.clone();
-    let finish = move |it: &mut BackupRecord| {
-        it.retry_at == backup.retry_at
-            && std::mem::replace(it, backup.clone()).state == BackupState::Verifying
-    };
-    context.store.change_record(&id, None, finish).await.map(drop).map_err(describe)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -300,7 +387,9 @@ mod tests {
             let to_verify = backups_to_verify(&Vec::from_iter(state.map(record)), &listing);
             assert_eq!(to_verify.len(), usize::from(verified), "{state:?} at {target} with size {size:?}");
             assert!(
-                to_verify.iter().all(|(before, it)| *before == state && it.target == "s3" && !it.scheduled)
+                to_verify
+                    .iter()
+                    .all(|it| it.previous_state == state && it.backup.target == "s3" && !it.backup.scheduled)
             );
         }
     }

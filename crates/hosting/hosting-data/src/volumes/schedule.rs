@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use hosting::context::scope::require_no_host_access;
 use hosting_api::volumes::{
-    BackupRetention, BackupSchedule, NewBackup, RestoreTestSchedule, SetBackupSchedule,
+    BackupOptions, BackupRetention, BackupSchedule, NewBackup, RestoreTestSchedule, SetBackupSchedule,
 };
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::{InvalidSchedule, Schedule};
@@ -16,14 +17,18 @@ use scheduler::storage::{MountPoints, declared, mount_points};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
+use store::AuditEntry;
 use store::accounts::owners::Kind;
-use store::{AuditEntry, RESTORED_AT};
 
-use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
+use super::backup::Trigger;
+use super::backup::request::{find_volume_for_mode, require_commands, resolve};
+use super::records::{
+    BackupFailure, BackupRecord, BackupState, BackupWarning, RestoreRecord, ScheduleRecord,
+};
+use super::refusal::BackupRefusal;
 use super::tested::TestRecord;
 use super::{backup, continuous, invalid, notify_changed, retention};
 use crate::Context;
-use hosting::context::scope::require_no_host_access;
 
 const DEFAULT_RETENTION: BackupRetention = BackupRetention { last: 7, daily: 0, weekly: 0, monthly: 0 };
 /// How long after its declaration a schedule takes its first backup. A new database initialises meanwhile.
@@ -38,38 +43,26 @@ pub(super) async fn set(
     entry: AuditEntry,
 ) -> Result<BackupSchedule, ApiError> {
     if request.cron == CONTINUOUS {
-        return Err(invalid(
-            "cron",
-            "for a continuous backup, add `x-muster: {backup: continuous}` to the service, and deploy",
-        ));
+        return Err(BackupRefusal::ContinuousByCommand.into());
     }
     request.cron = expand_schedule(&request.cron, BACKUP_HOUR);
     let restore_test = request.restore_test.map(checked_test).transpose()?;
     let schedule = Schedule::parse(&request.cron, request.time_zone.as_deref()).map_err(|error| {
-        invalid(
-            if matches!(error, InvalidSchedule::Expression(_)) { "cron" } else { "time_zone" },
-            error.to_string(),
-        )
+        let field = if matches!(error, InvalidSchedule::Expression(_)) { "cron" } else { "time_zone" };
+        invalid(field, error.to_string())
     })?;
-    schedule.next(entry.at).ok_or_else(|| invalid("cron", "the cron expression never matches"))?;
+    if schedule.next(entry.at).is_none() {
+        return Err(BackupRefusal::NeverDue.into());
+    }
     let retention = request.retention.unwrap_or(DEFAULT_RETENTION);
     if retention == BackupRetention::default() {
-        return Err(invalid("retention", "the retention must keep at least one backup"));
+        return Err(BackupRefusal::KeepsNothing.into());
     }
-    let options = backup::resolve(request.options, Default::default())?;
+    let options = resolve(request.options, BackupOptions::default())?;
     let _changes = context.backups.changes.lock().await;
     backup::target_location(context, options.target.as_deref().unwrap_or_default()).await?;
     let snapshot = with_directories(&super::project(context, &request.project).await?);
-    let volume = backup::find_volume(&snapshot, &request.volume, options.mode)?.spec.name.clone();
-    if scheduler::restore::base_name(&volume) != volume
-        || backup::find_volume(&snapshot, &volume, options.mode).is_err()
-    {
-        return Err(invalid(
-            "volume",
-            "a replaced volume, or one that is on several hosts, can be backed up only on demand",
-        ));
-    }
-    backup::require_commands(&snapshot, &volume, &options)?;
+    let volume = schedulable_volume(&snapshot, &request.volume, &options)?;
     let time_zone = request.time_zone.unwrap_or_else(|| "UTC".to_owned());
     let record = ScheduleRecord {
         project: snapshot.project.name.clone(),
@@ -79,8 +72,8 @@ pub(super) async fn set(
         time_zone,
         retention,
         options,
-        checked_at: entry.at.0,
-        set_at: entry.at.0,
+        checked_at: entry.at,
+        set_at: entry.at,
         lost_at: context.history.lost_at(),
         declared_by: None,
         starts_early: false,
@@ -88,23 +81,37 @@ pub(super) async fn set(
         restore_test,
     };
     let mut view = record.view(&snapshot);
-    view.warnings.extend(declared(&snapshot).get(&record.volume).map(|it| {
-        format!(
-            "this replaces x-muster.backup of {}, with its restore test, until muster volumes unschedule {}",
-            it.service,
-            record.id()
-        )
-    }));
+    if let Some(declaration) = declared(&snapshot).get(&record.volume) {
+        let service = declaration.service.to_owned();
+        view.warnings.push(BackupWarning::ReplacesDeclaration { service, schedule: record.id() }.to_string());
+    }
     let entry = entry.with(None, Some(serde_json::json!(view)));
     context.store.put_record(record.clone(), Vec::new(), Some(entry), clock::now()).await?;
     notify_changed(context, &record.project);
     Ok(view)
 }
 
+/// Returns the volume's name. A schedule stores only that, so the name alone must find the volume.
+fn schedulable_volume(
+    snapshot: &ProjectSnapshot,
+    name_or_id: &str,
+    options: &BackupOptions,
+) -> Result<String, BackupRefusal> {
+    let volume = find_volume_for_mode(snapshot, name_or_id, options.mode)?;
+    let name = volume.spec.name.as_live().ok_or(BackupRefusal::OnlyOnDemand)?;
+    if find_volume_for_mode(snapshot, name, options.mode).is_err() {
+        return Err(BackupRefusal::OnlyOnDemand);
+    }
+    require_commands(snapshot, volume, options)?;
+    Ok(name.to_owned())
+}
+
 fn checked_test(test: RestoreTestSchedule) -> Result<RestoreTestSchedule, ApiError> {
     let cron = expand_schedule(&test.cron, TEST_HOUR);
     Schedule::parse(&cron, None).map_err(|error| invalid("restore_test.cron", error.to_string()))?;
-    test.check.iter().try_for_each(|it| backup::check_command("restore_test.check", it))?;
+    if let Some(check) = &test.check {
+        backup::check_command("restore_test.check", check)?;
+    }
     Ok(RestoreTestSchedule { cron, ..test })
 }
 
@@ -114,9 +121,10 @@ async fn must_wait(
     snapshot: &ProjectSnapshot,
     record: &ScheduleRecord,
 ) -> Result<bool, ApiError> {
-    if backup::is_lost(snapshot, &record.volume)
-        || context.store.active_move(&record.project).await?.is_some()
-    {
+    if backup::is_lost(snapshot, &record.volume) {
+        return Ok(true);
+    }
+    if context.store.active_move(&record.project).await?.is_some() {
         return Ok(true);
     }
     if let Some(volume) = scheduler::storage::primary_copy(snapshot, &record.volume)
@@ -129,129 +137,168 @@ async fn must_wait(
     }
     let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    let is_running = |it: &BackupRecord| {
-        (&it.project, &it.volume, it.state) == (&record.project, &record.volume, BackupState::Running)
-    };
-    Ok(snapshot.deployment.is_some()
-        || backups.iter().any(is_running)
-        || restores.iter().any(|it| it.project == record.project))
+    let is_backing_up = backups.iter().any(|backup| backup.is_running_for(&record.project, &record.volume));
+    let is_restoring = restores.iter().any(|restore| restore.project == record.project);
+    Ok(snapshot.deployment.is_some() || is_backing_up || is_restoring)
 }
 
 /// Whether a lasting backup has begun since the schedule was set.
 async fn has_backup(context: &Context, record: &ScheduleRecord) -> Result<bool, ApiError> {
     let backups: Vec<BackupRecord> =
         context.store.records(Filter::Project(Some(record.project.clone()))).await?;
-    Ok(backups.iter().any(|it| {
-        it.volume == record.volume
-            && it.started_at().0 >= record.set_at
-            && it.is_restorable()
-            && !it.temporary
-            && Some(&it.target) == record.options.target.as_ref()
-    }))
+    let target = record.options.target.as_ref();
+    Ok(backups
+        .iter()
+        .filter(|backup| backup.volume == record.volume && Some(&backup.target) == target)
+        .filter(|backup| backup.is_restorable() && !backup.temporary)
+        .any(|backup| backup.started_at() >= record.set_at))
 }
 
 /// Starts the backups that are due. One that cannot start is recorded and reported as failed.
 pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
     for record in context.store.records::<ScheduleRecord>(Filter::Project(None)).await? {
-        let now = clock::now();
-        let Some(schedule) = record.schedule() else { continue };
-        let check = move |it: &mut ScheduleRecord| {
-            it.checked_at = now.0;
-
-            it.starts_early = false;
-            true
-        };
-        let occurrence = schedule.next(RunningTime(record.checked_at)).filter(|at| *at <= now);
-        let first = Some(RunningTime(record.set_at).after(FIRST_DELAY))
-            .filter(|at| record.starts_early && *at <= now);
-        let base = continuous::needs_base(context, &record).await?.then_some(now);
-        let Some(due_at) = occurrence.or(first).or(base) else { continue };
-        let object = format!("volume/{}", record.id());
-        let Some(snapshot) = context.store.project(&record.project).await? else {
-            let entry = AuditEntry::system(now, "backup-schedule.delete", object);
-            context.store.delete_record::<ScheduleRecord>(&record.id(), Some(entry)).await?;
-            continue;
-        };
-        let snapshot = with_directories(&snapshot);
-        let mut copies = snapshot.volumes.iter().filter(|it| it.spec.name == record.volume);
-        if copies.any(|it| context.services.live.presence(&it.host_id) == Presence::Awaited) {
-            continue;
-        }
-        if now.since(due_at) < MAX_WAIT && must_wait(context, &snapshot, &record).await? {
-            continue;
-        }
-        if occurrence.or(base).is_none() && has_backup(context, &record).await? {
-            context.store.change_record(&record.id(), None, check).await?;
-            continue;
-        }
-        let is_declared = record.declared_by.is_some();
-        let covered = if is_declared { MountPoints::new() } else { mount_points(&snapshot, &record.volume) };
-        let (id, entry) = (record.id(), AuditEntry::system(now, "backup.start", object));
-        let request = NewBackup { project: record.project, volume: record.volume, options: record.options };
-        let started = async {
-            if !is_declared && request.options.dump_command.is_some() {
-                check_owner(context, &id, &request.project).await?;
-            }
-            backup::start(context, request.clone(), entry.clone(), true).await
-        };
-        if let Err(error) = started.await {
-            let (state, error, finished_at) =
-                (BackupState::Failed, Some(error.detail().to_owned()), Some(now.0));
-            let failed = BackupRecord {
-                state,
-                error,
-                finished_at,
-                ..backup::record(context, &request, &entry, true)?
-            };
-            context.store.put_record(failed.clone(), Vec::new(), None, now).await?;
-            backup::report_failure(context, &failed).await?;
-            notify_changed(context, &failed.project);
-        }
-        let finish = move |it: &mut ScheduleRecord| {
-            it.covered.extend(covered.iter().cloned());
-            check(it)
-        };
-        context.store.change_record(&id, None, finish).await?;
+        start_if_due(context, &record).await?;
     }
     Ok(())
 }
 
+/// A backup that a schedule asks for.
+struct Due {
+    since: RunningTime,
+    /// Whether it is only the early first backup, which any other backup can stand in for.
+    is_only_first: bool,
+}
+
+async fn due(context: &Context, record: &ScheduleRecord, now: RunningTime) -> Result<Option<Due>, ApiError> {
+    let Some(schedule) = record.schedule() else { return Ok(None) };
+    let needs_base = continuous::needs_base(context, record).await?;
+    if let Some(occurrence) = schedule.next(record.checked_at)
+        && occurrence <= now
+    {
+        return Ok(Some(Due { since: occurrence, is_only_first: false }));
+    }
+    let first_at = record.set_at.after(FIRST_DELAY);
+    if record.starts_early && first_at <= now {
+        return Ok(Some(Due { since: first_at, is_only_first: !needs_base }));
+    }
+    Ok(needs_base.then_some(Due { since: now, is_only_first: false }))
+}
+
+async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), ApiError> {
+    let now = clock::now();
+    let Some(due) = due(context, record, now).await? else { return Ok(()) };
+    let object = format!("volume/{}", record.id());
+    let Some(snapshot) = context.store.project(&record.project).await? else {
+        let entry = AuditEntry::system(now, "backup-schedule.delete", object);
+        context.store.delete_record::<ScheduleRecord>(&record.id(), Some(entry)).await?;
+        return Ok(());
+    };
+    let snapshot = with_directories(&snapshot);
+    // A host that is still expected to reconnect is no reason to report a failed backup.
+    let mut copies = snapshot.volumes.iter().filter(|volume| volume.spec.name.is_live_named(&record.volume));
+    if copies.any(|volume| context.services.live.presence(&volume.host_id) == Presence::Awaited) {
+        return Ok(());
+    }
+    if now.since(due.since) < MAX_WAIT && must_wait(context, &snapshot, record).await? {
+        return Ok(());
+    }
+    if due.is_only_first && has_backup(context, record).await? {
+        return mark_handled(context, record, MountPoints::new(), now).await;
+    }
+    let entry = AuditEntry::system(now, "backup.start", object);
+    let request = NewBackup {
+        project: record.project.clone(),
+        volume: record.volume.clone(),
+        options: record.options.clone(),
+    };
+    let started = match check_owner(context, record).await {
+        Ok(()) => backup::start(context, request.clone(), entry.clone(), Trigger::Schedule).await,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = started {
+        record_failed_start(context, &request, &entry, error).await?;
+    }
+    let is_declared = record.declared_by.is_some();
+    let covered = if is_declared { MountPoints::new() } else { mount_points(&snapshot, &record.volume) };
+    mark_handled(context, record, covered, now).await
+}
+
+async fn record_failed_start(
+    context: &Context,
+    request: &NewBackup,
+    entry: &AuditEntry,
+    error: ApiError,
+) -> Result<(), ApiError> {
+    let failed = BackupRecord {
+        state: BackupState::Failed,
+        failure: Some(BackupFailure::NotStarted(Box::new(error))),
+        finished_at: Some(entry.at),
+        ..backup::record(context, request, entry, Trigger::Schedule)?
+    };
+    context.store.put_record(failed.clone(), Vec::new(), None, entry.at).await?;
+    backup::report_failure(context, &failed).await?;
+    notify_changed(context, &failed.project);
+    Ok(())
+}
+
+async fn mark_handled(
+    context: &Context,
+    record: &ScheduleRecord,
+    covered: MountPoints,
+    now: RunningTime,
+) -> Result<(), ApiError> {
+    let mark = move |stored: &mut ScheduleRecord| {
+        stored.covered.extend(covered.iter().cloned());
+        stored.checked_at = now;
+        stored.starts_early = false;
+        true
+    };
+    context.store.change_record(&record.id(), None, mark).await?;
+    Ok(())
+}
+
 /// A schedule's command runs only where its owner may run commands.
-async fn check_owner(context: &Context, id: &str, project: &str) -> Result<(), ApiError> {
-    let owner = context.store.owner(Kind::BACKUP_SCHEDULE, id.to_owned()).await?;
+async fn check_owner(context: &Context, record: &ScheduleRecord) -> Result<(), ApiError> {
+    let has_own_command = record.declared_by.is_none() && record.options.dump_command.is_some();
+    if !has_own_command {
+        return Ok(());
+    }
+    let owner = context.store.owner(Kind::BACKUP_SCHEDULE, record.id()).await?;
     let Some(owner) = owner else { return Ok(()) };
-    let caller =
-        Caller::unattended(owner.name, owner.scope, Vec::new()).map_err(|it| ApiError::internal(&it))?;
-    require_no_host_access(&context.store, &caller, project).await
+    let caller = Caller::unattended(owner.name, owner.scope, Vec::new())
+        .map_err(|error| ApiError::internal(&error))?;
+    require_no_host_access(&context.store, &caller, &record.project).await
 }
 
 /// Deletes the expired backups of the volume that `newest` belongs to.
 pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) -> Result<(), ApiError> {
     let schedule =
         context.store.record::<ScheduleRecord>(&format!("{}/{}", newest.project, newest.volume)).await?;
-    let Some(schedule) = schedule.filter(|_| context.history.frozen_since().is_none()) else { return Ok(()) };
-    let mut backups: Vec<BackupRecord> =
-        context.store.records(Filter::Project(Some(schedule.project))).await?;
-    // A restored schedule may keep less than the lost one did, so it spares earlier backups until it is set again.
-    let lost_at = context.history.lost_at();
-    backups
-        .retain(|it| it.volume == schedule.volume && (schedule.lost_at == lost_at || it.lost_at == lost_at));
-    // Earlier releases recorded only the time of a restore.
-    let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
-    let since = restored_at.filter(|at| lost_at.is_none() && *at > schedule.set_at).unwrap_or(i64::MIN);
-    // A backup that is dated in the future would displace every new one.
-    let period = since..=clock::wall().after(Duration::from_mins(10)).0;
-    let backups: Vec<_> = backups.iter().filter(|it| period.contains(&it.created_at)).collect();
+    let Some(schedule) = schedule else { return Ok(()) };
+    // A database that has lost history may have an outdated retention.
+    if context.history.frozen_since().is_some() {
+        return Ok(());
+    }
+    let backups: Vec<BackupRecord> =
+        context.store.records(Filter::Project(Some(schedule.project.clone()))).await?;
+    let scope = retention::Scope {
+        schedule: &schedule,
+        lost_at: context.history.lost_at(),
+        legacy_restore: super::legacy_restore(context).await?,
+        now: clock::wall(),
+    };
+    let backups: Vec<_> = backups.iter().filter(|backup| scope.contains(backup)).collect();
     let tests: Vec<TestRecord> = context.store.records(Filter::Active).await?;
     let mut expired = retention::expired(&backups, schedule.retention);
-    expired.retain(|backup| tests.iter().all(|it| it.backup != backup.id));
+    expired.retain(|backup| tests.iter().all(|test| test.backup != backup.id));
     for expired in expired {
         let entry = AuditEntry::system(clock::now(), "backup.expire", format!("backup/{}", expired.id));
         // The trash guards against a retention that was lowered by mistake. Were it to keep every rotated backup, a
         // frequent schedule would fill the target.
-        let deleted = match expired.started_at().0 <= schedule.set_at {
-            true => backup::delete(context, expired, entry).await,
-            false => backup::purge(context, expired, entry).await,
+        let deleted = if expired.started_at() <= schedule.set_at {
+            backup::expire(context, expired, entry).await
+        } else {
+            backup::purge(context, expired, entry).await
         };
         if let Err(error) = deleted {
             tracing::info!(

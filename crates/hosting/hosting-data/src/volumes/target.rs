@@ -83,8 +83,9 @@ impl TargetRecord {
 
     /// Its settings, with the secret key.
     pub(crate) fn settings(&self, context: &Context) -> Result<SetBackupTarget, String> {
-        let ciphertext = hex::decode(&self.secret.1).unwrap_or_default();
-        let sealed = SealedSecret { key_id: self.secret.0.clone(), ciphertext };
+        let (key_id, ciphertext) = &self.secret;
+        let ciphertext = hex::decode(ciphertext).unwrap_or_default();
+        let sealed = SealedSecret { key_id: key_id.clone(), ciphertext };
         let secret = context.sealer.open(&secret_label(&self.name), &sealed).map_err(describe)?;
         let Self { location, endpoint, region, access_key_id, ca_pem, .. } = self.clone();
         let secret_access_key = String::from_utf8_lossy(&secret).into_owned();
@@ -113,8 +114,9 @@ impl TargetRecord {
             object.put(name.clone().into()).await.map_err(describe)?;
             let read = object.read(None).await.map_err(describe)?.try_next().await.map_err(describe)?;
             let head = builder.build().map_err(describe)?.head(&path.into()).await;
-            self.keeps_versions =
-                head.ok().and_then(|it| it.version).is_some_and(|it| !it.is_empty() && it != "null");
+            let version = head.ok().and_then(|metadata| metadata.version).unwrap_or_default();
+            // S3 names the version "null" in a bucket without versioning.
+            self.keeps_versions = !version.is_empty() && version != "null";
             object.delete().await.map_err(describe)?;
             read.map(drop).ok_or_else(|| "the test object came back empty".to_owned())
         };
@@ -128,22 +130,17 @@ pub(crate) fn checked(mut request: SetBackupTarget) -> Result<SetBackupTarget, A
     request.secret_access_key = model::text::trim(&request.secret_access_key).to_owned();
     request.ca_pem = request.ca_pem.as_deref().map(model::text::pem);
     let location = request.location.trim_end_matches('/').to_owned();
-    if !location.strip_prefix("s3://").is_some_and(|it| it.len() <= 512 && it.split('/').all(is_safe_name)) {
+    if !is_valid_location(&location) {
         let detail =
             "invalid location; use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, - _ and .";
         return Err(invalid("location", detail));
     }
     let bucket = location.split('/').nth(2).unwrap_or_default();
-    let is_endpoint = |text: &String| {
-        let text = text.replacen(VIRTUAL_HOST, &format!("://{bucket}."), 1);
-        let uri = text.parse::<Uri>().ok().filter(|it| matches!(it.scheme_str(), Some("http" | "https")));
-        uri.is_some() && !text.contains(['@', '?', '#', '{']) && url::Url::parse(&text).is_ok()
-    };
-    if !request.endpoint.iter().all(is_endpoint) {
+    if request.endpoint.as_deref().is_some_and(|endpoint| !is_valid_endpoint(endpoint, bucket)) {
         return Err(invalid("endpoint", "invalid endpoint; use a URL such as https://s3.example.com"));
     }
     let region = request.region.unwrap_or_else(|| "us-east-1".to_owned());
-    if !region.split('-').all(|it| is_safe_name(it) && !it.contains('.')) {
+    if !region.split('-').all(|part| is_safe_name(part) && !part.contains('.')) {
         return Err(invalid("region", "invalid region; use one such as eu-central-1"));
     }
     for (field, key) in
@@ -156,11 +153,28 @@ pub(crate) fn checked(mut request: SetBackupTarget) -> Result<SetBackupTarget, A
             ));
         }
     }
-    let is_pem = |it: &String| Certificate::from_pem_bundle(it.as_bytes()).is_ok_and(|it| !it.is_empty());
-    if !request.ca_pem.iter().all(is_pem) {
+    if request.ca_pem.as_deref().is_some_and(|pem| !has_certificate(pem)) {
         return Err(invalid("ca_pem", "the endpoint's CA is not a PEM certificate"));
     }
     Ok(SetBackupTarget { location, region: Some(region), ..request })
+}
+
+fn is_valid_location(location: &str) -> bool {
+    let Some(path) = location.strip_prefix("s3://") else { return false };
+    path.len() <= 512 && path.split('/').all(is_safe_name)
+}
+
+fn is_valid_endpoint(endpoint: &str, bucket: &str) -> bool {
+    let text = endpoint.replacen(VIRTUAL_HOST, &format!("://{bucket}."), 1);
+    if text.contains(['@', '?', '#', '{']) {
+        return false;
+    }
+    let Ok(uri) = text.parse::<Uri>() else { return false };
+    matches!(uri.scheme_str(), Some("http" | "https")) && url::Url::parse(&text).is_ok()
+}
+
+fn has_certificate(pem: &str) -> bool {
+    Certificate::from_pem_bundle(pem.as_bytes()).is_ok_and(|certificates| !certificates.is_empty())
 }
 
 /// A client for one object of a [`checked`] target.
@@ -198,7 +212,7 @@ fn client(target: &SetBackupTarget, key: &str) -> Result<(AmazonS3Builder, Strin
 }
 
 pub(crate) async fn offsite_name(context: &Context) -> Result<Option<String>, StoreError> {
-    Ok(context.store.setting(OFFSITE).await?.filter(|it| !it.is_empty()))
+    Ok(context.store.setting(OFFSITE).await?.filter(|name| !name.is_empty()))
 }
 
 pub(crate) async fn offsite(context: &Context) -> Result<Option<TargetRecord>, StoreError> {

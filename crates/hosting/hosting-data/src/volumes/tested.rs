@@ -52,7 +52,7 @@ impl TestRecord {
             volume: self.volume.clone(),
             backup: self.backup.clone(),
             state: self.state.into(),
-            error: self.error.clone().map(|it| if is_operator { it } else { hidden() }),
+            error: self.error.clone().map(|error| if is_operator { error } else { hidden() }),
             output: self.output.clone().filter(|_| is_operator),
             created_by: self.created_by.clone(),
             created_at: clock::rfc3339(self.created_at),

@@ -48,20 +48,16 @@ pub(crate) fn backup_endpoint() -> Router<Context> {
 }
 
 pub(crate) async fn authenticate_host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
-    let token = headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "));
+    let token =
+        headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     let hash = TokenHash::of(token.ok_or_else(ApiError::invalid_host_token)?);
-    Ok(context
-        .store
-        .host_of_token(hash, clock::now())
-        .await?
-        .ok_or_else(ApiError::invalid_host_token)?
-        .host
-        .id)
+    let found = context.store.host_of_token(hash, clock::now()).await?;
+    Ok(found.ok_or_else(ApiError::invalid_host_token)?.host.id)
 }
 
 /// Returns the offset in a request's headers, or 0 if there is none.
 pub(crate) fn offset(headers: &HeaderMap) -> Result<u64, ApiError> {
-    let offset = headers.get(OFFSET_HEADER).map_or(Some(0), |it| it.to_str().ok()?.parse().ok());
+    let offset = headers.get(OFFSET_HEADER).map_or(Some(0), |value| value.to_str().ok()?.parse().ok());
     offset.ok_or_else(|| ApiError::malformed(format!("{OFFSET_HEADER} must be a number of bytes")))
 }
 
@@ -71,8 +67,8 @@ pub(super) async fn running_backup(
     id: &str,
     host: &HostId,
 ) -> Result<BackupRecord, ApiError> {
-    let is_running_here = |it: &BackupRecord| {
-        it.state == BackupState::Running && it.task.as_ref().is_some_and(|it| it.1 == *host)
+    let is_running_here = |backup: &BackupRecord| {
+        backup.state == BackupState::Running && backup.task.as_ref().is_some_and(|task| task.host == *host)
     };
     let backup = context.store.record(id).await?.filter(is_running_here);
     backup.ok_or_else(|| ApiError::not_found("no such backup is running on this host"))
@@ -87,8 +83,10 @@ async fn receive(
 ) -> Result<StatusCode, ApiError> {
     let host = authenticate_host(&context, &headers).await?;
     let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
-        let chunk =
-            tokio::time::timeout(STALL_TIMEOUT, body.next()).await.ok().and_then(|it| it.transpose().ok());
+        let chunk = tokio::time::timeout(STALL_TIMEOUT, body.next())
+            .await
+            .ok()
+            .and_then(|next| next.transpose().ok());
         io::Result::Ok(chunk.ok_or(io::ErrorKind::ConnectionAborted)?.map(|chunk| (chunk, body)))
     });
     store(&context, &id, &host, chunks.boxed()).await.map(|()| StatusCode::NO_CONTENT)
@@ -121,8 +119,8 @@ pub(super) async fn store(
         path.ancestors().skip(1).take(3).try_for_each(|directory| File::open(directory)?.sync_all())
     });
     moved.await.map_err(|error| ApiError::internal(&error))?.map_err(disk_error)?;
-    let record_file = move |it: &mut BackupRecord| {
-        it.file = Some(file.clone());
+    let record_file = move |stored: &mut BackupRecord| {
+        stored.file = Some(file.clone());
         true
     };
     context.store.change_record(id, None, record_file).await?;
@@ -130,15 +128,18 @@ pub(super) async fn store(
 }
 
 /// Hashes what is written through it.
-struct Hashing<W>(W, Sha256);
+struct Hashing<W> {
+    inner: W,
+    digest: Sha256,
+}
 
 impl<W: Write> Write for Hashing<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes).inspect(|count| self.1.update(&bytes[..*count]))
+        self.inner.write(bytes).inspect(|count| self.digest.update(&bytes[..*count]))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        self.inner.flush()
     }
 }
 
@@ -151,13 +152,14 @@ pub(crate) fn encrypt(
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let encryptor =
         age::Encryptor::with_recipients(std::iter::once(recipient as _)).map_err(io::Error::other)?;
-    let mut output = encryptor.wrap_output(Hashing(NamedTempFile::new_in(directory)?, Sha256::new()))?;
+    let mut output =
+        encryptor.wrap_output(Hashing { inner: NamedTempFile::new_in(directory)?, digest: Sha256::new() })?;
     output.write_all(manifest)?;
     let mut content = Sha256::new();
     let input =
         SyncIoBridge::new(InspectReader::new(StreamReader::new(chunks), |bytes| content.update(bytes)));
     io::copy(&mut io::BufReader::with_capacity(CHUNK_SIZE, input), &mut output)?;
-    let Hashing(file, digest) = output.finish()?;
+    let Hashing { inner: file, digest } = output.finish()?;
     file.as_file().sync_all()?;
     let metadata = BackupFile {
         content_digest: format!("sha256:{}", hex::encode(content.finalize())),
@@ -172,15 +174,24 @@ pub(crate) fn decrypt<R: Read>(
     identities: &[Identity],
 ) -> io::Result<age::stream::StreamReader<R>> {
     let decryptor = age::Decryptor::new(input).map_err(io::Error::other)?;
-    decryptor.decrypt(identities.iter().map(|it| it as _)).map_err(io::Error::other)
+    decryptor.decrypt(identities.iter().map(|identity| identity as _)).map_err(io::Error::other)
 }
 
-/// Decrypts a whole file, which authenticates it. The outer error is a failed download, the inner one a bad file.
-pub(super) fn inspect(
-    chunks: Chunks,
-    identities: &[Identity],
-) -> io::Result<io::Result<(BackupFile, Option<BackupRecord>)>> {
-    let (mut digest, mut size, mut interrupted) = (Sha256::new(), 0, None);
+/// What reading a whole file has shown.
+pub(super) enum Inspection {
+    Intact {
+        file: BackupFile,
+        manifest: Option<Box<BackupRecord>>,
+    },
+    /// It is corrupt, or no identity decrypts it.
+    Unreadable(io::Error),
+}
+
+/// Decrypts a whole file, which authenticates it. An error is a failed download, and says nothing about the file.
+pub(super) fn inspect(chunks: Chunks, identities: &[Identity]) -> io::Result<Inspection> {
+    let mut digest = Sha256::new();
+    let mut size = 0;
+    let mut interrupted = None;
     let chunks = chunks.inspect(|chunk| match chunk {
         Ok(bytes) => {
             digest.update(bytes);
@@ -188,13 +199,19 @@ pub(super) fn inspect(
         }
         Err(error) => interrupted = Some(io::Error::other(error.to_string())),
     });
-    let mut content = Hashing(io::sink(), Sha256::new());
+    let mut content = Hashing { inner: io::sink(), digest: Sha256::new() };
     let read = decrypt(SyncIoBridge::new(StreamReader::new(chunks)), identities)
         .and_then(manifest::split)
         .and_then(|(manifest, mut stream)| io::copy(&mut stream, &mut content).map(|_| manifest));
-    let content_digest = format!("sha256:{}", hex::encode(content.1.finalize()));
+    let content_digest = format!("sha256:{}", hex::encode(content.digest.finalize()));
     let file = BackupFile { content_digest, sha256: hex::encode(digest.finalize()), size };
-    interrupted.map_or(Ok(read.map(|manifest| (file, manifest))), Err)
+    if let Some(error) = interrupted {
+        return Err(error);
+    }
+    Ok(match read {
+        Ok(manifest) => Inspection::Intact { file, manifest: manifest.map(Box::new) },
+        Err(error) => Inspection::Unreadable(error),
+    })
 }
 
 /// Decrypts and decompresses at most `limit` bytes of a file on the server's disk.
@@ -213,20 +230,23 @@ pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> io::
 
 /// Reads a file to its end, and compares it with what the server wrote.
 pub(crate) async fn verify(mut chunks: Chunks, expected: &BackupFile) -> Result<(), String> {
-    let (mut digest, mut size) = (Sha256::new(), 0);
+    let mut digest = Sha256::new();
+    let mut size = 0;
     while size <= expected.size
         && let Some(chunk) = chunks.try_next().await.map_err(describe)?
     {
         digest.update(&chunk);
         size += chunk.len() as u64;
     }
-    let matches = hex::encode(digest.finalize()) == expected.sha256;
-    matches.then_some(()).ok_or_else(|| format!("checksum mismatch after {size} of {} bytes", expected.size))
+    if hex::encode(digest.finalize()) != expected.sha256 {
+        return Err(format!("checksum mismatch after {size} of {} bytes", expected.size));
+    }
+    Ok(())
 }
 
-trait BackupSource: Read + Seek + Send {}
+trait SeekableFile: Read + Seek + Send {}
 
-impl<T: Read + Seek + Send> BackupSource for T {}
+impl<T: Read + Seek + Send> SeekableFile for T {}
 
 /// Sends a backup to the host that is restoring it.
 async fn send(
@@ -234,36 +254,51 @@ async fn send(
     PathParam(id): PathParam,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (host, offset) = (authenticate_host(&context, &headers).await?, offset(&headers)?);
-    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    let mut items = restores.iter().filter(|it| it.host_id == host).flat_map(|it| &it.items);
-    let replay = items.find(|it| it.volume_id.as_str() == id).and_then(|it| it.replay.clone());
+    let host = authenticate_host(&context, &headers).await?;
+    let offset = offset(&headers)?;
+    // A host gets only the data that one of its own restores needs.
+    let mut restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    restores.retain(|restore| restore.host_id == host);
+    // A log is fetched by the ID of the volume that it is replayed into.
+    let mut items = restores.iter().flat_map(|restore| &restore.items);
+    let replay = items.find(|item| item.volume_id.as_str() == id).and_then(|item| item.replay.clone());
     if let Some(replay) = replay {
         let log = super::continuous::replay::read_log(&context, &replay, offset).await?;
         return respond(log, offset).await.map_err(|error| ApiError::conflict(error.to_string()));
     }
-    let backup = context.store.record::<BackupRecord>(&id).await?;
-    let backup = backup.filter(|_| restores.iter().any(|it| it.host_id == host && it.reads(&id)));
-    let backup = backup.ok_or_else(|| ApiError::not_found("no restore on this host needs that backup"))?;
+    let is_needed = restores.iter().any(|restore| restore.reads(&id));
+    match context.store.record::<BackupRecord>(&id).await? {
+        Some(backup) if is_needed => send_file(&context, &backup, offset).await,
+        _ => Err(ApiError::not_found("no restore on this host needs that backup")),
+    }
+}
+
+async fn send_file(context: &Context, backup: &BackupRecord, offset: u64) -> Result<Response, ApiError> {
     let unreadable = |error| ApiError::conflict(format!("cannot read {}: {error}", backup.location));
     let target = context.store.record::<TargetRecord>(&backup.target).await?;
     let size = backup.file.as_ref().ok_or_else(|| unreadable("it has no file".to_owned()))?.size;
-    let input: Box<dyn BackupSource> =
+    let input: Box<dyn SeekableFile> =
         match tokio::fs::File::open(context.backups.directory.join(&backup.key)).await {
             Ok(file) => Box::new(file.into_std().await),
-            Err(error) => match remote(&context, target, &backup.key).map_err(unreadable)? {
+            Err(error) => match remote(context, target, &backup.key).map_err(unreadable)? {
                 Some(object) => {
                     Box::new(RangeReader::open(object, size).await.map_err(describe).map_err(unreadable)?)
                 }
                 None => return Err(unreadable(describe(error))),
             },
         };
-    let identities = super::identities(&context).await?;
+    let identities = super::identities(context).await?;
+    let plaintext = decrypt_from(input, identities, offset.min(size), backup.id.clone());
+    respond(plaintext, offset).await.map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))
+}
+
+/// The stream that the host sent for the backup `id`, from an offset. A blocking thread decrypts it.
+fn decrypt_from(input: Box<dyn SeekableFile>, identities: Vec<Identity>, offset: u64, id: String) -> Chunks {
     let (sender, mut plaintext) = tokio::sync::mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
         let forward = || {
             let mut reader = decrypt(input, &identities)?;
-            manifest::skip_to(&mut reader, offset.min(size))?;
+            manifest::skip_to(&mut reader, offset)?;
             loop {
                 let mut chunk = Vec::with_capacity(CHUNK_SIZE);
                 (&mut reader).take(CHUNK_SIZE as u64).read_to_end(&mut chunk)?;
@@ -277,8 +312,7 @@ async fn send(
             let _ = sender.blocking_send(Err(error));
         }
     });
-    let response = respond(stream::poll_fn(move |cx| plaintext.poll_recv(cx)).boxed(), offset).await;
-    response.map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))
+    stream::poll_fn(move |cx| plaintext.poll_recv(cx)).boxed()
 }
 
 /// An error in the first chunk, which is all of a small backup, can still be reported in the response status.

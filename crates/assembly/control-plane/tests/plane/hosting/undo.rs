@@ -34,6 +34,8 @@ struct Truth {
     /// `dump`, `load` or `job`, in order.
     tasks: Vec<&'static str>,
     failing: Option<&'static str>,
+    /// How a backup of files ends. By default, it finds an empty volume.
+    archive_outcome: Option<Outcome>,
 }
 
 fn volume_of(spec: &ReplicaSpec) -> Option<String> {
@@ -67,7 +69,7 @@ impl Truth {
         };
         let (task, copies, upload): (_, Vec<_>, _) = match work {
             JobKind::Backup(it) if matches!(it.source, BackupLocation::Volume(_)) => {
-                return (Outcome::failed("cannot read the volume: it is empty"), None);
+                return (self.archive_outcome.clone().unwrap_or_else(Outcome::empty_volume), None);
             }
             JobKind::Backup(it) => {
                 ("dump", vec![(volume(Some(&it.source)).unwrap(), it.backup_id.clone())], Some(it.backup_id))
@@ -303,6 +305,30 @@ async fn an_empty_volume_stops_no_migration_and_the_plan_names_the_stop() {
         deploy_ok(api, &file("app:2")).await;
     })
     .await;
+}
+
+#[tokio::test]
+async fn only_an_empty_volume_waives_a_required_backup() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let truth = Arc::<Mutex<Truth>>::default();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    join(&server, &api, "h1", &truth).await;
+    let keys = "backup: {mode: stop}, jobs: {migrate: {command: migrate, pre_deploy: true}}";
+    let file = |image| project(1, &database("other", image, "/uploads", keys));
+    deploy_ok(&api, &file("app:1")).await;
+
+    let lookalike = Outcome::failed("cannot archive the volume: queue.db: it is empty");
+    truth.lock().unwrap().archive_outcome = Some(lookalike);
+    truth.lock().unwrap().tasks.clear();
+    assert_ends(&api, api.deploy(&file("app:2")).await, "rolled back", "must be backed up first").await;
+    assert!(truth.lock().unwrap().tasks.is_empty(), "the migration ran without a backup");
+
+    let from_older_agent = Outcome::failed("cannot archive the volume: it is empty");
+    truth.lock().unwrap().archive_outcome = Some(from_older_agent);
+    deploy_ok(&api, &file("app:3")).await;
+    assert_eq!(truth.lock().unwrap().tasks, ["job"]);
 }
 
 #[tokio::test]

@@ -1,20 +1,20 @@
 //! Moves backups to the trash, and deletes their files.
 
-use hosting_api::volumes::SERVER_TARGET;
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
 use hosting_store::trash::{Deletion, Entry, Item, TrashedBackup};
 use serde_json::json;
-use server_base::blobs::location::BlobLocation;
 use server_base::blobs::s3::describe;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::AuditEntry;
 
+use super::goes_to_bucket;
 use crate::Context;
 use crate::volumes::continuous::folder::Folder;
 use crate::volumes::notify_changed;
 use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord};
+use crate::volumes::refusal::BackupRefusal;
 use crate::volumes::target::{TargetRecord, remote};
 
 pub(super) async fn delete_files(
@@ -29,7 +29,7 @@ pub(super) async fn delete_files(
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.to_string()),
         _ => {}
     }
-    if backup.file.is_none() && backup.scanned_size.is_none() {
+    if backup.stored_size().is_none() {
         return Ok(());
     }
     if backup.log.is_some() {
@@ -41,37 +41,52 @@ pub(super) async fn delete_files(
     }
 }
 
-/// Moves a backup to the trash. One that has no file, or was taken only for a rehearsal, is purged.
+/// Moves a backup to the trash on request.
 pub(crate) async fn delete(
     context: &Context,
     backup: &BackupRecord,
     entry: AuditEntry,
 ) -> Result<(), ApiError> {
-    let has_file = backup.file.is_some() || backup.scanned_size.is_some();
-    if !has_file || backup.temporary || matches!(backup.state, BackupState::Running | BackupState::Deleting) {
+    move_to_trash(context, backup, "deleted", entry).await
+}
+
+/// Moves a backup to the trash at the end of its retention.
+pub(crate) async fn expire(
+    context: &Context,
+    backup: &BackupRecord,
+    entry: AuditEntry,
+) -> Result<(), ApiError> {
+    move_to_trash(context, backup, "expired", entry).await
+}
+
+/// A backup that has no complete file, or was taken only for a rehearsal, is purged instead.
+async fn move_to_trash(
+    context: &Context,
+    backup: &BackupRecord,
+    reason: &str,
+    entry: AuditEntry,
+) -> Result<(), ApiError> {
+    let has_complete_file = backup.stored_size().is_some()
+        && !matches!(backup.state, BackupState::Running | BackupState::Deleting);
+    if !has_complete_file || backup.temporary {
         return purge(context, backup, entry).await;
     }
     let _changes = context.backups.changes.lock().await;
     require_unused(context, backup).await?;
-    let is_in_bucket = backup.target != SERVER_TARGET
-        || matches!(context.blobs.backend().location(), BlobLocation::S3 { .. });
     let trashed = TrashedBackup {
         volume: backup.volume.clone(),
         target: backup.target.clone(),
-        size: backup.file.as_ref().map(|it| it.size).or(backup.scanned_size),
-        is_local: !is_in_bucket || backup.state == BackupState::Uploading,
+        size: backup.stored_size(),
+        is_local: !goes_to_bucket(context, backup) || backup.state == BackupState::Uploading,
         created_at: backup.started_at(),
     };
-    let reason = if entry.action == "backup.delete" { "deleted" } else { "expired" };
     let deletion = Deletion::new(
         &entry.actor.name,
         format!("{reason}; taken at {:.19}Z", clock::rfc3339(trashed.created_at)),
     );
     let trashed = Entry::new(&backup.id, &backup.project, Item::Backup(trashed), deletion, entry.at);
-    context
-        .store
-        .put_in_trash(trashed, entry.with(Some(json!({ "location": backup.location })), None))
-        .await?;
+    let entry = entry.with(Some(json!({ "location": backup.location })), None);
+    context.store.put_in_trash(trashed, entry).await?;
     notify_changed(context, &backup.project);
     Ok(())
 }
@@ -84,11 +99,13 @@ pub(crate) async fn purge(
 ) -> Result<(), ApiError> {
     let _changes = context.backups.changes.lock().await;
     require_unused(context, backup).await?;
-    if let Some((task, _)) = backup.task.as_ref().filter(|_| backup.state == BackupState::Running) {
-        context.store.write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now()).await?;
+    if backup.state == BackupState::Running
+        && let Some(task) = &backup.task
+    {
+        context.store.write_tasks(vec![TaskWrite::Cancel(task.id.clone())], Vec::new(), clock::now()).await?;
     }
-    let mark = |it: &mut BackupRecord| {
-        mark_for_purge(it);
+    let mark = |stored: &mut BackupRecord| {
+        mark_for_purge(stored);
         true
     };
     let entry = entry.with(Some(json!({ "location": backup.location })), None);
@@ -100,26 +117,21 @@ pub(crate) async fn purge(
 async fn require_unused(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
     let others: Vec<BackupRecord> =
         context.store.records(Filter::Project(Some(backup.project.clone()))).await?;
-    if let Some(point) =
-        others.iter().find(|it| it.is_restorable() && it.point.as_ref().is_some_and(|it| it.0 == backup.id))
-    {
-        return Err(ApiError::conflict(format!(
-            "restore point {} needs this backup; remove that first",
-            point.id
-        )));
+    for other in others {
+        let is_in_its_log = other.point.as_ref().is_some_and(|point| point.base == backup.id);
+        if is_in_its_log && other.is_restorable() {
+            return Err(BackupRefusal::NeededByRestorePoint { point: other.id }.into());
+        }
     }
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    match restores.iter().find(|it| it.reads(&backup.id)) {
-        Some(restore) => Err(ApiError::conflict(format!("restore {} is using this backup", restore.id))),
+    match restores.iter().find(|restore| restore.reads(&backup.id)) {
+        Some(restore) => Err(BackupRefusal::NeededByRestore { restore: restore.id.clone() }.into()),
         None => Ok(()),
     }
 }
 
 pub(crate) fn mark_for_purge(backup: &mut BackupRecord) {
-    backup.state = BackupState::Deleting;
-    backup.error = None;
-    backup.failures = 0;
-    backup.retry_at = 0;
+    backup.queue_transfer(BackupState::Deleting);
 }
 
 /// Exempts a backup from retention, which would otherwise expire one from the trash again.

@@ -17,19 +17,26 @@ const STDERR_TAIL: usize = 400;
 /// The running replica of the database in a volume. One that fails its health check may still take writes.
 pub(super) fn database_replica(snapshot: &ProjectSnapshot, volume: &str) -> Option<Replica> {
     let snapshot = with_directories(snapshot);
-    let (service, ..) = database_in(&snapshot, volume)?;
-    let runs = |it: &&Replica| {
-        it.service_id == service.id
-            && it.is_active()
-            && matches!(it.state(), ReplicaState::Running | ReplicaState::Unhealthy)
-    };
-    users(&snapshot, primary_copy(&snapshot, volume)?).find(runs).cloned()
+    let service = database_in(&snapshot, volume)?.service;
+    users(&snapshot, primary_copy(&snapshot, volume)?)
+        .filter(|replica| replica.service_id == service.id && replica.is_active())
+        .find(|replica| matches!(replica.state(), ReplicaState::Running | ReplicaState::Unhealthy))
+        .cloned()
 }
 
-pub(super) struct Failure {
-    /// `None` if the command did not exit.
-    pub(super) code: Option<i32>,
-    pub(super) text: String,
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ExecError {
+    #[error("its host is not connected")]
+    NotConnected,
+    #[error("its host is busy or disconnected")]
+    NotOpened,
+    /// The reason with which the stream was closed.
+    #[error("{0}")]
+    Closed(String),
+    #[error("the command wrote too much")]
+    TooMuchOutput,
+    #[error("the command exited with {code}: {stderr}")]
+    Exited { code: i32, stderr: String },
 }
 
 /// Returns the command's output, which may have at most `limit` bytes.
@@ -38,8 +45,7 @@ pub(super) async fn run(
     replica: &Replica,
     command: &str,
     limit: usize,
-) -> Result<Vec<u8>, Failure> {
-    let failure = |text: &str| Failure { code: None, text: text.to_owned() };
+) -> Result<Vec<u8>, ExecError> {
     let open = ExecOpen {
         stream_id: 0,
         replica_id: replica.id.clone(),
@@ -51,35 +57,31 @@ pub(super) async fn run(
     };
     let live = &context.services.live;
     if !live.supports(&replica.host_id, FEATURE) {
-        return Err(failure("its host is not connected"));
+        return Err(ExecError::NotConnected);
     }
     let (reply, opened) = tokio::sync::oneshot::channel();
     live.send_command(
         &replica.host_id,
         LinkCommand::OpenStream(Box::new(ToAgent::ExecOpen(Box::new(open))), reply),
     );
-    let stream = opened
-        .await
-        .map_err(|_| failure("its host is busy or disconnected"))?
-        .map_err(|it| failure(&it.reason))?;
-    let (mut stdout, mut stderr) = (Vec::with_capacity(limit), Vec::new());
+    let stream =
+        opened.await.map_err(|_| ExecError::NotOpened)?.map_err(|closed| ExecError::Closed(closed.reason))?;
+    let mut stdout = Vec::with_capacity(limit);
+    let mut stderr = Vec::new();
     loop {
-        match stream.recv().await.map_err(|it| failure(&it.reason))? {
+        match stream.recv().await.map_err(|closed| ExecError::Closed(closed.reason))? {
             Payload::Data(Channel::Err, bytes) => {
                 stderr.extend(bytes);
                 stderr.drain(..stderr.len().saturating_sub(STDERR_TAIL));
             }
             Payload::Data(_, bytes) if stdout.len() + bytes.len() > limit => {
-                return Err(failure("the command wrote too much"));
+                return Err(ExecError::TooMuchOutput);
             }
             Payload::Data(_, bytes) => stdout.extend(bytes),
             Payload::Exit(0) => return Ok(stdout),
             Payload::Exit(code) => {
                 let stderr = String::from_utf8_lossy(&stderr).trim().replace(char::is_control, " ");
-                return Err(Failure {
-                    code: Some(code),
-                    text: format!("the command exited with {code}: {stderr}"),
-                });
+                return Err(ExecError::Exited { code, stderr });
             }
             _ => {}
         }

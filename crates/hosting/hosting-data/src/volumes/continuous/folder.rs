@@ -37,19 +37,24 @@ pub(crate) enum Folder {
 
 impl Folder {
     pub(crate) async fn of(context: &Context, base: &BackupRecord) -> Result<Self, String> {
-        let (record, key) = (context.store.record(&base.target).await.map_err(describe)?, key(&base.id));
-        Ok(target::remote(context, record, &key)?
-            .map_or_else(|| Self::Disk(context.backups.directory.join(&key)), Self::Bucket))
+        let target = context.store.record(&base.target).await.map_err(describe)?;
+        let key = key(&base.id);
+        Ok(match target::remote(context, target, &key)? {
+            Some(object) => Self::Bucket(object),
+            None => Self::Disk(context.backups.directory.join(&key)),
+        })
     }
 
     /// In the order of the log.
     pub(crate) async fn pieces(&self) -> Result<Vec<Piece>, String> {
         let names: io::Result<Vec<String>> = match self {
-            Self::Bucket(object) => object.list().await.map(|all| all.into_iter().map(|it| it.0).collect()),
+            Self::Bucket(object) => {
+                object.list().await.map(|all| all.into_iter().map(|(name, _)| name).collect())
+            }
             Self::Disk(path) => Backend::directory(path).list("").await,
         };
         let names = names.map_err(|error| format!("cannot list the log: {error}"))?;
-        let mut pieces: Vec<_> = names.iter().filter_map(|it| Piece::parse(it)).collect();
+        let mut pieces: Vec<_> = names.iter().filter_map(|name| Piece::parse(name)).collect();
         pieces.sort();
         Ok(pieces)
     }
@@ -58,13 +63,13 @@ impl Folder {
     pub(crate) async fn needed(&self, at: WallTime) -> Result<(Vec<Piece>, Stop), String> {
         let pieces = self.pieces().await?;
         let (needed, stop) = wal::needed(&pieces, at)
-            .map_err(|it| format!("a piece of the log is missing{}", advice(it.after)))?;
+            .map_err(|gap| format!("a piece of the log is missing{}", advice(gap.after)))?;
         Ok((needed.to_vec(), stop))
     }
 
     /// Compresses, encrypts and stores a piece, and reads it back.
     pub(super) async fn put(&self, context: &Context, piece: Piece, content: Vec<u8>) -> Result<(), String> {
-        let recipient = identity(context).await.map_err(|it| it.detail().to_owned())?.to_public();
+        let recipient = identity(context).await.map_err(|error| error.detail().to_owned())?.to_public();
         let incoming = context.backups.directory.join(transfer::INCOMING);
         let encrypted = tokio::task::spawn_blocking(move || {
             let compressed = Bytes::from(zstd::bulk::compress(&content, 1)?);
@@ -99,9 +104,11 @@ impl Folder {
             let folder = self.clone();
             async move { (piece, folder.open(piece).await) }
         };
-        let (identities, mut reached) = (Arc::new(identities), None);
+        let identities = Arc::new(identities);
+        let mut reached = None;
         let read = move |(piece, opened): (Piece, io::Result<Chunks>)| {
-            let (identities, after) = (identities.clone(), reached);
+            let identities = identities.clone();
+            let after = reached;
             reached = piece.at.or(reached);
             async move {
                 tokio::task::spawn_blocking(move || decrypt(opened?, &identities)).await?.map_err(|error| {

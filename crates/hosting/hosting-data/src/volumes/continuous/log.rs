@@ -6,9 +6,9 @@ use hosting_model::hosting::Task;
 use hosting_model::wal::{Mark, Period, Piece, Stop};
 use model::{RunningTime, WallTime};
 use scheduler::storage::continuous::{Flow, LogStatus};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
-use crate::volumes::records::{BackupRecord, BackupState};
+use crate::volumes::records::{BackupFailure, BackupRecord, BackupState};
 
 /// The server holds a piece in memory.
 pub(super) const MAX_PIECE: u64 = 32 << 20;
@@ -31,11 +31,24 @@ pub(crate) struct Log {
     pub(crate) saved_at: RunningTime,
     /// The SHA-256 of its last bytes. A copy of the database that went another way has other bytes there.
     pub(crate) tail: Option<String>,
-    /// The next restore point, and when it was asked for. It is stored before its pieces, so a retry writes the same ones.
-    pub(crate) pending: Option<(Mark, RunningTime)>,
+    /// The next restore point. It is stored before its pieces, so a retry writes the same ones.
+    pub(crate) pending: Option<PendingMark>,
     /// Why the last round failed.
     pub(crate) error: Option<String>,
     pub(crate) end: Option<End>,
+}
+
+/// A restore point whose pieces are not all at the target. Stored as a pair.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(crate) struct PendingMark {
+    pub(super) mark: Mark,
+    pub(super) asked_at: RunningTime,
+}
+
+impl Serialize for PendingMark {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (&self.mark, self.asked_at).serialize(serializer)
+    }
 }
 
 /// Why a log no longer grows.
@@ -64,10 +77,9 @@ pub(crate) struct Replay {
 
 impl Log {
     /// Takes over the last line of the command that wrote the base.
-    pub(crate) fn begin(&mut self, line: Option<String>, now: RunningTime) -> Result<(), String> {
-        let mark: Mark = line
-            .and_then(|it| serde_json::from_str(&it).ok())
-            .ok_or("the base does not say where it ends")?;
+    pub(crate) fn begin(&mut self, line: Option<String>, now: RunningTime) -> Result<(), BackupFailure> {
+        let mark: Mark =
+            line.and_then(|line| serde_json::from_str(&line).ok()).ok_or(BackupFailure::BaseWithoutEnd)?;
         self.period = Some(Period { from: mark.at, until: mark.at });
         self.saved_at = now;
         self.origin = Some(mark);
@@ -76,14 +88,14 @@ impl Log {
 
     /// Whether a mark can belong to this log.
     pub(super) fn leads_to(&self, mark: &Mark) -> bool {
-        self.origin.as_ref().is_some_and(|it| {
-            it.system == mark.system && mark.position.saturating_sub(it.position) > self.bytes
-        })
+        let Some(origin) = &self.origin else { return false };
+        let is_ahead = mark.position.saturating_sub(origin.position) > self.bytes;
+        mark.system == origin.system && is_ahead
     }
 
     /// The next piece on the way to the pending restore point.
     pub(super) fn next_piece(&self) -> Option<Piece> {
-        let (mark, _) = self.pending.as_ref()?;
+        let mark = &self.pending.as_ref()?.mark;
         let goal = mark.position.checked_sub(self.origin.as_ref()?.position)?;
         let end = goal.min(self.bytes + MAX_PIECE);
         Some(Piece { start: self.bytes, end, at: (end == goal).then_some(mark.at) })
@@ -94,20 +106,25 @@ impl Log {
         self.bytes = piece.end;
         self.error = None;
         if let Some(until) = piece.at {
-            self.period = Some(Period { from: self.period.map_or(until, |it| it.from), until });
-            self.saved_at = self.pending.take().map_or(self.saved_at, |it| it.1);
+            self.period = Some(Period { from: self.period.map_or(until, |period| period.from), until });
+            self.saved_at = self.pending.take().map_or(self.saved_at, |pending| pending.asked_at);
         }
     }
 }
 
 /// Whether a backup is a base whose log should grow.
 pub(super) fn is_open(backup: &BackupRecord) -> bool {
-    backup.is_restorable() && backup.log.as_ref().is_some_and(|it| it.end.is_none())
+    backup.is_restorable() && backup.log.as_ref().is_some_and(|log| log.end.is_none())
 }
 
 /// Whether the target may have more of a base's log than its record says.
 pub(super) fn is_inherited(base: &BackupRecord, lost_at: Option<RunningTime>) -> bool {
-    base.lost_at != lost_at || base.log.as_ref().is_none_or(|it| it.origin.is_none())
+    base.lost_at != lost_at || base.log.as_ref().is_none_or(|log| log.origin.is_none())
+}
+
+/// Whether a base's log is inherited, and no round has found its end yet.
+pub(super) fn is_unmeasured(base: &BackupRecord, lost_at: Option<RunningTime>) -> bool {
+    is_open(base) && is_inherited(base, lost_at)
 }
 
 pub(super) fn period(backup: &BackupRecord) -> Option<Period> {
@@ -122,47 +139,53 @@ pub(crate) fn periods<'a>(backups: impl Iterator<Item = &'a BackupRecord>) -> Ve
 /// Whether a log has passed the end of a later base, which is at its target and has an open log.
 pub(super) fn is_superseded(log: &Log, backups: &[BackupRecord]) -> bool {
     let Some(own) = &log.origin else { return false };
-    let others = backups.iter().filter(|it| it.state == BackupState::Succeeded && is_open(it));
-    others.filter_map(|it| it.log.as_ref()?.origin.as_ref()).any(|it| {
-        it.system == own.system
-            && it.position > own.position
-            && log.period.is_some_and(|period| period.until >= it.at)
-    })
+    let Some(period) = log.period else { return false };
+    for base in backups.iter().filter(|base| base.state == BackupState::Succeeded && is_open(base)) {
+        let Some(origin) = base.log.as_ref().and_then(|log| log.origin.as_ref()) else { continue };
+        let is_later = origin.system == own.system && origin.position > own.position;
+        if is_later && period.until >= origin.at {
+            return true;
+        }
+    }
+    false
 }
 
 /// Whether a volume has an open log at `target`, or a base on its way. While a target is away, further bases would only
 /// fill the server's disk.
 pub(super) fn has_base(backups: &[BackupRecord], target: Option<&str>) -> bool {
-    let mut bases = backups.iter().filter(|it| it.log.is_some() && Some(it.target.as_str()) == target);
-    bases.any(|it| {
-        is_open(it)
-            || matches!(it.state, BackupState::Running | BackupState::Uploading | BackupState::Verifying)
+    let mut bases = backups.iter().filter(|base| base.log.is_some() && Some(base.target.as_str()) == target);
+    bases.any(|base| {
+        is_open(base)
+            || matches!(base.state, BackupState::Running | BackupState::Uploading | BackupState::Verifying)
     })
 }
 
 /// When a volume without an open log may take its next base. A new container, created at `since`, may have the fix.
 pub(super) fn next_attempt(backups: &[BackupRecord], since: RunningTime) -> RunningTime {
-    let attempts = || backups.iter().filter(|it| it.scheduled && it.started_at() >= since);
-    let Some(last) = attempts().map(BackupRecord::started_at).max() else { return since };
-    let is_setback = |it: &&BackupRecord| {
-        let has_broken =
-            it.log.as_ref().is_some_and(|it| matches!(it.end, Some(End::Overrun | End::Replaced)));
-        last.since(it.started_at()) < RECENT && (has_broken || !it.is_restorable())
-    };
-    last.after(BASE_DELAY.delay(attempts().filter(is_setback).count().try_into().unwrap_or(u32::MAX)))
+    let attempts = backups.iter().filter(|backup| backup.scheduled && backup.started_at() >= since);
+    let Some(last) = attempts.clone().map(BackupRecord::started_at).max() else { return since };
+    let recent = attempts.filter(|attempt| last.since(attempt.started_at()) < RECENT);
+    let setbacks = recent.filter(|attempt| is_setback(attempt)).count();
+    last.after(BASE_DELAY.delay(u32::try_from(setbacks).unwrap_or(u32::MAX)))
+}
+
+/// Whether a base is unusable, or its log has broken off.
+fn is_setback(base: &BackupRecord) -> bool {
+    let end = base.log.as_ref().and_then(|log| log.end);
+    !base.is_restorable() || matches!(end, Some(End::Overrun | End::Replaced))
 }
 
 /// The state of the log that reaches furthest, among a volume's verified backups.
 pub(crate) fn status<'a>(verified: impl Iterator<Item = &'a BackupRecord>) -> Option<LogStatus> {
-    let logs = verified.filter_map(|it| it.log.as_ref());
-    let log = logs.max_by_key(|it| (it.end.is_none(), it.period.map(|it| it.until)))?;
+    let logs = verified.filter_map(|backup| backup.log.as_ref());
+    let log = logs.max_by_key(|log| (log.end.is_none(), log.period.map(|period| period.until)))?;
     let flow = match log.end {
         None => Flow::Open,
         Some(End::Overrun) => Flow::Overrun,
         Some(End::TurnedOff) => return None,
         Some(_) => Flow::Ended,
     };
-    let error = log.error.as_deref().map(|it| Task::without_output(it).to_owned());
+    let error = log.error.as_deref().map(|error| Task::without_output(error).to_owned());
     Some(LogStatus { flow, until: log.period?.until, saved_at: log.saved_at, error })
 }
 
@@ -188,8 +211,10 @@ mod tests {
 
     #[test]
     fn a_time_is_covered_only_once_its_last_piece_is_stored() {
-        let mut log =
-            Log { pending: Some((mark(90, MAX_PIECE + 105), RunningTime(89))), ..log(&mark(10, 100)) };
+        let mut log = Log {
+            pending: Some(PendingMark { mark: mark(90, MAX_PIECE + 105), asked_at: RunningTime(89) }),
+            ..log(&mark(10, 100))
+        };
         let mut steps = Vec::new();
         while let Some(piece) = log.next_piece() {
             log.add(piece);

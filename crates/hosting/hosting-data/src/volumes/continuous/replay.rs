@@ -2,21 +2,22 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hosting_api::volumes::NewRestore;
+use hosting_model::database::Database;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::wal::Stop;
 use model::WallTime;
-use scheduler::storage::Database;
 use server_base::blobs::s3::Chunks;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 
 use super::folder::Folder;
 use super::log::{self, Replay};
-use super::{PATIENCE, backups_of, ship};
+use super::{FLUSH_TIMEOUT, backups_of, ship};
 use crate::Context;
+use crate::volumes::identities;
 use crate::volumes::records::BackupRecord;
+use crate::volumes::refusal::RestoreRefusal;
 use crate::volumes::routes::find;
-use crate::volumes::{identities, invalid};
 
 /// Tries to store the logs of a request's volumes up to now. It may ask for the last seconds, and a later one may return
 /// to them.
@@ -33,63 +34,72 @@ pub(crate) async fn store_latest(context: &Context, request: &NewRestore) -> Res
             ship::round(context, &base.id).await;
         }
     };
-    let _ = tokio::time::timeout(PATIENCE, rounds).await;
+    let _ = tokio::time::timeout(FLUSH_TIMEOUT, rounds).await;
     Ok(())
 }
 
-/// Returns the backup with the file to restore and, if that is a base, what to replay on it.
+/// What a restore reads.
+pub(crate) struct Resolved {
+    /// The backup that has the file.
+    pub(crate) backup: BackupRecord,
+    /// Set if that is a base.
+    pub(crate) replay: Option<Replay>,
+}
+
+/// Resolves a backup, a restore point, or a time in the backup's volume.
 pub(crate) async fn resolve(
     context: &Context,
-    backup: BackupRecord,
-    at: Option<&str>,
-) -> Result<(BackupRecord, Option<Replay>), ApiError> {
-    let (at, base) = match (at, backup.point.clone()) {
-        (Some(text), _) => {
-            let at = clock::parse(text)
-                .ok_or_else(|| invalid("at", "invalid time; use one such as 2027-01-31T14:05:00Z"))?;
-            (at, covering(context, &backup, at).await?)
-        }
-        (None, Some((base, at))) => (at, find(context, "backup", &base).await?),
-        (None, None) => (backup.restores_to(), backup),
-    };
-    let Some(log) = base.log.as_ref().filter(|_| base.is_restorable()) else { return Ok((base, None)) };
-    let unusable = |error| ApiError::conflict(format!("backup {}: {error}", base.id));
-    if log::is_open(&base) && log::is_inherited(&base, context.history.lost_at()) {
-        return Err(unusable("the end of its log is not known yet; see muster volumes backups".to_owned()));
+    mut backup: BackupRecord,
+    requested_time: Option<&str>,
+) -> Result<Resolved, ApiError> {
+    let mut at = backup.restores_to();
+    if let Some(text) = requested_time {
+        at = clock::parse(text).ok_or(RestoreRefusal::InvalidTime)?;
+        backup = covering(context, &backup, at).await?;
+    } else if let Some(point) = backup.point.clone() {
+        backup = find(context, "backup", &point.base).await?;
     }
-    let mut replay = Replay { base: base.id.clone(), at, stop: Stop::Base, log_bytes: 0 };
-    if log.period.is_some() && log.origin.as_ref().is_none_or(|it| it.at != at) {
-        let (pieces, stop) =
-            Folder::of(context, &base).await.map_err(unusable)?.needed(at).await.map_err(unusable)?;
-        replay = Replay { stop, log_bytes: pieces.last().map_or(0, |it| it.end), ..replay };
+    let replay = replay_until(context, &backup, at).await?;
+    Ok(Resolved { backup, replay })
+}
+
+/// `None` unless `base` is a restorable base.
+async fn replay_until(
+    context: &Context,
+    base: &BackupRecord,
+    at: WallTime,
+) -> Result<Option<Replay>, RestoreRefusal> {
+    let Some(log) = &base.log else { return Ok(None) };
+    if !base.is_restorable() {
+        return Ok(None);
     }
-    Ok((base, Some(replay)))
+    // The target may have later writes than the record says, and the restore would leave them out.
+    if log::is_unmeasured(base, context.history.lost_at()) {
+        return Err(RestoreRefusal::LogNotMeasured { backup: base.id.clone() });
+    }
+    let is_at_base = log.origin.as_ref().is_some_and(|origin| origin.at == at);
+    if is_at_base || log.period.is_none() {
+        return Ok(Some(Replay { base: base.id.clone(), at, stop: Stop::Base, log_bytes: 0 }));
+    }
+    let unreadable = |error| RestoreRefusal::LogUnreadable { backup: base.id.clone(), error };
+    let folder = Folder::of(context, base).await.map_err(unreadable)?;
+    let (pieces, stop) = folder.needed(at).await.map_err(unreadable)?;
+    let log_bytes = pieces.last().map_or(0, |piece| piece.end);
+    Ok(Some(Replay { base: base.id.clone(), at, stop, log_bytes }))
 }
 
 /// The newest base of a backup's volume whose log covers a time.
 async fn covering(context: &Context, backup: &BackupRecord, at: WallTime) -> Result<BackupRecord, ApiError> {
     let all = backups_of(context, &backup.project, &backup.volume).await?;
-    if let Some(base) = all.iter().find(|it| log::period(it).is_some_and(|it| it.contains(at))) {
+    if let Some(base) = all.iter().find(|base| log::period(base).is_some_and(|period| period.contains(at))) {
         return Ok(base.clone());
     }
-    let name = format!("{}/{}", backup.project, backup.volume);
-    let periods = log::periods(all.iter()).into_iter();
-    let periods: Vec<_> = periods
-        .map(|it| format!("from {} to {}", clock::rfc3339(it.from), clock::rfc3339(it.until)))
-        .collect();
-    Err(invalid(
-        "at",
-        match periods.is_empty() {
-            true => {
-                format!("{name} has no continuous backup; choose a backup from muster volumes backups {name}")
-            }
-            false => format!(
-                "{} is outside what {name} can restore: {}",
-                clock::rfc3339(at),
-                periods.join(", and ")
-            ),
-        },
-    ))
+    let volume = format!("{}/{}", backup.project, backup.volume);
+    let periods = log::periods(all.iter());
+    if periods.is_empty() {
+        return Err(RestoreRefusal::NotContinuous { volume }.into());
+    }
+    Err(RestoreRefusal::TimeNotCovered { volume, at, periods }.into())
 }
 
 /// Refuses a service that cannot start on a base.
@@ -97,19 +107,31 @@ pub(crate) fn require_match(
     snapshot: &ProjectSnapshot,
     service: &str,
     base: &BackupRecord,
-) -> Result<(), ApiError> {
-    if let Some(refusal) = scheduler::storage::continuous::refusal(snapshot, service) {
-        return Err(ApiError::conflict(format!("{service} cannot start on backup {}: {refusal}", base.id)));
+) -> Result<(), RestoreRefusal> {
+    if let Some(reason) = scheduler::storage::continuous::refusal(snapshot, service) {
+        return Err(RestoreRefusal::CannotReplay {
+            service: service.to_owned(),
+            backup: base.id.clone(),
+            reason,
+        });
     }
-    let release = snapshot.service(service).and_then(|it| snapshot.desired(it).release);
-    let running = release.and_then(|it| Database::of(&it.spec.container)?.major);
-    match base.log.as_ref().and_then(|it| Some(it.origin.as_ref()?.major)).zip(running) {
-        Some((saved, running)) if saved != running => Err(ApiError::conflict(format!(
-            "backup {} is of PostgreSQL {saved}, and {service} runs {running}; undo the upgrade, or pass --project with one that runs {saved}",
-            base.id
-        ))),
-        _ => Ok(()),
+    let release = snapshot.service(service).and_then(|service| snapshot.desired(service).release);
+    let Some(database) = release.and_then(|release| Database::of(&release.spec.container)) else {
+        return Ok(());
+    };
+    let Some(running) = database.major else { return Ok(()) };
+    let Some(origin) = base.log.as_ref().and_then(|log| log.origin.as_ref()) else { return Ok(()) };
+    // A base has the database's files, which only the same major version reads.
+    if origin.major == running {
+        return Ok(());
     }
+    Err(RestoreRefusal::OtherMajorVersion {
+        backup: base.id.clone(),
+        service: service.to_owned(),
+        engine: database.engine.title(),
+        saved: origin.major,
+        running,
+    })
 }
 
 /// The zstd stream of the log that a restore replays, from an offset.

@@ -4,31 +4,25 @@
 
 use std::time::Duration;
 
-use host_proto::Secret;
-use host_proto::id::{HostId, VolumeId};
+use host_proto::id::{HostId, ReplicaId};
 use host_proto::task::JobKind;
-use host_proto::task::backup::{BackupLocation, Exchange, LOADERS, Replay, RestoreItem};
-use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::tasks::new_id;
 use hosting_model::hosting::{DeploymentState, ProjectSnapshot, Task, TaskKind, VolumePlacement};
-use hosting_model::service::{VolumeSpec, bind};
-use hosting_store::ProjectWrite;
+use hosting_model::service::bind;
 use hosting_store::tasks::TaskWrite;
-use model::RunningTime;
+use hosting_store::{Consent, ProjectWrite};
 use scheduler::Presence;
-use scheduler::data_steps::{is_isolated, isolated_replica};
-use scheduler::desired::engine_volume_name;
-use scheduler::restore::{REPLACED, RESTORING, base_name, retired, services_of, staged};
-use scheduler::storage::directories::{is_for_directory, locate};
+use scheduler::restore::services_of;
+use scheduler::storage::directories::is_for_directory;
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use store::{AuditEntry, Expected, RESTORED_AT, StoreError};
+use store::{AuditEntry, Expected, StoreError};
 
-use super::{host_of, loader, switch};
+use super::failure::RestoreFailure;
 use crate::Context;
 use crate::volumes::records::{RestoreRecord, RestoreState, RestoreVolume};
-use crate::volumes::{failure, launch, notify_changed, outcome};
+use crate::volumes::{failure, launch, legacy_restore, notify_changed, outcome};
 
 /// Timeout for services to become ready after the switch.
 const START_TIMEOUT: Duration = Duration::from_mins(15);
@@ -39,7 +33,7 @@ pub(super) enum Next {
     /// Enter a state, with a job for a host.
     Run(RestoreState, HostId, JobKind),
     Enter(RestoreState),
-    Fail(String),
+    Fail(RestoreFailure),
 }
 
 /// A step under way. Its record and writes are stored together.
@@ -50,6 +44,8 @@ pub(super) struct Transition<'a> {
     /// Whether the database has lost changes since the restore began. Its volumes may have been in use for long.
     pub(super) is_outdated: bool,
     pub(super) writes: Vec<ProjectWrite>,
+    /// The replicas on offline hosts that its switch abandons.
+    pub(super) forgotten: Vec<ReplicaId>,
     pub(super) entry: Option<AuditEntry>,
 }
 
@@ -57,7 +53,7 @@ pub(super) struct Transition<'a> {
 pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Result<(), ApiError> {
     let Some(snapshot) = context.store.project(&restore.project).await? else {
         let cancel = Vec::from_iter(restore.task.clone().map(TaskWrite::Cancel));
-        let entry = fail(&mut restore, "the project was removed".to_owned());
+        let entry = fail(&mut restore, RestoreFailure::ProjectRemoved.to_string());
         context.store.put_record(restore.clone(), cancel, Some(entry), clock::now()).await?;
         notify_changed(context, &restore.project);
         return Ok(());
@@ -65,46 +61,50 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     if restore.deployment.is_some() && context.services.is_on_hold(&snapshot).await? {
         return Ok(());
     }
-    let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
-    let is_outdated = match context.history.lost_at() {
-        // A restore by an earlier release recorded no loss.
-        None => restored_at > Some(restore.created_at),
-        lost_at => lost_at != restore.lost_at,
-    };
+    let is_outdated = is_outdated(context, &restore).await?;
     // Hosts keep what they run until a person has read what their holds would change.
-    let is_unanswered = async || {
-        Ok::<_, StoreError>(
-            context.history.frozen_since().is_some() || !context.store.host_holds(None).await?.is_empty(),
-        )
-    };
-    if is_outdated && is_unanswered().await? {
+    if is_outdated && has_unanswered_holds(context).await? {
         return Ok(());
     }
-    let mut step =
-        Transition { context, snapshot: &snapshot, restore, is_outdated, writes: Vec::new(), entry: None };
+    let mut step = Transition {
+        context,
+        snapshot: &snapshot,
+        restore,
+        is_outdated,
+        writes: Vec::new(),
+        forgotten: Vec::new(),
+        entry: None,
+    };
     match step.next().await? {
         Next::Wait => return Ok(()),
-        Next::Enter(state) => (step.restore.state, step.restore.task) = (state, None),
+        Next::Enter(state) => {
+            step.restore.state = state;
+            step.restore.task = None;
+        }
         Next::Run(state, host, work) => step.run(state, host, work).await?,
-        Next::Fail(reason) => {
-            let reason = step.switch_back(reason);
-            step.writes.extend(step.restore.task.clone().map(TaskWrite::Cancel).map(ProjectWrite::Task));
+        Next::Fail(failure) => {
+            let reason = step.switch_back(&failure);
+            if let Some(task) = step.restore.task.clone() {
+                step.writes.push(ProjectWrite::Task(TaskWrite::Cancel(task)));
+            }
             step.entry = Some(fail(&mut step.restore, reason));
         }
     }
-    let Transition { mut restore, writes, entry, .. } = step;
-    let (now, project) = (clock::now(), &snapshot.project);
-    restore.since = now.0;
-    let (expected, writes) = (Expected::OneOf(vec![project.version]), ProjectWrite::confirmed(writes));
-    let host = restore.host_id.clone();
-    match context.store.put_record_with_steps(restore, project.id.clone(), expected, writes, entry, now).await
-    {
-        Ok(()) | Err(StoreError::Changed(_)) => {}
-        Err(error) => return Err(error.into()),
+    step.commit().await
+}
+
+async fn is_outdated(context: &Context, restore: &RestoreRecord) -> Result<bool, StoreError> {
+    if let Some(restored_at) = legacy_restore(context).await? {
+        return Ok(restored_at > restore.created_at);
     }
-    context.services.live.state_changed(&host);
-    super::notify_project(context, &snapshot);
-    Ok(())
+    Ok(context.history.lost_at().is_some_and(|lost_at| restore.lost_at != Some(lost_at)))
+}
+
+async fn has_unanswered_holds(context: &Context) -> Result<bool, StoreError> {
+    if context.history.frozen_since().is_some() {
+        return Ok(true);
+    }
+    Ok(!context.store.host_holds(None).await?.is_empty())
 }
 
 fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
@@ -120,82 +120,129 @@ fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
     let entry = entry.with(None, Some(json!({ "restore": restore.id, "reason": cause })));
     restore.state = RestoreState::Failed;
     restore.error = Some(reason);
-    restore.since = clock::now().0;
+    restore.since = clock::now();
     entry
-}
-
-fn job_item(item: &RestoreVolume, into: Option<BackupLocation>) -> RestoreItem {
-    RestoreItem { backup_id: item.source().to_owned(), digest: item.digest.clone(), into, replay: None }
 }
 
 impl Transition<'_> {
     async fn next(&mut self) -> Result<Next, StoreError> {
-        if let Some(reason) = self.obstacle().await? {
-            return Ok(Next::Fail(reason));
+        if let Some(failure) = self.obstacle().await? {
+            return Ok(Next::Fail(failure));
         }
-        let (state, host) = (self.restore.state, self.restore.host_id.clone());
-        let Some(task) = &self.restore.task else {
-            return Ok(match state {
-                RestoreState::Copying => self.copy(None)?,
-                _ if self.restore.is_swapping => self.swap(None).await?,
-                _ if self.has_dumps() && !self.restore.is_loaded => self.load(None),
-                _ => self.await_services(),
-            });
-        };
-        Ok(match (outcome(self.context, task).await?.map(failure), state) {
-            (None, _) => Next::Wait,
-            (Some(None), RestoreState::Copying) => match self.copy(Some(&host))? {
-                Next::Wait => self.switch_over().await?,
-                next => next,
-            },
-            (Some(None), _) if self.restore.is_swapping => self.swap(Some(&host)).await?,
-            (Some(Some(reason)), _) if self.restore.is_swapping => Next::Fail(reason),
-            (Some(None), _) if self.next_host(Some(&host), RestoreVolume::loads_in_service).is_some() => {
-                self.load(Some(&host))
-            }
-            (Some(None), _) => self.open(self.volumes()).await?,
-            (Some(Some(reason)), RestoreState::Copying) => Next::Fail(reason),
-            (Some(Some(reason)), _) => Next::Fail(format!("the dump did not load: {reason}")),
-        })
+        let Some(task) = &self.restore.task else { return self.begin_state().await };
+        let Some(outcome) = outcome(self.context, task).await? else { return Ok(Next::Wait) };
+        let Some(error) = failure(outcome) else { return self.after_task().await };
+        if self.restore.state == RestoreState::Copying || self.restore.is_swapping {
+            return Ok(Next::Fail(RestoreFailure::Task(error)));
+        }
+        Ok(Next::Fail(RestoreFailure::Load(error)))
+    }
+
+    /// The step of a restore that has no task.
+    async fn begin_state(&mut self) -> Result<Next, StoreError> {
+        if self.restore.state == RestoreState::Copying {
+            return Ok(self.copy(None)?.unwrap_or(Next::Wait));
+        }
+        if self.restore.is_swapping {
+            return self.swap(None).await;
+        }
+        if self.has_dumps() && !self.restore.is_loaded {
+            return Ok(self.load(None).unwrap_or(Next::Wait));
+        }
+        Ok(self.await_services())
+    }
+
+    /// The step after a task has succeeded: the same work on the next host, or what follows that work.
+    async fn after_task(&mut self) -> Result<Next, StoreError> {
+        let host = self.restore.host_id.clone();
+        if self.restore.state == RestoreState::Copying {
+            return match self.copy(Some(&host))? {
+                Some(next) => Ok(next),
+                None => self.switch_over().await,
+            };
+        }
+        if self.restore.is_swapping {
+            return self.swap(Some(&host)).await;
+        }
+        match self.load(Some(&host)) {
+            Some(next) => Ok(next),
+            None => self.open(self.volumes()).await,
+        }
+    }
+
+    async fn commit(self) -> Result<(), ApiError> {
+        let consent = self.consent();
+        let Self { context, snapshot, mut restore, writes, entry, .. } = self;
+        let now = clock::now();
+        restore.since = now;
+        let host = restore.host_id.clone();
+        let project = snapshot.project.id.clone();
+        let expected = Expected::OneOf(vec![snapshot.project.version]);
+        let writes = consent.confirm(writes);
+        match context.store.put_record_with_steps(restore, project, expected, writes, entry, now).await {
+            // If the project has changed, the next step decides again.
+            Ok(()) | Err(StoreError::Changed(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+        context.services.live.state_changed(&host);
+        super::notify_project(context, snapshot);
+        Ok(())
+    }
+
+    /// A restore may affect only its new volumes, those that they replace, and the replicas that its switch abandons.
+    fn consent(&self) -> Consent {
+        let restore = &self.restore;
+        let new = restore.items.iter().map(|item| &item.volume_id);
+        let own = new.chain(restore.previous.iter().map(|volume| &volume.id));
+        let lost = self
+            .snapshot
+            .volumes
+            .iter()
+            .filter(|volume| volume.spec.lost && restore.restores(&volume.spec.name.base))
+            .map(|volume| &volume.id);
+        Consent::default().detach(own.clone()).delete(own).detach(lost).forget(&self.forgotten)
     }
 
     /// Why the restore cannot go on.
-    async fn obstacle(&self) -> Result<Option<String>, StoreError> {
-        let (restore, volumes) = (&self.restore, self.volumes());
-        // Only the host knows which files are in place.
-        if restore.is_swapping && restore.task.is_some() && !self.is_outdated {
+    async fn obstacle(&self) -> Result<Option<RestoreFailure>, StoreError> {
+        let restore = &self.restore;
+        // During a swap, only the host knows which files are in place.
+        let is_swap_running = restore.is_swapping && restore.task.is_some();
+        if is_swap_running && !self.is_outdated {
             return Ok(None);
         }
-        let running = self.snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running);
-        if restore.deployment.is_some() && restore.deployment != running.map(|it| it.id.0) {
-            return Ok(Some("its deployment has ended".to_owned()));
+        let is_deploying = self.deployment().is_some_and(|own| own.state == DeploymentState::Running);
+        if restore.deployment.is_some() && !is_deploying {
+            return Ok(Some(RestoreFailure::DeploymentEnded));
         }
-        for id in volumes.iter().map(|it| &it.host_id).chain([&restore.host_id]) {
-            match self.context.store.host(id.as_str()).await? {
-                None => return Ok(Some(format!("host {} was removed", restore.host))),
-                Some(host) if self.context.services.live.presence(id) == Presence::Offline => {
-                    return Ok(Some(format!("host {} went offline", host.name)));
-                }
-                Some(_) => {}
+        let volumes = self.volumes();
+        for id in volumes.iter().map(|volume| &volume.host_id).chain([&restore.host_id]) {
+            let Some(host) = self.context.store.host(id.as_str()).await? else {
+                return Ok(Some(RestoreFailure::HostRemoved { host: restore.host.clone() }));
+            };
+            if self.context.services.live.presence(id) == Presence::Offline {
+                return Ok(Some(RestoreFailure::HostOffline { host: host.name }));
             }
+        }
+        Ok(self.volume_obstacle(&volumes))
+    }
+
+    fn volume_obstacle(&self, volumes: &[VolumePlacement]) -> Option<RestoreFailure> {
+        let restore = &self.restore;
+        // The volume of a directory becomes a replaced one by this restore's own swap.
+        if volumes.iter().any(|volume| volume.spec.name.is_replaced() && !is_for_directory(volume)) {
+            return Some(RestoreFailure::Superseded);
+        }
+        // The volumes may have been in use for long, and a dump or a swap would overwrite them.
+        let overwrites = self.has_directories() || restore.items.iter().any(|item| item.load.is_some());
+        if self.is_outdated && overwrites && !restore.is_loaded {
+            return Some(RestoreFailure::ProgressLost);
         }
         let has_begun = restore.task.is_some() || restore.state != RestoreState::Copying;
-        Ok(match () {
-            () if volumes.iter().any(|it| it.spec.name.starts_with(REPLACED) && !is_for_directory(it)) => {
-                Some("a later restore replaced it".to_owned())
-            }
-            // The dump would overwrite them.
-            () if self.is_outdated
-                && (self.has_directories() || restore.items.iter().any(|it| it.load.is_some()))
-                && !restore.is_loaded =>
-            {
-                Some("the server has lost its progress; its volumes are kept as replaced ones".to_owned())
-            }
-            () if has_begun && volumes.len() < restore.items.len() => {
-                Some("its new volume was deleted".to_owned())
-            }
-            () => None,
-        })
+        if has_begun && volumes.len() < restore.items.len() {
+            return Some(RestoreFailure::VolumeDeleted);
+        }
+        None
     }
 
     pub(super) fn has_dumps(&self) -> bool {
@@ -203,19 +250,7 @@ impl Transition<'_> {
     }
 
     pub(super) fn has_directories(&self) -> bool {
-        self.restore.items.iter().any(|it| bind::is_directory(&it.volume))
-    }
-
-    fn host_of(&self, item: &RestoreVolume) -> HostId {
-        let placed = self.snapshot.volumes.iter().find(|it| it.id == item.volume_id).map(|it| &it.host_id);
-        let planned = || host_of(self.snapshot, &item.volume).filter(|_| self.restore.deployment.is_some());
-        placed.cloned().or_else(planned).unwrap_or_else(|| self.restore.host_id.clone())
-    }
-
-    /// The volumes of an undo can be on several hosts, which take their turns in order.
-    fn next_host(&self, after: Option<&HostId>, is_due: impl Fn(&RestoreVolume) -> bool) -> Option<HostId> {
-        let hosts = self.restore.items.iter().filter(|it| is_due(it)).map(|it| self.host_of(it));
-        hosts.filter(|it| Some(it) > after).min()
+        self.restore.items.iter().any(|item| bind::is_directory(&item.volume))
     }
 
     async fn run(&mut self, state: RestoreState, host: HostId, work: JobKind) -> Result<(), ApiError> {
@@ -224,183 +259,44 @@ impl Transition<'_> {
         let task = Task::new(new_id()?, TaskKind::Restore, names, &restore.created_by, clock::now());
         restore.state = state;
         restore.task = Some(task.id.clone());
-        restore.host = self.context.store.host(host.as_str()).await?.map(|it| it.name).unwrap_or_default();
+        restore.host =
+            self.context.store.host(host.as_str()).await?.map(|host| host.name).unwrap_or_default();
         let writes = launch(self.context, task, &host, work)?;
         restore.host_id = host;
         self.writes.extend(writes.into_iter().map(ProjectWrite::Task));
         Ok(())
     }
 
-    /// Has the next host fill its new volumes, or verify the dumps that it loads later. Returns `Wait` after the last one.
-    fn copy(&mut self, after: Option<&HostId>) -> Result<Next, StoreError> {
-        let Some(host) = self.next_host(after, |_| true) else { return Ok(Next::Wait) };
-        let (snapshot, mut all, mut items) = (self.snapshot, self.restore.items.clone(), Vec::new());
-        let has_loaders = self.context.services.live.supports(&host, LOADERS);
-        let mut writes = self.bind_volumes(&host)?;
-        for item in &mut all {
-            let mut volume =
-                staged(snapshot, &item.volume, item.volume_id.clone(), self.host_of(item), clock::now());
-            if volume.host_id != host {
-                writes.extend(after.is_none().then_some(ProjectWrite::PutVolume(volume)));
-                continue;
-            }
-            let mut into =
-                item.load.is_none().then(|| BackupLocation::Volume(engine_volume_name(snapshot, &volume)));
-            item.is_beside = item.replay.is_some()
-                || ((has_loaders || is_for_directory(&volume)) && loader::is_possible(snapshot, item));
-            if item.is_beside {
-                let Some((job, location)) = loader::create(snapshot, item, &volume)? else {
-                    return Ok(Next::Fail(format!(
-                        "the dump's service no longer mounts volume {}",
-                        item.volume
-                    )));
-                };
-                (volume.spec.loader, into) = (Some(job.replica.id.clone()), Some(location));
-                writes.push(ProjectWrite::AddJob(Box::new(job)));
-            }
-            let replay = item.replay.as_ref().map(|it| Replay {
-                volume: engine_volume_name(snapshot, &volume),
-                log_id: item.volume_id.to_string(),
-                log_bytes: it.log_bytes,
-                settings: it.stop.settings(),
-            });
-            writes.push(ProjectWrite::PutVolume(volume));
-            items.push(RestoreItem { replay, ..job_item(item, into) });
-        }
-        self.writes.extend(writes);
-        self.restore.items = all;
-        Ok(Next::Run(RestoreState::Copying, host, JobKind::Restore { items }))
-    }
-
-    /// Creates the volumes for the services' relative bind mounts on a host that lacks them.
-    fn bind_volumes(&self, host: &HostId) -> Result<Vec<ProjectWrite>, StoreError> {
-        let (snapshot, now, mut writes) = (self.snapshot, clock::now(), Vec::new());
-        for name in [bind::DATA_VOLUME, bind::UPLOAD_VOLUME] {
-            let is_needed =
-                services_of(snapshot, name).iter().any(|it| self.restore.services.contains(&it.0.name));
-            let exists = snapshot
-                .volumes
-                .iter()
-                .any(|it| it.spec.name == name && it.host_id == *host && !it.pending_deletion);
-            if is_needed && !exists && self.restore.items.iter().all(|it| it.volume != name) {
-                writes.push(ProjectWrite::PutVolume(VolumePlacement {
-                    id: VolumeId::generate(unsigned_millis(now), random()?),
-                    project_id: snapshot.project.id.clone(),
-                    host_id: host.clone(),
-                    spec: VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() },
-                    pending_deletion: false,
-                    created_at: now,
-                }));
-            }
-        }
-        Ok(writes)
-    }
-
-    /// Has the next host swap the files of its directories. After the last one, their services may start.
-    async fn swap(&mut self, after: Option<&HostId>) -> Result<Next, StoreError> {
-        let (directories, others): (Vec<_>, Vec<_>) = self.volumes().into_iter().partition(is_for_directory);
-        let names: Vec<_> = directories.iter().map(|it| base_name(&it.spec.name)).collect();
-        if let Some(host) = self.next_host(after, |it| bind::is_directory(&it.volume)) {
-            let mut items = Vec::new();
-            for (volume, name) in directories.iter().zip(&names).filter(|it| it.0.host_id == host) {
-                let Some(directory) = locate(self.snapshot, name, &host, &names) else {
-                    return Ok(Next::Fail(format!("no service writes to {name}")));
-                };
-                items.push(Exchange { volume: engine_volume_name(self.snapshot, volume), directory });
-            }
-            return Ok(Next::Run(RestoreState::Loading, host, JobKind::Exchange { items }));
-        }
-        self.restore.is_swapping = false;
-        for volume in &self.snapshot.volumes {
-            if volume.spec.lost && !volume.pending_deletion && names.contains(&base_name(&volume.spec.name)) {
-                self.writes.push(ProjectWrite::AbandonVolume(volume.id.clone()));
-            }
-        }
-        self.writes.extend(directories.iter().map(|it| ProjectWrite::PutVolume(retired(self.snapshot, it))));
-        if self.has_dumps() { Ok(Next::Enter(RestoreState::Starting)) } else { self.open(others).await }
-    }
-
-    /// Has the next host load its dumps, once their services are ready.
-    fn load(&self, after: Option<&HostId>) -> Next {
-        let Some(host) = self.next_host(after, RestoreVolume::loads_in_service) else { return Next::Wait };
-        let mut items = Vec::new();
-        for item in self.restore.items.iter().filter(|it| it.loads_in_service() && self.host_of(it) == host) {
-            let Some((service, command)) = &item.load else { continue };
-            if self.has_left(service, &item.volume) {
-                return Next::Fail(format!("{service} no longer mounts volume {}", item.volume));
-            }
-            let replica = match isolated_replica(self.snapshot, service, &host, clock::now()) {
-                Ok(Some(it)) if self.restore.deployment.is_some() || is_isolated(self.snapshot, it) => it,
-                // Another deployment may have put the service on other data, which the dump would overwrite.
-                Ok(_) => return self.wait_for(service),
-                Err(reason) => {
-                    return Next::Fail(format!("{service} does not start on its new volume: {reason}"));
-                }
-            };
-            let command = Secret::new(hosting_model::dump::with_pipefail(command));
-            items.push(job_item(
-                item,
-                Some(BackupLocation::Command { replica_id: replica.id.clone(), command }),
-            ));
-        }
-        Next::Run(RestoreState::Loading, host, JobKind::Restore { items })
-    }
-
     /// Whether a service does not mount a volume, and no deployment is under way that could change that.
-    fn has_left(&self, service: &str, volume: &str) -> bool {
+    pub(super) fn has_left(&self, service: &str, volume: &str) -> bool {
         self.snapshot.deployment.is_none()
-            && services_of(self.snapshot, volume).iter().all(|(it, _)| it.name != service)
+            && services_of(self.snapshot, volume).iter().all(|user| user.service.name != service)
     }
 
     fn await_services(&mut self) -> Next {
-        let snapshot = self.snapshot;
-        let is_awaited = |name: &&String| {
-            let runs_anywhere = self.restore.items.iter().all(|it| self.has_left(name, &it.volume));
-            snapshot.service(name).filter(|it| snapshot.desired(it).count > 0).is_some_and(|service| {
-                !snapshot.replicas_of(&service.id).any(|it| {
-                    (runs_anywhere || it.host_id == self.restore.host_id) && snapshot.is_working(it)
-                })
-            })
-        };
-        if let Some(name) = self.restore.services.iter().find(is_awaited) {
+        if let Some(name) = self.restore.services.iter().find(|name| self.is_awaited(name)) {
             return self.wait_for(name);
         }
         self.trash_replayed();
         Next::Enter(RestoreState::Succeeded)
     }
 
-    fn wait_for(&self, service: &str) -> Next {
-        match clock::now().since(RunningTime(self.restore.since)) < START_TIMEOUT {
-            true => Next::Wait,
-            false => Next::Fail(format!(
-                "{service} is not ready on its new volume after 15 minutes; see muster logs"
-            )),
+    /// Whether a service should run, and has no working replica on the restored data yet.
+    fn is_awaited(&self, name: &str) -> bool {
+        let snapshot = self.snapshot;
+        let Some(service) = snapshot.service(name) else { return false };
+        if snapshot.desired(service).count == 0 {
+            return false;
         }
+        let runs_anywhere = self.restore.items.iter().all(|item| self.has_left(name, &item.volume));
+        let mut working = snapshot.replicas_of(&service.id).filter(|replica| snapshot.is_working(replica));
+        !working.any(|replica| runs_anywhere || replica.host_id == self.restore.host_id)
     }
 
-    /// Undoes what the restore has done, as far as no client has seen it. Returns the reason for its record.
-    fn switch_back(&mut self, reason: String) -> String {
-        let volumes = self.volumes();
-        for mut volume in volumes.iter().filter(|it| it.spec.name.starts_with(RESTORING)).cloned() {
-            volume.spec.name = base_name(&volume.spec.name).to_owned();
-            self.writes.push(match self.is_outdated {
-                true => ProjectWrite::PutVolume(retired(self.snapshot, &volume)),
-                false => ProjectWrite::MarkVolumeForDeletion(volume.id),
-            });
+    pub(super) fn wait_for(&self, service: &str) -> Next {
+        if clock::now().since(self.restore.since) < START_TIMEOUT {
+            return Next::Wait;
         }
-        let mut reason = reason;
-        if volumes.iter().any(|it| it.spec.isolated) {
-            let (isolated, swapped): (Vec<_>, Vec<_>) = volumes.into_iter().partition(|it| it.spec.isolated);
-            self.put_back(&isolated);
-            if !swapped.is_empty() {
-                reason.insert_str(0, "only its directories are restored, because ");
-            } else if !self.restore.previous.is_empty() {
-                reason.insert_str(0, "the previous data is in use again, because ");
-            }
-        }
-        let own = scheduler::data_steps::pending(self.snapshot)
-            .filter(|it| Some(it.id.0) == self.restore.deployment);
-        self.writes.extend(own.into_iter().flat_map(|it| switch::abandon(self.snapshot, it, &reason)));
-        reason
+        Next::Fail(RestoreFailure::NotReady { service: service.to_owned() })
     }
 }

@@ -7,17 +7,18 @@ use host_proto::id::VolumeId;
 use hosting_model::hosting::{
     DataStage, Deployment, DeploymentState, Phase, ProjectSnapshot, Replica, VolumePlacement,
 };
-use hosting_model::service::bind;
+use hosting_model::service::{VolumeRole, bind};
 use hosting_store::ProjectWrite;
 use hosting_store::trash::Deletion;
-use scheduler::Presence;
 use scheduler::data_steps::{is_isolated, stopped_by_switch};
-use scheduler::restore::{RESTORING, VolumeSwitch, is_anonymous, retired, switch, users};
+use scheduler::restore::{OtherVolumes, SwitchRefusal, VolumeSwitch, is_anonymous, retired, switch, users};
 use scheduler::storage::directories::is_for_directory;
+use scheduler::{HostView, Presence};
 use serde_json::json;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
+use super::failure::RestoreFailure;
 use super::steps::{Next, Transition};
 use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState};
 
@@ -25,8 +26,8 @@ use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState};
 pub(crate) fn replace<'a>(
     replicas: impl IntoIterator<Item = &'a Replica>,
 ) -> impl Iterator<Item = ProjectWrite> {
-    let replicas = replicas.into_iter().filter(|it| it.phase != Phase::Removing);
-    replicas.map(|it| ProjectWrite::Phase(it.id.clone(), Phase::Removing))
+    let replicas = replicas.into_iter().filter(|replica| replica.phase != Phase::Removing);
+    replicas.map(|replica| ProjectWrite::Phase(replica.id.clone(), Phase::Removing))
 }
 
 /// The writes that end a deployment's data steps and roll it back.
@@ -35,8 +36,9 @@ pub(crate) fn abandon(
     deployment: &Deployment,
     reason: &str,
 ) -> Vec<ProjectWrite> {
-    let is_cut_off =
-        |it: &&Replica| snapshot.service_of(it).is_some_and(|it| deployment.data.isolates(&it.name));
+    let is_cut_off = |replica: &&Replica| {
+        snapshot.service_of(replica).is_some_and(|service| deployment.data.isolates(&service.name))
+    };
     let mut writes: Vec<_> = replace(snapshot.replicas.iter().filter(is_cut_off)).collect();
     writes.push(ProjectWrite::Data(deployment.id, Box::new(deployment.data.at(DataStage::Done))));
     if deployment.state == DeploymentState::Running {
@@ -49,67 +51,127 @@ pub(crate) fn abandon(
     writes
 }
 
+/// Retires the anonymous volumes whose data a deployment reloads under another name.
+fn retire_reloaded(snapshot: &ProjectSnapshot, deployment: &Deployment) -> Vec<VolumePlacement> {
+    let moved = deployment.data.reloads.iter().filter(|reload| reload.from != reload.into);
+    let left: BTreeSet<_> = moved.map(|reload| reload.from.as_str()).collect();
+    let mut volumes = Vec::new();
+    for volume in snapshot.volumes.iter().filter(|volume| !volume.pending_deletion) {
+        let Some(name) = volume.spec.name.as_live() else { continue };
+        if is_anonymous(name) && left.contains(name) {
+            volumes.push(retired(snapshot, volume));
+        }
+    }
+    volumes
+}
+
+fn contains(volumes: &[VolumePlacement], id: &VolumeId) -> bool {
+    volumes.iter().any(|volume| volume.id == *id)
+}
+
 impl<'a> Transition<'a> {
-    /// The restore's new volumes.
-    pub(super) fn volumes(&self) -> Vec<VolumePlacement> {
-        let is_new = |it: &&VolumePlacement| self.restore.items.iter().any(|item| item.volume_id == it.id);
-        self.snapshot.volumes.iter().filter(|it| !it.pending_deletion).filter(is_new).cloned().collect()
+    /// The project's volumes that are not being deleted.
+    pub(super) fn existing_volumes(&self) -> impl Iterator<Item = &'a VolumePlacement> + use<'a> {
+        self.snapshot.volumes.iter().filter(|volume| !volume.pending_deletion)
     }
 
-    fn deployment(&self) -> Option<&'a Deployment> {
-        self.snapshot.deployment.as_ref().filter(|it| Some(it.id.0) == self.restore.deployment)
+    fn exists(&self, id: &VolumeId) -> bool {
+        self.existing_volumes().any(|volume| volume.id == *id)
+    }
+
+    /// The restore's new volumes.
+    pub(super) fn volumes(&self) -> Vec<VolumePlacement> {
+        self.existing_volumes().filter(|volume| self.restore.fills(&volume.id)).cloned().collect()
+    }
+
+    /// The deployment that waits for the restore, while it is in progress.
+    pub(super) fn deployment(&self) -> Option<&'a Deployment> {
+        self.snapshot
+            .deployment
+            .as_ref()
+            .filter(|deployment| Some(deployment.id.0) == self.restore.deployment)
     }
 
     pub(super) async fn switch_over(&mut self) -> Result<Next, StoreError> {
-        let (snapshot, staged, deployment) = (self.snapshot, self.volumes(), self.deployment());
-        if staged.iter().all(|it| !it.spec.name.starts_with(RESTORING)) {
+        let staged = self.volumes();
+        let has_switched = !staged.iter().any(|volume| volume.spec.name.is_restoring());
+        if has_switched {
             return Ok(Next::Enter(RestoreState::Starting));
         }
-        let hosts = super::all_hosts(self.context, snapshot).await?;
-        let is_busy = snapshot.deployment.is_some() && deployment.is_none();
-        let involved = snapshot.hosts();
-        if is_busy
-            || hosts.iter().any(|it| it.presence == Presence::Awaited && involved.contains(&it.host.id))
-        {
+        let hosts = super::all_hosts(self.context, self.snapshot).await?;
+        if self.must_wait(&hosts) {
             return Ok(Next::Wait);
         }
+        match self.plan_switch(&hosts, &staged) {
+            Ok(plan) => self.apply_switch(plan, &staged),
+            Err(refusal) => return Ok(Next::Fail(RestoreFailure::Switch(refusal))),
+        }
+        if self.fills_after_switch() {
+            return Ok(Next::Enter(RestoreState::Starting));
+        }
+        self.open(Vec::new()).await
+    }
+
+    fn must_wait(&self, hosts: &[HostView]) -> bool {
+        let has_other_deployment = self.snapshot.deployment.is_some() && self.deployment().is_none();
+        if has_other_deployment {
+            return true;
+        }
+        // A replica is stopped if its host is online and abandoned if not, so that must be known.
+        let involved = self.snapshot.hosts();
+        hosts.iter().any(|view| view.presence == Presence::Awaited && involved.contains(&view.host.id))
+    }
+
+    fn fills_after_switch(&self) -> bool {
+        self.has_dumps() || self.has_directories()
+    }
+
+    fn plan_switch(
+        &self,
+        hosts: &[HostView],
+        staged: &[VolumePlacement],
+    ) -> Result<VolumeSwitch, SwitchRefusal> {
         let mut plan = VolumeSwitch::default();
-        for target in hosts.iter().filter(|view| staged.iter().any(|it| it.host_id == view.host.id)) {
-            let local: Vec<_> = staged.iter().filter(|it| it.host_id == target.host.id).cloned().collect();
-            match switch(snapshot, &hosts, target, &local, self.restore.empty_volumes) {
-                Ok(part) => plan.merge(part),
-                Err(reason) => return Ok(Next::Fail(reason)),
+        for target in hosts {
+            let local: Vec<_> =
+                staged.iter().filter(|volume| volume.host_id == target.host.id).cloned().collect();
+            if !local.is_empty() {
+                let others = OtherVolumes::from_flag(self.restore.empty_volumes);
+                plan.merge(switch(self.snapshot, hosts, target, &local, others)?);
             }
         }
+        Ok(plan)
+    }
+
+    fn apply_switch(&mut self, plan: VolumeSwitch, staged: &[VolumePlacement]) {
+        let snapshot = self.snapshot;
         let (mut new, mut old): (Vec<_>, Vec<_>) =
-            plan.volumes.into_iter().partition(|it| staged.iter().any(|own| own.id == it.id));
-        let moved = deployment.iter().flat_map(|it| &it.data.reloads).filter(|it| it.from != it.into);
-        let left: BTreeSet<_> = moved.map(|it| &it.from).filter(|it| is_anonymous(it)).collect();
-        let left = snapshot.volumes.iter().filter(|it| !it.pending_deletion && left.contains(&it.spec.name));
-        old.extend(left.map(|it| retired(snapshot, it)));
+            plan.volumes.into_iter().partition(|volume| contains(staged, &volume.id));
+        if let Some(deployment) = self.deployment() {
+            old.extend(retire_reloaded(snapshot, deployment));
+        }
         old.extend(plan.claimed);
-        let previous = snapshot.volumes.iter().filter(|it| old.iter().any(|retired| retired.id == it.id));
-        self.restore.previous = previous.cloned().collect();
+        // No client may reach data that is incomplete.
+        for volume in &mut new {
+            volume.spec.isolated = self.fills_after_switch();
+        }
+        self.restore.previous =
+            snapshot.volumes.iter().filter(|volume| contains(&old, &volume.id)).cloned().collect();
         self.restore.is_swapping = self.has_directories();
-        let is_incomplete = self.has_dumps() || self.restore.is_swapping;
-        new.iter_mut().for_each(|it| it.spec.isolated = is_incomplete);
+        self.forgotten.clone_from(&plan.forget);
 
         self.writes.extend(old.into_iter().chain(new).map(ProjectWrite::PutVolume));
-        self.writes.extend(replace(snapshot.replicas.iter().filter(|it| plan.remove.contains(&it.id))));
+        self.writes
+            .extend(replace(snapshot.replicas.iter().filter(|replica| plan.remove.contains(&replica.id))));
         self.writes.extend(plan.forget.into_iter().map(ProjectWrite::DeleteReplica));
-        if let Some(deployment) = deployment {
+        if let Some(deployment) = self.deployment() {
             self.writes.extend(replace(stopped_by_switch(snapshot, deployment)));
-            self.writes
-                .push(ProjectWrite::Data(deployment.id, Box::new(deployment.data.at(DataStage::Loading))));
+            let data = deployment.data.at(DataStage::Loading);
+            self.writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
         }
-        let entry =
-            AuditEntry::system(clock::now(), "restore.switch", format!("project/{}", self.restore.project));
-        self.entry =
-            Some(entry.with(None, Some(json!({ "restore": self.restore.id, "services": plan.services }))));
-        match is_incomplete {
-            true => Ok(Next::Enter(RestoreState::Starting)),
-            false => self.open(Vec::new()).await,
-        }
+        let object = format!("project/{}", self.restore.project);
+        let after = json!({ "restore": self.restore.id, "services": plan.services });
+        self.entry = Some(AuditEntry::system(clock::now(), "restore.switch", object).with(None, Some(after)));
     }
 
     /// Lets clients reach the new data. From here on it is never switched back.
@@ -117,54 +179,73 @@ impl<'a> Transition<'a> {
         let snapshot = self.snapshot;
         self.restore.is_loaded = true;
         for mut volume in isolated {
-            self.writes.extend(replace(users(snapshot, &volume).filter(|it| is_isolated(snapshot, it))));
+            self.writes
+                .extend(replace(users(snapshot, &volume).filter(|replica| is_isolated(snapshot, replica))));
             volume.spec.isolated = false;
             self.writes.push(ProjectWrite::PutVolume(volume));
         }
-        for lost in self.restore.previous.iter().filter(|it| it.spec.lost) {
+        for lost in self.restore.previous.iter().filter(|volume| volume.spec.lost) {
             let deletion = Deletion::new(&self.restore.created_by, "lost with its machine");
             self.writes.push(ProjectWrite::TrashVolume(lost.id.clone(), deletion));
         }
         let Some(deployment) = self.deployment() else { return Ok(Next::Enter(RestoreState::Starting)) };
-        let data = deployment.data.at(DataStage::Switched);
-        let switched =
-            deployment.items.iter().filter(|it| data.undoes.is_some() || data.reloads(&it.service_name));
-        self.writes.extend(switched.map(|it| ProjectWrite::SetCurrent(it.service_id.clone(), it.to.clone())));
-        self.writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
+        self.switch_releases(deployment);
         let deletion = Deletion::new(&deployment.created_by, self.reason_to_set_aside(deployment).await?);
-        let is_set_aside = |it: &&VolumePlacement| {
-            let RestoreRecord { previous, items, .. } = &self.restore;
-            // The volume of relative bind mounts may only have had its claims changed.
-            let stays =
-                it.spec.name == bind::DATA_VOLUME && items.iter().all(|item| item.volume != it.spec.name);
-            (previous.iter().any(|own| own.id == it.id) && !stays)
-                || (is_for_directory(it) && items.iter().any(|item| item.volume_id == it.id))
-        };
-        let previous = snapshot.volumes.iter().filter(is_set_aside);
-        self.writes.extend(previous.map(|it| ProjectWrite::TrashVolume(it.id.clone(), deletion.clone())));
+        for volume in &snapshot.volumes {
+            if self.has_previous_data(volume) {
+                self.writes.push(ProjectWrite::TrashVolume(volume.id.clone(), deletion.clone()));
+            }
+        }
         Ok(Next::Enter(RestoreState::Succeeded))
+    }
+
+    /// Makes the new data's releases current, so that a rollback cannot start the old ones on it.
+    fn switch_releases(&mut self, deployment: &Deployment) {
+        let data = deployment.data.at(DataStage::Switched);
+        for item in &deployment.items {
+            if data.undoes.is_some() || data.reloads(&item.service_name) {
+                self.writes.push(ProjectWrite::SetCurrent(item.service_id.clone(), item.to.clone()));
+            }
+        }
+        self.writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
+    }
+
+    fn has_previous_data(&self, volume: &VolumePlacement) -> bool {
+        // A directory's previous files are in the volume that it was swapped with.
+        if is_for_directory(volume) && self.restore.fills(&volume.id) {
+            return true;
+        }
+        // The volume of relative bind mounts may only have had its claims changed.
+        if volume.spec.name.is_live_named(bind::DATA_VOLUME) && !self.restore.restores(bind::DATA_VOLUME) {
+            return false;
+        }
+        contains(&self.restore.previous, &volume.id)
     }
 
     /// Moves the data that a restore to a time has replaced to the trash.
     pub(super) fn trash_replayed(&mut self) {
         let RestoreRecord { id, items, previous, created_by, .. } = &self.restore;
-        if items.iter().any(|it| it.replay.is_none()) {
+        if items.iter().any(|item| item.replay.is_none()) {
             return;
         }
-        let deletion = Deletion::new(created_by, format!("replaced by restore {id}"));
+        let mut replaced = Vec::new();
         for item in items {
+            for volume in previous {
+                // A lost volume went to the trash when the new data was opened.
+                if volume.spec.name.is_live_named(&item.volume) && !volume.spec.lost {
+                    replaced.push(volume.id.clone());
+                }
+            }
             // A directory's previous files are in the volume that it was swapped with.
-            let swapped = bind::is_directory(&item.volume).then_some(&item.volume_id);
-            let replaced =
-                previous.iter().filter(|it| it.spec.name == item.volume && !it.spec.lost).map(|it| &it.id);
-            let exists =
-                |id: &&VolumeId| self.snapshot.volumes.iter().any(|it| it.id == **id && !it.pending_deletion);
-            self.writes.extend(
-                replaced
-                    .chain(swapped)
-                    .filter(exists)
-                    .map(|it| ProjectWrite::TrashVolume(it.clone(), deletion.clone())),
-            );
+            if bind::is_directory(&item.volume) {
+                replaced.push(item.volume_id.clone());
+            }
+        }
+        let deletion = Deletion::new(created_by, format!("replaced by restore {id}"));
+        for volume in replaced {
+            if self.exists(&volume) {
+                self.writes.push(ProjectWrite::TrashVolume(volume, deletion.clone()));
+            }
         }
     }
 
@@ -174,16 +255,55 @@ impl<'a> Transition<'a> {
         };
         let mut since = clock::now();
         for item in &self.restore.items {
-            let backup = self.context.store.record::<BackupRecord>(&item.backup).await?;
-            since = backup.map_or(since, |it| since.min(it.started_at()));
+            if let Some(backup) = self.context.store.record::<BackupRecord>(&item.backup).await? {
+                since = since.min(backup.started_at());
+            }
         }
-        let [from, to] = [since, clock::now()].map(clock::rfc3339);
+        let from = clock::rfc3339(since);
+        let to = clock::rfc3339(clock::now());
         Ok(format!("writes from {from:.19}Z to {to:.19}Z, set aside by the undo of deployment {}", undone.0))
     }
 
+    /// Undoes what the restore has done, as far as no client has seen it. Returns the reason for its record.
+    pub(super) fn switch_back(&mut self, failure: &RestoreFailure) -> String {
+        let volumes = self.volumes();
+        for volume in volumes.iter().filter(|volume| volume.spec.name.is_restoring()) {
+            self.discard(volume.clone());
+        }
+        let (isolated, swapped): (Vec<_>, Vec<_>) =
+            volumes.into_iter().partition(|volume| volume.spec.isolated);
+        let mut reason = failure.to_string();
+        if !isolated.is_empty() {
+            self.put_back(&isolated);
+            if !swapped.is_empty() {
+                reason = format!("only its directories are restored, because {failure}");
+            } else if !self.restore.previous.is_empty() {
+                reason = format!("the previous data is in use again, because {failure}");
+            }
+        }
+        if let Some(deployment) = scheduler::data_steps::pending(self.snapshot)
+            && Some(deployment.id.0) == self.restore.deployment
+        {
+            self.writes.extend(abandon(self.snapshot, deployment, &reason));
+        }
+        reason
+    }
+
+    /// Gives up a new volume that has not been switched to.
+    fn discard(&mut self, mut volume: VolumePlacement) {
+        if !self.is_outdated {
+            self.writes.push(ProjectWrite::MarkVolumeForDeletion(volume.id));
+            return;
+        }
+        // The switch may be among the changes that the database has lost, so the volume is kept like a live one.
+        volume.spec.name.role = VolumeRole::Live;
+        self.writes.push(ProjectWrite::PutVolume(retired(self.snapshot, &volume)));
+    }
+
     /// Returns the services from the isolated volumes to their previous ones.
-    pub(super) fn put_back(&mut self, isolated: &[VolumePlacement]) {
-        let (snapshot, restore) = (self.snapshot, &self.restore);
+    fn put_back(&mut self, isolated: &[VolumePlacement]) {
+        let snapshot = self.snapshot;
+        let restore = &self.restore;
         let deletion =
             Deletion::new(&restore.created_by, format!("incomplete, because restore {} failed", restore.id));
         for volume in isolated {
@@ -194,9 +314,10 @@ impl<'a> Transition<'a> {
                 self.writes.push(ProjectWrite::TrashVolume(volume.id.clone(), deletion.clone()));
             }
         }
-        let exists = |old: &&VolumePlacement| {
-            snapshot.volumes.iter().any(|it| it.id == old.id && !it.pending_deletion)
-        };
-        self.writes.extend(restore.previous.iter().filter(exists).cloned().map(ProjectWrite::PutVolume));
+        for volume in &restore.previous {
+            if self.exists(&volume.id) {
+                self.writes.push(ProjectWrite::PutVolume(volume.clone()));
+            }
+        }
     }
 }

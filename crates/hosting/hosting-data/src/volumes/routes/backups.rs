@@ -4,6 +4,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use hosting::context::plans::{DryRun, preview};
+use hosting::context::scope::{may_place, require_no_host_access};
 use hosting_api::volumes::{
     Backup, BackupList, BackupSchedule, NewBackup, NewRestore, Restore, RestoreList, SetBackupSchedule,
 };
@@ -17,8 +19,6 @@ use super::{backup_view, find, find_for, restore_view};
 use crate::Context;
 use crate::volumes::records::{BackupRecord, RestoreRecord, ScheduleRecord};
 use crate::volumes::{self, backup, declared, notify_changed, schedule};
-use hosting::context::plans::{DryRun, preview};
-use hosting::context::scope::{may_place, require_no_host_access};
 
 fn project_filter(query: &Parameters) -> Filter {
     Filter::Project(query.get("project").map(str::to_owned))
@@ -36,10 +36,11 @@ pub(super) async fn list(
 ) -> Result<Json<BackupList>, ApiError> {
     let query = query.only(&["project", "volume"])?;
     let mut backups: Vec<BackupRecord> = context.store.records(project_filter(&query)).await?;
-    backups.retain(|it| {
-        caller.can_access_project(&it.project) && query.get("volume").is_none_or(|name| it.volume == name)
+    backups.retain(|backup| {
+        caller.can_access_project(&backup.project)
+            && query.get("volume").is_none_or(|name| backup.volume == name)
     });
-    Ok(Json(BackupList { items: backups.iter().map(|it| backup_view(&caller, it)).collect() }))
+    Ok(Json(BackupList { items: backups.iter().map(|backup| backup_view(&caller, backup)).collect() }))
 }
 
 /// Starts a backup of a volume. Requires the operator role.
@@ -54,7 +55,8 @@ pub(super) async fn start(
     require_no_host_access(&context.store, &caller, &request.project).await?;
     // A schedule that was just deployed then counts this backup as its first.
     declared::mirror(&context, &request.project).await?;
-    let backup = backup::start(&context, request, caller.entry("backup.start", "volume"), false).await?;
+    let entry = caller.entry("backup.start", "volume");
+    let backup = backup::start(&context, request, entry, backup::Trigger::Request).await?;
     Ok((StatusCode::CREATED, Json(backup.view())))
 }
 
@@ -112,13 +114,12 @@ pub(super) async fn delete_schedule(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let query = query.only(&["project", "volume"])?;
-    let [project, volume] = ["project", "volume"].map(|name| query.get(name).unwrap_or_default());
+    let project = query.get("project").unwrap_or_default();
+    let volume = query.get("volume").unwrap_or_default();
     let id = format!("{project}/{volume}");
     if let Some(snapshot) = context.store.project(project).await? {
-        let schedules = declared::schedules(&context, &snapshot).await?;
-        if let Some(service) =
-            schedules.into_iter().find(|it| it.volume == volume).and_then(|it| it.declared_by)
-        {
+        let schedule = declared::schedule_of(&context, &snapshot, volume).await?;
+        if let Some(service) = schedule.and_then(|schedule| schedule.declared_by) {
             return Err(ApiError::conflict(format!(
                 "the schedule of {id} is declared in x-muster.backup of {service}; remove it there, and deploy"
             )));
@@ -144,8 +145,8 @@ pub(super) async fn restores(
 ) -> Result<Json<RestoreList>, ApiError> {
     let mut restores: Vec<RestoreRecord> =
         context.store.records(project_filter(&query.only(&["project"])?)).await?;
-    restores.retain(|it| caller.can_access_project(&it.project));
-    Ok(Json(RestoreList { items: restores.iter().map(|it| restore_view(&caller, it)).collect() }))
+    restores.retain(|restore| caller.can_access_project(&restore.project));
+    Ok(Json(RestoreList { items: restores.iter().map(|restore| restore_view(&caller, restore)).collect() }))
 }
 
 /// Restores backups into new volumes and switches their services to them. Requires the operator role.
@@ -161,10 +162,9 @@ pub(super) async fn restore(
     if caller.scope().is_some() {
         check_restore(&context, &caller, &request).await?;
     }
-    request
-        .restore_command
-        .iter()
-        .try_for_each(|it| volumes::backup::check_command("restore_command", it))?;
+    if let Some(command) = &request.restore_command {
+        backup::check_command("restore_command", command)?;
+    }
     request.dry_run |= dry_run;
     let (restore, plan) =
         volumes::restore::start(&context, request, caller.entry("restore.start", "project")).await?;

@@ -8,7 +8,7 @@ use hosting_api::volumes::{
     BackupKey, BackupList, BackupTarget, BackupTargetList, SERVER_TARGET, SetBackupTarget,
 };
 use hosting_store::backups::{Filter, Record};
-use model::Role;
+use model::{Role, RunningTime};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -31,7 +31,10 @@ pub(super) async fn list(
     let server = BackupTarget { name: SERVER_TARGET.to_owned(), location, ..BackupTarget::default() };
     let others: Vec<TargetRecord> = context.store.records(Filter::Project(None)).await?;
     let offsite = offsite_name(&context).await?;
-    let view = |it: &TargetRecord| BackupTarget { offsite: Some(&it.name) == offsite.as_ref(), ..it.view() };
+    let view = |target: &TargetRecord| BackupTarget {
+        offsite: Some(&target.name) == offsite.as_ref(),
+        ..target.view()
+    };
     // A scoped caller only needs the names, to choose a target.
     let redact = |target: BackupTarget| match caller.scope() {
         Some(_) => BackupTarget { name: target.name, ..BackupTarget::default() },
@@ -67,35 +70,47 @@ pub(super) async fn set(
         .map_err(|error| invalid("location", format!("cannot use {}: {error}", target.location)))?;
     let changes = context.backups.changes.lock().await;
     let before = context.store.record::<TargetRecord>(&name).await?;
-    if before.as_ref().is_some_and(|it| it.location != target.location) {
+    if before.as_ref().is_some_and(|old| old.location != target.location) {
         require_no_backups(&context, &name).await?;
     }
-    let is_unchanged = before.as_ref().is_some_and(|it| it.settings(&context) == target.settings(&context));
+    let is_unchanged = before.as_ref().is_some_and(|old| old.settings(&context) == target.settings(&context));
     let entry = caller.entry("backup-target.set", format!("backup-target/{name}"));
     let entry =
-        entry.with(before.map(|it| serde_json::json!(it.view())), Some(serde_json::json!(target.view())));
+        entry.with(before.map(|old| serde_json::json!(old.view())), Some(serde_json::json!(target.view())));
     context.store.put_record(target.clone(), Vec::new(), Some(entry), clock::now()).await?;
-    // The target works again, so its uploads need not wait out their backoff.
-    let waiting: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
-    for backup in waiting.iter().filter(|it| it.target == name) {
-        let retry = |it: &mut BackupRecord| std::mem::take(&mut it.retry_at) != 0;
-        context.store.change_record(&backup.id, None, retry).await?;
-    }
+    retry_transfers(&context, &name).await?;
     drop(changes);
     let current = offsite_name(&context).await?;
     let was_offsite = current.as_ref() == Some(&name);
     let offsite = wanted.unwrap_or(was_offsite || current.is_none());
-    if offsite != was_offsite || (offsite && !is_unchanged) {
-        set_offsite(&context, if offsite { &name } else { "" }).await?;
+    // The recovery file has the target's settings, so a change to them outdates it too.
+    let is_same_offsite = was_offsite && is_unchanged;
+    if offsite && !is_same_offsite {
+        set_offsite(&context, Some(&name)).await?;
+    } else if was_offsite && !offsite {
+        set_offsite(&context, None).await?;
     }
     volumes::scan::scan_or_warn(&context, &name).await;
     Ok(Json(BackupTarget { offsite, ..target.view() }))
 }
 
-/// An empty name leaves the installation without an off-site target.
-async fn set_offsite(context: &Context, name: &str) -> Result<(), ApiError> {
+/// Once a target works again, its transfers need not wait out their backoff.
+async fn retry_transfers(context: &Context, target: &str) -> Result<(), ApiError> {
+    let waiting: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
+    for backup in waiting.iter().filter(|backup| backup.target == target) {
+        let retry = |stored: &mut BackupRecord| {
+            let was_delayed = stored.retry_at != RunningTime::default();
+            stored.retry_at = RunningTime::default();
+            was_delayed
+        };
+        context.store.change_record(&backup.id, None, retry).await?;
+    }
+    Ok(())
+}
+
+async fn set_offsite(context: &Context, name: Option<&str>) -> Result<(), ApiError> {
     context.store.put_setting(FILE_SAVED, "false").await?;
-    context.store.put_setting(OFFSITE, name).await?;
+    context.store.put_setting(OFFSITE, name.unwrap_or_default()).await?;
     for project in context.store.projects().await? {
         volumes::declared::mirror(context, &project.name).await?;
         volumes::notify_changed(context, &project.name);
@@ -139,7 +154,8 @@ pub(super) async fn delete(
     find::<TargetRecord>(&context, "backup target", &name).await?;
     require_no_backups(&context, &name).await?;
     let schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
-    if let Some(schedule) = schedules.iter().find(|it| it.options.target.as_ref() == Some(&name)) {
+    if let Some(schedule) = schedules.iter().find(|schedule| schedule.options.target.as_ref() == Some(&name))
+    {
         return Err(ApiError::conflict(format!(
             "the schedule of {} uses {name}; change or remove it first",
             schedule.id()
@@ -149,14 +165,15 @@ pub(super) async fn delete(
     context.store.delete_record::<TargetRecord>(&name, Some(entry)).await?;
     drop(changes);
     if offsite_name(&context).await? == Some(name) {
-        set_offsite(&context, "").await?;
+        set_offsite(&context, None).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn require_no_backups(context: &Context, name: &str) -> Result<(), ApiError> {
     let trash = context.store.trash().await?;
-    if let Some(entry) = trash.iter().find(|it| it.backup().is_some_and(|it| it.target == name)) {
+    if let Some(entry) = trash.iter().find(|entry| entry.backup().is_some_and(|backup| backup.target == name))
+    {
         let text = format!(
             "{name} holds backups that are in the trash; purge them first: muster trash purge {}",
             entry.id
@@ -164,15 +181,14 @@ async fn require_no_backups(context: &Context, name: &str) -> Result<(), ApiErro
         return Err(ApiError::conflict(text));
     }
     let backups: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
-    match backups.iter().find(|it| {
-        it.target == name
-            && (it.is_restorable() || matches!(it.state, BackupState::Running | BackupState::Verifying))
-    }) {
-        Some(backup) => {
-            Err(ApiError::conflict(format!("{name} holds backups, such as {}; delete them first", backup.id)))
+    for backup in backups.iter().filter(|backup| backup.target == name) {
+        let may_become_restorable = matches!(backup.state, BackupState::Running | BackupState::Verifying);
+        if backup.is_restorable() || may_become_restorable {
+            let text = format!("{name} holds backups, such as {}; delete them first", backup.id);
+            return Err(ApiError::conflict(text));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 /// Returns the age identity that decrypts all volume backups. Requires the admin role.

@@ -1,0 +1,38 @@
+//! Why a restore that has begun cannot finish.
+
+use scheduler::restore::SwitchRefusal;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RestoreFailure {
+    #[error("the project was removed")]
+    ProjectRemoved,
+    #[error("its deployment has ended")]
+    DeploymentEnded,
+    #[error("host {host} was removed")]
+    HostRemoved { host: String },
+    #[error("host {host} went offline")]
+    HostOffline { host: String },
+    #[error("a later restore replaced it")]
+    Superseded,
+    #[error("the server has lost its progress; its volumes are kept as replaced ones")]
+    ProgressLost,
+    #[error("its new volume was deleted")]
+    VolumeDeleted,
+    /// The error of the task that fills volumes or swaps files.
+    #[error("{0}")]
+    Task(String),
+    #[error("the dump did not load: {0}")]
+    Load(String),
+    #[error("{0}")]
+    Switch(SwitchRefusal),
+    #[error("the dump's service no longer mounts volume {volume}")]
+    NoLoader { volume: String },
+    #[error("no service writes to {directory}")]
+    NoWriter { directory: String },
+    #[error("{service} no longer mounts volume {volume}")]
+    Unmounted { service: String, volume: String },
+    #[error("{service} does not start on its new volume: {report}")]
+    DoesNotStart { service: String, report: String },
+    #[error("{service} is not ready on its new volume after 15 minutes; see muster logs")]
+    NotReady { service: String },
+}

@@ -1,0 +1,199 @@
+//! Decides where a restore goes, how its dumps are loaded and what it puts at risk. It does no I/O.
+
+use hosting_api::services::Plan;
+use hosting_api::volumes::NewRestore;
+use hosting_model::hosting::{ProjectSnapshot, Risk, RiskKind};
+use hosting_model::service::bind;
+use model::WallTime;
+use scheduler::adoption::unknown_to_compose;
+use scheduler::restore::{OtherVolumes, VolumeSwitch, services_of, staged, switch};
+use scheduler::storage::directories::with_directories;
+use scheduler::storage::{database_in, database_volume};
+use scheduler::{HostView, Presence};
+use server_base::clock;
+
+use super::loader;
+use crate::volumes::records::{BackupRecord, DumpLoad, RestoreVolume};
+use crate::volumes::refusal::{IneligibleHost, RestoreRefusal};
+use crate::volumes::scan;
+
+/// The volume or directory that a backup is for.
+pub(crate) fn destination(snapshot: &ProjectSnapshot, backup: &BackupRecord) -> String {
+    let volume = scan::volume_name(snapshot, backup);
+    let is_automatic_dump = backup.engine.is_some() && !backup.is_archive();
+    if volume != bind::DATA_VOLUME || !is_automatic_dump {
+        return volume;
+    }
+    if database_in(snapshot, &volume).is_some() {
+        return volume;
+    }
+    // Other relative bind mounts have been added since, so the dump goes only to its database's directory.
+    let Some(service) = &backup.service else { return volume };
+    database_volume(snapshot, service).unwrap_or(volume)
+}
+
+/// Returns the service and command that load a dump. A file that was found without a manifest specifies neither.
+pub(super) fn dump_load(
+    snapshot: &ProjectSnapshot,
+    backup: &BackupRecord,
+    volume: &str,
+    request: &NewRestore,
+) -> Result<Option<DumpLoad>, RestoreRefusal> {
+    if backup.is_archive() {
+        return Ok(None);
+    }
+    let Some(mut command) = request.restore_command.clone().or_else(|| backup.load_command()) else {
+        return Err(RestoreRefusal::NoCommand { backup: backup.id.clone() });
+    };
+    if let Some(service) = current_service(snapshot, backup, volume) {
+        let is_automatic = request.restore_command.is_none() && backup.restore_command.is_none();
+        if is_automatic
+            && let Some(database) = loader::database(snapshot, &service)
+            && Some(database.engine) == backup.engine
+        {
+            command = database.load_command();
+        }
+        return Ok(Some(DumpLoad { service, command }));
+    }
+    if let [only] = &services_of(snapshot, volume)[..] {
+        return Ok(Some(DumpLoad { service: only.service.name.clone(), command }));
+    }
+    match backup.service.clone() {
+        Some(service) => Ok(Some(DumpLoad { service, command })),
+        None => {
+            Err(RestoreRefusal::AmbiguousService { backup: backup.id.clone(), volume: volume.to_owned() })
+        }
+    }
+}
+
+/// The service that wrote a dump or, because it may have been renamed since, the volume's database.
+fn current_service(snapshot: &ProjectSnapshot, backup: &BackupRecord, volume: &str) -> Option<String> {
+    if let Some(service) = &backup.service
+        && snapshot.service(service).is_some()
+    {
+        return Some(service.clone());
+    }
+    Some(database_in(snapshot, volume)?.service.name.clone())
+}
+
+/// The host of a restore, and the switch to its new volumes there.
+pub(super) struct Placement<'a> {
+    pub(super) target: &'a HostView,
+    pub(super) switch: VolumeSwitch,
+}
+
+/// Chooses the requested host; otherwise the volume's host, unless it is offline; otherwise the least loaded host that
+/// can run the services.
+pub(super) fn choose_host<'a>(
+    snapshot: &ProjectSnapshot,
+    hosts: &'a [HostView],
+    items: &[RestoreVolume],
+    request: &NewRestore,
+) -> Result<Placement<'a>, RestoreRefusal> {
+    let mut ineligible = Vec::new();
+    for target in candidates(snapshot, hosts, items, request.host.as_deref()) {
+        let mut volumes = Vec::new();
+        for item in items {
+            volumes.push(staged(
+                snapshot,
+                &item.volume,
+                item.volume_id.clone(),
+                target.host.id.clone(),
+                clock::now(),
+            ));
+        }
+        match switch(snapshot, hosts, target, &volumes, OtherVolumes::from_flag(request.empty_volumes)) {
+            Ok(switch) => return Ok(Placement { target, switch }),
+            Err(reason) => ineligible.push(IneligibleHost { host: target.host.name.clone(), reason }),
+        }
+    }
+    if !ineligible.is_empty() {
+        return Err(RestoreRefusal::NoEligibleHost(ineligible));
+    }
+    match request.host.clone() {
+        Some(host) => Err(RestoreRefusal::UnknownHost { host }),
+        None => Err(RestoreRefusal::NoHostOnline),
+    }
+}
+
+fn candidates<'a>(
+    snapshot: &ProjectSnapshot,
+    hosts: &'a [HostView],
+    items: &[RestoreVolume],
+    requested: Option<&str>,
+) -> Vec<&'a HostView> {
+    let mut candidates: Vec<_> = hosts.iter().collect();
+    match requested {
+        Some(name) => candidates.retain(|view| view.host.name == name || view.host.id.as_str() == name),
+        None => candidates.retain(|view| view.presence != Presence::Offline),
+    }
+    let mut current = with_directories(snapshot).volumes;
+    current.retain(|volume| volume.spec.name.is_live() && is_restored(items, &volume.spec.name.base));
+    let has_volume = |view: &&HostView| current.iter().any(|volume| volume.host_id == view.host.id);
+    if candidates.iter().any(has_volume) {
+        candidates.retain(has_volume);
+    }
+    candidates.sort_by_key(|view| view.replicas);
+    candidates
+}
+
+pub(super) fn is_restored(items: &[RestoreVolume], volume: &str) -> bool {
+    items.iter().any(|item| item.volume == volume)
+}
+
+/// The risk that every restore has: the writes after its backup are no longer in use.
+pub(super) fn earlier_data(item: &RestoreVolume, taken_at: WallTime) -> Risk {
+    let RestoreVolume { volume, backup, replay, .. } = item;
+    let time = clock::rfc3339(replay.as_ref().map_or(taken_at, |replay| replay.at));
+    let text = format!("volume {volume} returns to {time:.19}Z ({backup}), without later writes");
+    RiskKind::EarlierData.to(&[volume, backup], text)
+}
+
+/// The plan for the user: `risks`, followed by those of the switch.
+pub(super) fn describe(
+    snapshot: &ProjectSnapshot,
+    items: &[RestoreVolume],
+    switch: &VolumeSwitch,
+    host: &str,
+    mut risks: Vec<Risk>,
+) -> Plan {
+    let after = ProjectSnapshot { volumes: switch.volumes.clone(), ..snapshot.clone() };
+    for volume in &switch.volumes {
+        let base = volume.spec.name.base.as_str();
+        if volume.spec.name.is_replaced() && !is_restored(items, base) {
+            risks.push(
+                RiskKind::EmptyVolume.to(&[base, host], format!("volume {base} starts empty on {host}")),
+            );
+        }
+        if unknown_to_compose(&after, volume).is_some() {
+            let name = volume.spec.name.to_string();
+            let text = format!(
+                "volume {name} gets a new Docker name, so Docker Compose would start on its old data"
+            );
+            risks.push(RiskKind::UnusedData.to(&[&name], text));
+        }
+    }
+    for directory in moved_directories(snapshot, switch) {
+        if !is_restored(items, &directory) {
+            let text = format!("{directory} has only its uploaded files on {host}");
+            risks.push(RiskKind::EmptyVolume.to(&[&directory, host], text));
+        }
+    }
+    let project = snapshot.project.name.clone();
+    let fate = if items.iter().all(|item| item.replay.is_some()) { "go to the trash" } else { "are kept" };
+    let summary = format!("Restore into new volumes of {project} on {host}. The old volumes {fate}.");
+    let lines = switch.services.iter().map(|service| format!("~ {service} restarts on them"));
+    Plan { project, ..Plan::new(summary, risks, lines) }
+}
+
+/// The relative bind mounts that follow their services to another host.
+fn moved_directories(snapshot: &ProjectSnapshot, switch: &VolumeSwitch) -> Vec<String> {
+    let mut moved = Vec::new();
+    for before in snapshot.volumes.iter().filter(|volume| volume.spec.name.is_live_named(bind::DATA_VOLUME)) {
+        let Some(after) = switch.claimed.iter().find(|volume| volume.id == before.id) else { continue };
+        for (_, path) in before.spec.claims.difference(&after.spec.claims) {
+            moved.push(bind::relative_path(path));
+        }
+    }
+    moved
+}
