@@ -13,12 +13,14 @@ const DEFINITIVE_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Whether a refusal means that this machine must not use the host's WireGuard key. A bare 401 does not: a restored or
 /// misconfigured server may send it to every host at once, and peers drop a revoked host's key anyway.
-pub(crate) fn must_leave(cause: OfflineCause, reason: &str, retry_in: Option<Duration>) -> bool {
+pub(crate) fn must_leave(cause: OfflineCause, retry_in: Option<Duration>) -> bool {
     match cause {
-        OfflineCause::Removed => true,
+        OfflineCause::Removed | OfflineCause::Replaced => true,
         OfflineCause::Duplicate => retry_in.is_none_or(|delay| delay >= DEFINITIVE_RETRY_DELAY),
-        OfflineCause::Unauthorized => reason.contains("duplicate_host"),
-        OfflineCause::Unsupported | OfflineCause::Unreachable | OfflineCause::Stopped => false,
+        OfflineCause::Unauthorized
+        | OfflineCause::Unsupported
+        | OfflineCause::Unreachable
+        | OfflineCause::Stopped => false,
     }
 }
 
@@ -48,13 +50,13 @@ mod tests {
     #[test]
     fn clone_leaves_the_mesh_but_server_errors_do_not_evict_a_host() {
         let delay = Some(REJECTED_RETRY_DELAY);
-        assert!(must_leave(OfflineCause::Duplicate, "", delay));
-        assert!(must_leave(OfflineCause::Unauthorized, "the server returned 401: duplicate_host: …", delay));
-        assert!(must_leave(OfflineCause::Removed, "", None));
+        assert!(must_leave(OfflineCause::Duplicate, delay));
+        assert!(must_leave(OfflineCause::Replaced, delay));
+        assert!(must_leave(OfflineCause::Removed, None));
         let busy = Refusal::busy().error.retry_after_ms.map(Duration::from_millis);
-        assert!(!must_leave(OfflineCause::Duplicate, "", busy));
+        assert!(!must_leave(OfflineCause::Duplicate, busy));
         for cause in [OfflineCause::Unauthorized, OfflineCause::Unsupported, OfflineCause::Unreachable] {
-            assert!(!must_leave(cause, "the server returned 401", delay));
+            assert!(!must_leave(cause, delay));
         }
     }
 }

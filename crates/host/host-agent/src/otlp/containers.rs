@@ -45,20 +45,20 @@ pub(super) async fn run(cursors: PathBuf, mut deps: LogsDeps) {
             let Some(container) = crate::logs::container_of(&snapshot, &spec.replica_id) else { continue };
             if followed.insert(container.clone()) {
                 let _ = std::fs::create_dir_all(&cursors);
-                let source = Source {
+                let forwarder = LogForwarder {
                     cursor: cursors.join(&container),
                     container,
                     spec: spec.clone(),
                     resource: resource.clone(),
                     snapshot: deps.snapshot.clone(),
                 };
-                tasks.spawn(source.follow(engine.clone()));
+                tasks.spawn(forwarder.follow(engine.clone()));
             }
         }
     }
 }
 
-struct Source {
+struct LogForwarder {
     container: String,
     cursor: PathBuf,
     spec: ReplicaSpec,
@@ -66,7 +66,7 @@ struct Source {
     snapshot: watch::Receiver<Snapshot>,
 }
 
-impl Source {
+impl LogForwarder {
     /// Forwards lines until the container is removed, then returns its id.
     async fn follow(self, engine: Arc<Engine>) -> String {
         let stored = std::fs::read_to_string(&self.cursor).ok().and_then(|it| it.parse().ok());

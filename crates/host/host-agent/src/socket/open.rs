@@ -147,8 +147,11 @@ pub(crate) async fn problem(response: Response<Incoming>) -> Problem {
 }
 
 async fn status_failure(response: Response<Incoming>) -> Failure {
-    let (code, retry_after) = (response.status().as_u16(), retry_after(response.headers()));
-    Failure::Status { code, retry_after, text: problem(response).await.message() }
+    let code = response.status().as_u16();
+    let retry_after = retry_after(response.headers());
+    let problem = problem(response).await;
+    let is_duplicate_host = problem.code == "duplicate_host";
+    Failure::Status { code, retry_after, is_duplicate_host, text: problem.message() }
 }
 
 /// Parses `Retry-After` in seconds. Dates are ignored, because no decision may depend on the wall clock (R8).

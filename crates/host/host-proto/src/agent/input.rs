@@ -55,6 +55,8 @@ pub enum Failure {
         code: u16,
         /// `Retry-After`, as a duration.
         retry_after: Option<Duration>,
+        /// Whether the problem document has the code `duplicate_host`.
+        is_duplicate_host: bool,
         /// Message for the operator.
         text: String,
     },

@@ -92,6 +92,8 @@ pub enum OfflineCause {
     Duplicate,
     /// The token is unknown (CONNECT-8). Needs operator action.
     Unauthorized,
+    /// The token is refused because another machine has become this host. Needs operator action.
+    Replaced,
     /// No common protocol version.
     Unsupported,
     /// The operator removed this host.

@@ -42,7 +42,7 @@ pub(super) fn decide(failure: &Failure, hints: &DisconnectHints, backoff: &mut B
         requested.or(hints.reconnect_after).or(retry_after(failure)).map(|delay| delay.min(MAX_RETRY_DELAY));
     let delay = match (cause, requested) {
         (OfflineCause::Removed, _) => return RetryDecision::Never,
-        (OfflineCause::Duplicate | OfflineCause::Unauthorized, None) => {
+        (OfflineCause::Duplicate | OfflineCause::Unauthorized | OfflineCause::Replaced, None) => {
             backoff.with_jitter(REJECTED_RETRY_DELAY)
         }
         (OfflineCause::Unsupported, None) => backoff.with_jitter(UNSUPPORTED_RETRY_DELAY),
@@ -71,6 +71,7 @@ fn retry_after(failure: &Failure) -> Option<Duration> {
 
 fn cause_of_failure(failure: &Failure) -> OfflineCause {
     match failure {
+        Failure::Status { code: 401 | 403, is_duplicate_host: true, .. } => OfflineCause::Replaced,
         Failure::Status { code: 401 | 403, .. } => OfflineCause::Unauthorized,
         Failure::Status { code: 409, .. } => OfflineCause::Duplicate,
         Failure::Status { code: 426, .. } => OfflineCause::Unsupported,
@@ -92,5 +93,20 @@ fn cause_of_code(code: ErrorCode) -> OfflineCause {
         ErrorCode::HostRemoved => OfflineCause::Removed,
         ErrorCode::UnsupportedProtocol => OfflineCause::Unsupported,
         _ => OfflineCause::Unreachable,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_problem_code_marks_a_host_as_replaced() {
+        let cause = |is_duplicate_host, text: &str| {
+            let text = text.to_owned();
+            cause_of_failure(&Failure::Status { code: 401, retry_after: None, is_duplicate_host, text })
+        };
+        assert_eq!(cause(true, ""), OfflineCause::Replaced);
+        assert_eq!(cause(false, "duplicate_host"), OfflineCause::Unauthorized);
     }
 }

@@ -260,14 +260,14 @@ impl Session {
         }
         match reconnect::decide(failure, &self.hints, &mut self.backoff) {
             RetryDecision::Never => self.handle_removed(reason),
-            RetryDecision::Retry(OfflineCause::Unauthorized, _)
+            RetryDecision::Retry(OfflineCause::Unauthorized | OfflineCause::Replaced, _)
                 if self.has_previous && !self.previous_tried =>
             {
                 self.previous_tried = true;
                 self.attempt(now, TokenChoice::Previous);
             }
             RetryDecision::Retry(cause, delay) => {
-                self.previous_tried &= cause == OfflineCause::Unauthorized;
+                self.previous_tried &= matches!(cause, OfflineCause::Unauthorized | OfflineCause::Replaced);
                 let event = Event::Offline { reason, cause, retry_in: Some(delay) };
                 self.outputs.push_back(Output::Event(event));
                 self.connection_state = ConnectionState::Waiting { until: now + delay };

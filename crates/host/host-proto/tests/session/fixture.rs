@@ -224,7 +224,8 @@ impl Simulation {
             .reject_with
             .or_else(|| (!self.control.accepts_token(self.now, token)).then_some((401, None)));
         if let Some((code, retry_after)) = refused {
-            let failure = Failure::Status { code, retry_after, text: "no".to_owned() };
+            let failure =
+                Failure::Status { code, retry_after, is_duplicate_host: false, text: "no".to_owned() };
             return self.hosts[agent].failed(self.now, failure);
         }
         let pipe = self.next_pipe;

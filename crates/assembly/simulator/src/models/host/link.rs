@@ -105,9 +105,12 @@ impl Link {
                 self.connection = Some(Connection::over(stream));
                 Input::Connected
             }
-            Some((code, _)) => {
-                Input::Failed(Failure::Status { code, retry_after: None, text: String::new() })
-            }
+            Some((code, _)) => Input::Failed(Failure::Status {
+                code,
+                retry_after: None,
+                is_duplicate_host: false,
+                text: String::new(),
+            }),
             None => Input::Failed(Failure::Broken("connection refused".to_owned())),
         }
     }
