@@ -50,6 +50,8 @@ pub struct Actual {
     pub files: Observed<BTreeMap<FileId, FileStatus>>,
     /// The last sync of each volume with uploads.
     pub synced: BTreeMap<VolumeId, crate::uploads::CompletedSync>,
+    /// The running replicas that do not accept connections on one of their `ready_ports` yet.
+    pub closed_ports: BTreeMap<ReplicaId, crate::ready_ports::ClosedPort>,
 }
 
 impl Actual {
@@ -65,6 +67,7 @@ impl Actual {
             written_volumes: BTreeSet::new(),
             images: BTreeSet::new(),
             synced: BTreeMap::new(),
+            closed_ports: BTreeMap::new(),
             files: Observed::Unknown(reason.to_owned()),
         }
     }
@@ -81,6 +84,7 @@ impl Actual {
             written_volumes: BTreeSet::new(),
             images: BTreeSet::new(),
             synced: BTreeMap::new(),
+            closed_ports: BTreeMap::new(),
             files: Observed::Known(BTreeMap::new()),
         }
     }
@@ -128,6 +132,11 @@ pub struct OtherHostObject {
 }
 
 impl EngineObjects {
+    /// Whether any object, managed or not, has this name.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.foreign.contains(name) || self.id_by_name(name).is_some()
+    }
+
     /// Returns the id of the managed object with this name.
     pub(crate) fn id_by_name(&self, name: &str) -> Option<&str> {
         self.managed.iter().find(|(_, owned_name)| *owned_name == name).map(|(id, _)| id.as_str())
@@ -144,6 +153,8 @@ pub struct Container {
     pub replica_id: ReplicaId,
     pub service_id: ServiceId,
     pub release_id: ReleaseId,
+    /// Project name, from its label.
+    pub project: String,
     /// Display name, such as `shop/web`.
     pub title: String,
     /// The spec hash that it was created from.

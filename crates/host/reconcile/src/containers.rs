@@ -2,11 +2,12 @@
 //! address or a singleton's slot must be released before it is reused.
 
 pub(crate) use create::dependencies;
+mod conflicts;
 mod create;
 mod removal;
 pub(crate) mod writers;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use host_proto::desired::{DesiredRun, ReplicaSpec, RestartPolicy};
 use host_proto::id::ReplicaId;
@@ -62,30 +63,53 @@ fn report_unclaimed(planner: &mut Planner<'_>, grouped: &Grouped<'_>) {
 /// Holds every replica because the engine did not respond.
 fn hold_all(planner: &mut Planner<'_>, reason: &str) {
     for spec in &planner.desired.replicas {
-        planner.hold(
-            Item::Replica(spec.replica_id.clone()),
-            title(spec),
-            HoldReason::Unknown(reason.to_owned()),
-        );
+        hold(planner, spec, HoldReason::Unknown(reason.to_owned()));
     }
+}
+
+fn hold(planner: &mut Planner<'_>, spec: &ReplicaSpec, reason: HoldReason) {
+    planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), reason);
+}
+
+fn replica_step(spec: &ReplicaSpec, needs: Vec<Item>, actions: Vec<Action>) -> Step {
+    Step {
+        item: Item::Replica(spec.replica_id.clone()),
+        title: title(spec),
+        phase: Phase::Replicas,
+        needs,
+        actions,
+    }
+}
+
+/// The number of consecutive failures of a replica's step.
+fn failures(planner: &Planner<'_>, spec: &ReplicaSpec) -> u32 {
+    planner.retries.failures(&Item::Replica(spec.replica_id.clone()))
 }
 
 fn group<'a>(containers: &'a [Container], specs: &BTreeMap<&ReplicaId, &ReplicaSpec>) -> Grouped<'a> {
     let mut grouped = Grouped::default();
     for container in containers {
         let hash = specs.get(&container.replica_id).map(|spec| spec.spec_hash.as_str());
-        let rank = |one: &Container| (Some(one.spec_hash.as_str()) == hash, one.is_active());
         match grouped.primary.get_mut(&container.replica_id) {
             None => {
                 grouped.primary.insert(&container.replica_id, container);
             }
-            Some(primary) if rank(container) > rank(primary) => {
+            Some(primary) if is_better_primary(container, primary, hash) => {
                 grouped.duplicates.push(std::mem::replace(primary, container))
             }
             Some(_) => grouped.duplicates.push(container),
         }
     }
     grouped
+}
+
+/// Prefers the container of the desired spec, and then one that has processes.
+fn is_better_primary(candidate: &Container, primary: &Container, desired_hash: Option<&str>) -> bool {
+    let is_current = |container: &Container| Some(container.spec_hash.as_str()) == desired_hash;
+    if is_current(candidate) != is_current(primary) {
+        return is_current(candidate);
+    }
+    candidate.is_active() && !primary.is_active()
 }
 
 fn plan_replica(planner: &mut Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) {
@@ -149,19 +173,27 @@ fn attachments(
     for attachment in &spec.networks {
         let name = create::network_name(planner, &attachment.network_id)?;
         if !container.networks.contains_key(name) {
-            let (container, network) = (container.id.clone(), name.to_owned());
-            actions.push(Action::Connect { container, network, ip: attachment.ip });
+            actions.push(Action::Connect {
+                container: container.id.clone(),
+                network: name.to_owned(),
+                ip: attachment.ip,
+            });
         }
     }
     Ok(actions)
 }
 
 fn attach(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container) {
-    let prepared = attachments(planner, spec, container);
-    match prepared {
-        Ok(actions) if actions.is_empty() => {}
-        Ok(actions) => step_with_dependencies(planner, spec, actions, Vec::new()),
-        Err(reason) => planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), reason),
+    let actions = match attachments(planner, spec, container) {
+        Ok(actions) => actions,
+        Err(reason) => return hold(planner, spec, reason),
+    };
+    if actions.is_empty() {
+        return;
+    }
+    match planner.needs(dependencies(spec)) {
+        Ok(needs) => planner.step(replica_step(spec, needs, actions)),
+        Err(reason) => hold(planner, spec, reason),
     }
 }
 
@@ -169,42 +201,33 @@ fn attach(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container) 
 fn start(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, grouped: &Grouped<'_>) {
     // An engine that was killed while starting a container may never start it again, so recreate it. Unclaimed replicas
     // are never recreated.
-    let may_recreate = planner.allowed.fresh && !planner.allowed.unclaimed.contains(&spec.replica_id);
-    if may_recreate && planner.retries.failures(&Item::Replica(spec.replica_id.clone())) >= MAX_START_FAILURES
-    {
+    if failures(planner, spec) >= MAX_START_FAILURES && planner.is_confirmed(&spec.replica_id) {
         return create::create(planner, spec, grouped, Some(container));
     }
-    let is_first_start = container.state == ContainerState::Created;
-    let prepared = create::may_start(planner, spec, grouped, is_first_start)
-        .and_then(|()| match is_first_start {
-            true => create::conflicting_removals(planner, spec, grouped),
-            false => create::volume_conflict_removals(planner, spec, grouped),
-        })
-        .and_then(|blockers| Ok([blockers, writers::check(planner, spec, grouped)?].concat()))
-        .and_then(|blockers| Ok((blockers, attachments(planner, spec, container)?)));
-    match prepared {
-        Err(reason) => planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), reason),
-        Ok((blockers, mut actions)) => {
-            actions.push(Action::Start { container: container.id.clone() });
-            step_with_dependencies(planner, spec, actions, blockers);
-        }
+    match start_step(planner, spec, container, grouped) {
+        Ok(step) => planner.step(step),
+        Err(reason) => hold(planner, spec, reason),
     }
 }
 
-/// Plans `actions` after the replica's networks, volumes and files, and after `blockers`.
-fn step_with_dependencies(
-    planner: &mut Planner<'_>,
+fn start_step(
+    planner: &Planner<'_>,
     spec: &ReplicaSpec,
-    actions: Vec<Action>,
-    blockers: Vec<Item>,
-) {
-    let item = Item::Replica(spec.replica_id.clone());
-    match planner.needs(dependencies(spec).into_iter().chain(blockers)) {
-        Err(reason) => planner.hold(item, title(spec), reason),
-        Ok(needs) => {
-            planner.step(Step { item, title: title(spec), phase: Phase::Replicas, needs, actions });
-        }
+    container: &Container,
+    grouped: &Grouped<'_>,
+) -> Result<Step, HoldReason> {
+    create::check_may_start(planner, spec)?;
+    let mut required = dependencies(spec);
+    if container.state == ContainerState::Created {
+        create::check_depends_on(planner, spec, grouped)?;
+        required.extend(conflicts::before_first_start(planner, spec, grouped)?);
+    } else {
+        required.extend(conflicts::before_restart(planner, spec, grouped)?);
     }
+    required.extend(writers::check(planner, spec, grouped)?);
+    let mut actions = attachments(planner, spec, container)?;
+    actions.push(Action::Start { container: container.id.clone() });
+    Ok(replica_step(spec, planner.needs(required)?, actions))
 }
 
 /// Stops a running container that should be stopped. Requires a fresh state (STATE-5).
@@ -212,29 +235,13 @@ fn stop(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container) {
     if !container.is_active() {
         return;
     }
-    let item = Item::Replica(spec.replica_id.clone());
     if !planner.allowed.fresh {
-        return planner.hold(item, title(spec), HoldReason::NotFresh);
+        return hold(planner, spec, HoldReason::NotFresh);
     }
     let container = container.id.clone();
-    let action = match planner.retries.failures(&item) {
+    let action = match failures(planner, spec) {
         0 => Action::Stop { container, grace_ms: Some(spec.stop.grace_ms) },
         _ => Action::Kill { container },
     };
-    let needs = Vec::new();
-    planner.step(Step { item, title: title(spec), phase: Phase::Replicas, needs, actions: vec![action] });
-}
-
-/// Returns the ids of the containers that the plan removes.
-fn planned_removals(planner: &Planner<'_>) -> BTreeSet<String> {
-    planner
-        .plan
-        .steps
-        .iter()
-        .flat_map(|step| &step.actions)
-        .filter_map(|action| match action {
-            Action::RemoveContainer { container, .. } => Some(container.clone()),
-            _ => None,
-        })
-        .collect()
+    planner.step(replica_step(spec, Vec::new(), vec![action]));
 }

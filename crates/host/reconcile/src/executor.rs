@@ -93,7 +93,8 @@ impl Executor<'_> {
     }
 
     fn set_foreign(&mut self, id: &str, restart: &str, running: Option<bool>) -> Result<(), String> {
-        let entry = self.actual.foreign.iter_mut().find(|it| it.id == id).ok_or("no such container")?;
+        let entry =
+            self.actual.foreign.iter_mut().find(|foreign| foreign.id == id).ok_or("no such container")?;
         restart.clone_into(&mut entry.compose.as_mut().ok_or("not a Compose container")?.restart);
         entry.running = running.unwrap_or(entry.running);
         Ok(())
@@ -173,6 +174,7 @@ pub fn container(spec: &ReplicaSpec, id: &str) -> Container {
         replica_id: spec.replica_id.clone(),
         service_id: spec.service_id.clone(),
         release_id: spec.release_id.clone(),
+        project: spec.project.clone(),
         title: format!("{}/{}-{}", spec.project, spec.service, spec.number),
         spec_hash: spec.spec_hash.clone(),
         state: ContainerState::Created,

@@ -8,8 +8,7 @@ use host_proto::id::FileId;
 use crate::action::Action;
 use crate::actual::{FileStatus, Observed};
 use crate::item::{Item, Phase};
-use crate::networks::removal_steps;
-use crate::plan::{HoldReason, Planner, Step};
+use crate::plan::{HoldReason, Planner, Refusal, Step};
 
 /// Plans writes for missing or outdated files.
 pub(crate) fn write(planner: &mut Planner<'_>) {
@@ -27,8 +26,7 @@ pub(crate) fn write(planner: &mut Planner<'_>) {
             continue;
         }
         if file.inline_b64.is_none() {
-            let reason = "its content is not in the state, and this version cannot fetch it".to_owned();
-            planner.hold(item, title, HoldReason::Refused(reason));
+            planner.hold(item, title, HoldReason::Refused(Refusal::FileWithoutContent));
             continue;
         }
         let actions = vec![Action::WriteFile { file: file.id.clone() }];
@@ -39,19 +37,17 @@ pub(crate) fn write(planner: &mut Planner<'_>) {
 /// Plans the removal of unreferenced files. They hold no user data, so they have no budget and pending removals are not
 /// reported.
 pub(crate) fn clean_up(planner: &mut Planner<'_>) {
-    let (Observed::Known(observed), Observed::Known(containers)) =
-        (&planner.actual.files, &planner.actual.containers)
-    else {
-        return;
-    };
+    let Observed::Known(observed) = &planner.actual.files else { return };
+    let Observed::Known(containers) = &planner.actual.containers else { return };
     if planner.removal_hold().is_some() {
         return;
     }
     let desired_ids: BTreeSet<&FileId> = planner.desired.files.iter().map(|file| &file.id).collect();
     for file in observed.keys().filter(|file| !desired_ids.contains(file)) {
         let users = containers.iter().filter(|container| container.files.contains(file));
-        let Some(needs) = removal_steps(planner, users) else { continue };
-        let (item, title) = (Item::File(file.clone()), format!("file {file}"));
+        let Some(needs) = planner.removals_of(users) else { continue };
+        let item = Item::File(file.clone());
+        let title = format!("file {file}");
         let actions = vec![Action::RemoveFile { file: file.clone() }];
         planner.step(Step { item, title, phase: Phase::Cleanup, needs, actions });
     }

@@ -8,13 +8,14 @@ mod cidr;
 mod explicit;
 mod mesh;
 mod ports;
+mod refusal;
 mod ruleset;
 mod services;
 
 pub use cidr::{Cidr, InvalidCidr, Subnet};
 use host_proto::desired::{DesiredState, Egress, Network};
-use host_proto::id::RuleId;
 pub use ports::{PortState, PublishedPort};
+use refusal::Refusal;
 pub use ruleset::{BRIDGE_PREFIX, Ruleset, TABLE};
 use ruleset::{Chains, Zone};
 pub use services::service_addresses;
@@ -70,7 +71,7 @@ pub fn compile_with_ports(
     for network in &state.networks {
         match build_zone(network, &zones, dns_port) {
             Ok(zone) => zones.push(zone),
-            Err(reason) => refused.push(Refused { id: network.id.to_string(), reason }),
+            Err(reason) => refused.push(Refused { id: network.id.to_string(), reason: reason.to_string() }),
         }
     }
     let mut chains = Chains {
@@ -80,7 +81,7 @@ pub fn compile_with_ports(
     };
     for rule in &state.firewall {
         if let Err(reason) = explicit::add(rule, &zones, &mut chains) {
-            refused.push(refusal(&rule.id, reason));
+            refused.push(Refused { id: rule.id.to_string(), reason: reason.to_string() });
         }
     }
     Compiled { ruleset: Ruleset::new(&zones, &chains, range, ports), refused }
@@ -91,23 +92,16 @@ pub fn deny_all(range: Subnet) -> Ruleset {
     Ruleset::new(&[], &Chains::default(), range, &[])
 }
 
-fn refusal(id: &RuleId, reason: String) -> Refused {
-    Refused { id: id.to_string(), reason }
-}
-
-fn build_zone(network: &Network, known: &[Zone], dns_port: u16) -> Result<Zone, String> {
-    let subnet: Subnet = network.subnet.parse().map_err(|bad: InvalidCidr| bad.to_string())?;
+fn build_zone(network: &Network, known: &[Zone], dns_port: u16) -> Result<Zone, Refusal> {
+    let subnet: Subnet = network.subnet.parse()?;
     if !ruleset::is_bridge(&network.bridge) {
-        return Err(format!(
-            "invalid bridge name `{}`; expected `{BRIDGE_PREFIX}` and 1 to 12 letters and digits",
-            network.bridge
-        ));
+        return Err(Refusal::InvalidBridge(network.bridge.clone()));
     }
     if !subnet.contains(network.gateway) {
-        return Err(format!("the gateway {} is not in {subnet}", network.gateway));
+        return Err(Refusal::GatewayOutsideSubnet { gateway: network.gateway, subnet });
     }
     if let Some(other) = known.iter().find(|other| other.bridge == network.bridge) {
-        return Err(format!("the bridge {} is already used by {}", network.bridge, other.id));
+        return Err(Refusal::BridgeTaken { bridge: network.bridge.clone(), owner: other.id.clone() });
     }
     Ok(Zone {
         id: network.id.clone(),

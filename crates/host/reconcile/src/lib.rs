@@ -19,6 +19,7 @@ pub mod mesh_link;
 mod networks;
 pub mod plan;
 pub mod probe;
+pub mod ready_ports;
 mod received;
 pub mod report;
 pub mod reporter;
@@ -34,7 +35,7 @@ pub use actual::{
 };
 pub use allowed::{AllowedActions, RefusedRemovals};
 pub use item::{Item, Phase};
-pub use plan::{Held, HoldReason, Plan, Step, plan};
+pub use plan::{Held, HoldReason, Plan, Refusal, Step, plan};
 pub use received::ReceivedState;
 pub use retry::{Attempts, RetryState, StepError, StepErrorKind};
 pub use run::{Run, has_capacity};

@@ -56,12 +56,14 @@ impl Link {
 
     /// What to send on this tick, given the peer's send counter.
     pub fn next_probe(&mut self, now: Duration, tx_bytes: u64) -> Option<Probe> {
-        if self.full_size_since.is_none() && self.last_reply.is_some_and(|at| now < at + PROBE_INTERVAL) {
-            return None;
-        }
-        let is_due = self.tx_bytes.is_none_or(|sent| tx_bytes.abs_diff(sent) >= FULL_SIZE_AFTER_BYTES);
-        if !is_due && self.full_size_since.is_none() {
-            return Some(Probe::Small);
+        // An unanswered full-size probe is repeated on every tick.
+        if self.full_size_since.is_none() {
+            if self.last_reply.is_some_and(|at| now < at + PROBE_INTERVAL) {
+                return None;
+            }
+            if self.tx_bytes.is_some_and(|sent| tx_bytes.abs_diff(sent) < FULL_SIZE_AFTER_BYTES) {
+                return Some(Probe::Small);
+            }
         }
         self.tx_bytes = Some(tx_bytes);
         self.full_size_since.get_or_insert(now);
@@ -88,7 +90,9 @@ impl Link {
         rx_bytes: u64,
         candidates: &[SocketAddr],
     ) -> Option<SocketAddr> {
-        if std::mem::replace(&mut self.rx_bytes, rx_bytes) < rx_bytes {
+        let has_received = rx_bytes > self.rx_bytes;
+        self.rx_bytes = rx_bytes;
+        if has_received {
             self.rotate_at = now + ENDPOINT_HOLD_TIME;
             self.attempts = 0;
         }

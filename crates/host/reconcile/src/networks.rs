@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::action::Action;
-use crate::actual::{Container, EngineObjects, Observed};
+use crate::actual::{EngineObjects, Observed};
 use crate::item::{Item, Phase};
-use crate::plan::{HoldReason, Planner, Step};
+use crate::plan::{HoldReason, Planner, Refusal, Step};
 
 /// Plans the creation of missing networks.
 pub(crate) fn create(planner: &mut Planner<'_>) {
@@ -47,25 +47,22 @@ pub(crate) fn name_state(observed: &Observed<EngineObjects>, id: &str, name: &st
         Observed::Known(objects) => objects,
     };
     if objects.managed.contains_key(id) {
-        NameState::Managed
-    } else if objects.foreign.contains(name) {
-        NameState::Held(HoldReason::Refused(format!(
-            "the name {name} is in use by a resource not managed by Muster"
-        )))
-    } else if let Some(owner) = objects.id_by_name(name) {
-        NameState::Held(HoldReason::Refused(format!("the name {name} is still in use by {owner}")))
-    } else {
-        NameState::Free
+        return NameState::Managed;
     }
+    if objects.foreign.contains(name) {
+        return NameState::Held(HoldReason::Refused(Refusal::ForeignName(name.to_owned())));
+    }
+    if let Some(owner_id) = objects.id_by_name(name) {
+        let refusal = Refusal::NameTaken { name: name.to_owned(), owner_id: owner_id.to_owned() };
+        return NameState::Held(HoldReason::Refused(refusal));
+    }
+    NameState::Free
 }
 
 /// Plans the removal of networks that the state does not list and that are, or become, empty.
 pub(crate) fn clean_up(planner: &mut Planner<'_>) {
-    let (Observed::Known(objects), Observed::Known(containers)) =
-        (&planner.actual.networks, &planner.actual.containers)
-    else {
-        return;
-    };
+    let Observed::Known(objects) = &planner.actual.networks else { return };
+    let Observed::Known(containers) = &planner.actual.containers else { return };
     let desired_ids: BTreeSet<&str> =
         planner.desired.networks.iter().map(|network| network.id.as_str()).collect();
     let mut steps = Vec::new();
@@ -75,41 +72,20 @@ pub(crate) fn clean_up(planner: &mut Planner<'_>) {
             continue;
         }
         let users = containers.iter().filter(|container| container.networks.contains_key(name));
-        let Some(needs) = removal_steps(planner, users) else { continue };
+        let Some(needs) = planner.removals_of(users) else { continue };
         let actions = vec![Action::RemoveNetwork { name: name.clone() }];
         let title = format!("network {name}");
         steps.push(Step { item: Item::Network(network), title, phase: Phase::Cleanup, needs, actions });
     }
     let count = u32::try_from(steps.len()).unwrap_or(u32::MAX);
-    let over_budget = count > planner.allowed.removals.networks;
-    let removal_block = planner.removal_hold();
-    if removal_block.is_none() && over_budget {
+    let hold = planner.budgeted_removal_hold(count, planner.allowed.removals.networks);
+    if hold == Some(HoldReason::Budget) {
         planner.plan.refused.networks = count;
     }
-    let removal_block = removal_block.or(over_budget.then_some(HoldReason::Budget));
     for step in steps {
-        match &removal_block {
+        match &hold {
             Some(reason) => planner.hold(step.item, step.title, reason.clone()),
-            None => {
-                planner.step(step);
-            }
+            None => planner.step(step),
         }
     }
-}
-
-/// Returns the steps that remove all these containers, or `None` if one of them stays.
-pub(crate) fn removal_steps<'c>(
-    planner: &Planner<'_>,
-    users: impl Iterator<Item = &'c Container>,
-) -> Option<Vec<Item>> {
-    let mut needs = Vec::new();
-    for user in users {
-        let removal = planner.plan.steps.iter().find(|step| {
-            step.actions.iter().any(
-                |action| matches!(action, Action::RemoveContainer { container, .. } if *container == user.id),
-            )
-        })?;
-        needs.push(removal.item.clone());
-    }
-    Some(needs)
 }

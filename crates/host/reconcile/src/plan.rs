@@ -3,15 +3,18 @@
 //! one defines the plan and the checks that every step passes.
 
 mod display;
+mod refusal;
 
 use std::collections::BTreeMap;
 
 use host_proto::desired::Section;
+use host_proto::id::ReplicaId;
 use host_proto::report::{ItemResult, ItemState};
 use host_proto::{DesiredState, Moment};
 
+pub use self::refusal::Refusal;
 use crate::action::Action;
-use crate::actual::Actual;
+use crate::actual::{Actual, Container};
 use crate::allowed::{AllowedActions, RefusedRemovals};
 use crate::item::{Item, Phase};
 use crate::retry::RetryState;
@@ -87,7 +90,7 @@ pub enum HoldReason {
         error: String,
     },
     /// It cannot be applied in the current conditions.
-    Refused(String),
+    Refused(Refusal),
     /// Its state could not be observed.
     Unknown(String),
     /// A step for it is in progress.
@@ -106,7 +109,7 @@ pub fn plan(
     now: Moment,
 ) -> Plan {
     let mut planner =
-        Planner { desired, actual, allowed, retries, now, plan: Plan::default(), missing: BTreeMap::new() };
+        Planner { desired, actual, allowed, retries, now, plan: Plan::default(), decisions: BTreeMap::new() };
     networks::create(&mut planner);
     volumes::create(&mut planner);
     files::write(&mut planner);
@@ -126,21 +129,23 @@ pub(crate) struct Planner<'a> {
     pub(crate) retries: &'a RetryState,
     pub(crate) now: Moment,
     pub(crate) plan: Plan,
-    /// Desired items that are missing, each with its display name and why it is held back (`None` if this plan creates
-    /// it).
-    missing: BTreeMap<Item, (String, Option<HoldReason>)>,
+    /// What the plan does about each item so far. An item that is already as desired has no entry.
+    decisions: BTreeMap<Item, Decision>,
+}
+
+enum Decision {
+    Planned,
+    Held { title: String, reason: HoldReason },
 }
 
 impl Planner<'_> {
     /// Adds a step, unless one is in progress for the item or it is backing off.
-    pub(crate) fn step(&mut self, step: Step) -> bool {
-        if let Some(hold_reason) = self.retry_hold(&step.item) {
-            self.hold(step.item, step.title, hold_reason);
-            return false;
+    pub(crate) fn step(&mut self, step: Step) {
+        if let Some(reason) = self.retry_hold(&step.item) {
+            return self.hold(step.item, step.title, reason);
         }
-        self.missing.entry(step.item.clone()).or_insert_with(|| (step.title.clone(), None));
+        self.decisions.entry(step.item.clone()).or_insert(Decision::Planned);
         self.plan.steps.push(step);
-        true
     }
 
     fn retry_hold(&self, item: &Item) -> Option<HoldReason> {
@@ -149,36 +154,70 @@ impl Planner<'_> {
         }
         let attempts = self.retries.attempts(item).filter(|attempts| attempts.retry_at > self.now)?;
         if attempts.refused {
-            return Some(HoldReason::Refused(attempts.error.clone()));
+            return Some(HoldReason::Refused(Refusal::StepFailed(attempts.error.clone())));
         }
         let in_ms = attempts.retry_at.0.saturating_sub(self.now.0);
         Some(HoldReason::Retry { failures: attempts.failures, in_ms, error: attempts.error.clone() })
     }
 
     /// Records that an item is held back.
-    pub(crate) fn hold(&mut self, item: Item, title: String, hold_reason: HoldReason) {
-        self.missing.insert(item.clone(), (title.clone(), Some(hold_reason.clone())));
-        self.plan.held.push(Held { item, title, reason: hold_reason });
+    pub(crate) fn hold(&mut self, item: Item, title: String, reason: HoldReason) {
+        self.decisions.insert(item.clone(), Decision::Held { title: title.clone(), reason: reason.clone() });
+        self.plan.held.push(Held { item, title, reason });
     }
 
     /// Whether this plan has a step for the item.
     pub(crate) fn is_planned(&self, item: &Item) -> bool {
-        matches!(self.missing.get(item), Some((_, None)))
+        matches!(self.decisions.get(item), Some(Decision::Planned))
     }
 
     /// Returns the dependencies that this plan creates, or an error if one is held back.
     pub(crate) fn needs(&self, items: impl IntoIterator<Item = Item>) -> Result<Vec<Item>, HoldReason> {
         let mut needs = Vec::new();
         for item in items {
-            match self.missing.get(&item) {
+            match self.decisions.get(&item) {
                 None => {}
-                Some((_, None)) => needs.push(item),
-                Some((title, Some(reason))) => {
+                Some(Decision::Planned) => needs.push(item),
+                Some(Decision::Held { title, reason }) => {
                     return Err(HoldReason::Needs { title: title.clone(), reason: Box::new(reason.clone()) });
                 }
             }
         }
         Ok(needs)
+    }
+
+    /// Whether a replica is in the state only because the host is adopting (see `adoption`).
+    pub(crate) fn is_unclaimed(&self, replica: &ReplicaId) -> bool {
+        self.allowed.unclaimed.contains(replica)
+    }
+
+    /// Whether the server has listed a replica of the state on the current connection.
+    pub(crate) fn is_confirmed(&self, replica: &ReplicaId) -> bool {
+        self.allowed.fresh && !self.is_unclaimed(replica)
+    }
+
+    /// Returns the item whose step removes a container, if the plan has one so far.
+    pub(crate) fn removal_of(&self, container: &Container) -> Option<Item> {
+        let is_removal = |action: &Action| matches!(action, Action::RemoveContainer { container: id, .. } if *id == container.id);
+        let step = self.plan.steps.iter().find(|step| step.actions.iter().any(is_removal))?;
+        Some(step.item.clone())
+    }
+
+    /// Returns the items whose steps remove all these containers, or `None` if one of them stays.
+    pub(crate) fn removals_of<'c>(
+        &self,
+        containers: impl Iterator<Item = &'c Container>,
+    ) -> Option<Vec<Item>> {
+        containers.map(|container| self.removal_of(container)).collect()
+    }
+
+    /// Like `removal_hold`, for `count` removals of one kind. Over the budget, all of them are held: the list may be
+    /// empty because of a bug (R33).
+    pub(crate) fn budgeted_removal_hold(&self, count: u32, budget: u32) -> Option<HoldReason> {
+        if let Some(reason) = self.removal_hold() {
+            return Some(reason);
+        }
+        (count > budget).then_some(HoldReason::Budget)
     }
 
     /// Returns why no removals are allowed in this pass, if so.

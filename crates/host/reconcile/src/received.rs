@@ -20,10 +20,9 @@ impl ReceivedState {
     /// Builds the successor of `before`. A new epoch means a different or restored server, so what ran before and is
     /// not listed keeps running during adoption. Removals within an epoch take effect normally.
     pub fn next(before: Option<&Self>, state: Arc<DesiredState>, adopt: bool) -> Self {
-        let earlier = before.filter(|_| adopt).and_then(|before| match before.state.epoch == state.epoch {
-            true => before.unclaimed.clone(),
-            false => Some(before.merged()),
-        });
+        let Some(before) = before.filter(|_| adopt) else { return Self { state, adopt, unclaimed: None } };
+        let is_same_epoch = before.state.epoch == state.epoch;
+        let earlier = if is_same_epoch { before.unclaimed.clone() } else { Some(before.merged()) };
         let unclaimed = earlier.and_then(|earlier| adoption::unclaimed(&earlier, &state)).map(Arc::new);
         Self { state, adopt, unclaimed }
     }

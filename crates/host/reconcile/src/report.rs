@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use host_proto::desired::{DesiredRun, ReplicaSpec, RestartPolicy, Section};
+use host_proto::desired::{DesiredRun, ReplicaSpec, RestartPolicy};
 use host_proto::id::ReplicaId;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use host_proto::{DesiredState, Moment};
@@ -123,10 +123,7 @@ fn container_report(
     let state = replica_state(context, container, health, spec);
     let details = container.details.clone().unwrap_or_default();
     let is_running = container.state == ContainerState::Running;
-    // A server process also exits with 0 when it is stopped, which the control plane would mistake for completion.
-    let hides_success = spec.is_some_and(|it| it.restart.policy != RestartPolicy::UnlessStopped)
-        && state == ReplicaState::Exited
-        && !details.completed;
+    let closed_port = context.actual.closed_ports.get(&container.replica_id);
     let ip = primary_address(container, spec);
     ReplicaReport {
         replica_id: container.replica_id.clone(),
@@ -137,7 +134,7 @@ fn container_report(
         state,
         health: if is_running { health } else { HealthState::None },
         started_at: details.started_at,
-        exit_code: details.exit_code.or(container.exit_code).filter(|code| *code != 0 || !hides_success),
+        exit_code: reported_exit_code(container, spec, state),
         oom_killed: details.oom_killed,
         oom_kills: details.oom_kills,
         layer_databases: details.layer_databases,
@@ -147,25 +144,50 @@ fn container_report(
         image_digest: spec
             .and_then(|spec| spec.image.digest.clone())
             .or_else(|| Some(container.image.clone())),
-        last_error: failed.or(details.error),
+        last_error: failed.or(details.error).or_else(|| closed_port.map(ToString::to_string)),
         last_log_lines: details.last_log_lines,
         held_reason: held,
         resolved_image: details.resolved_image,
         anonymous_volumes: anonymous_volumes(container, spec),
-        warning: spec.and_then(|spec| {
-            let second_writer = context
-                .desired
-                .filter(|_| is_running)
-                .and_then(|it| writers::warning(it, context.actual, spec));
-            second_writer.or_else(|| crate::uploads::warning(context.actual, spec)).or(details.warning)
-        }),
+        warning: spec.and_then(|spec| warning(context, container, spec)),
     }
+}
+
+fn reported_exit_code(container: &Container, spec: Option<&ReplicaSpec>, state: ReplicaState) -> Option<i64> {
+    let details = container.details.as_ref();
+    let code = details.and_then(|details| details.exit_code).or(container.exit_code)?;
+    if code != 0 || state != ReplicaState::Exited {
+        return Some(code);
+    }
+    let can_complete = spec.is_some_and(|spec| spec.restart.policy != RestartPolicy::UnlessStopped);
+    let has_completed = details.is_some_and(|details| details.completed);
+    // A server process also exits with 0 when it is stopped, which the control plane would mistake for completion.
+    if can_complete && !has_completed {
+        return None;
+    }
+    Some(code)
+}
+
+/// Returns the most serious of a replica's warnings.
+fn warning(context: &ReportContext<'_>, container: &Container, spec: &ReplicaSpec) -> Option<String> {
+    if container.state == ContainerState::Running
+        && let Some(second_writer) = writers::warning(context.desired?, context.actual, spec)
+    {
+        return Some(second_writer);
+    }
+    if let Some(outdated_files) = crate::uploads::warning(context.actual, spec) {
+        return Some(outdated_files);
+    }
+    container.details.as_ref()?.warning.clone()
 }
 
 /// An external volume can have a generated name too, and must never be mistaken for an anonymous one.
 fn anonymous_volumes(container: &Container, spec: Option<&ReplicaSpec>) -> BTreeMap<String, String> {
+    let Some(spec) = spec else { return BTreeMap::new() };
     let mut volumes = container.anonymous_volumes.clone();
-    volumes.retain(|target, _| spec.is_some_and(|spec| spec.mounts.iter().all(|it| it.target != *target)));
+    for mount in &spec.mounts {
+        volumes.remove(&mount.target);
+    }
     volumes
 }
 
@@ -184,14 +206,7 @@ fn replica_state(
         return ReplicaState::Removing;
     }
     match container.state {
-        ContainerState::Running if context.crashes.is_looping(context.now, &container.id) => {
-            ReplicaState::Restarting
-        }
-        ContainerState::Running => match health {
-            HealthState::Unhealthy => ReplicaState::Unhealthy,
-            HealthState::Starting => ReplicaState::Starting,
-            HealthState::None | HealthState::Healthy | HealthState::Unknown => ReplicaState::Running,
-        },
+        ContainerState::Running => running_state(context, container, health),
         ContainerState::Paused => ReplicaState::Running,
         ContainerState::Restarting => ReplicaState::Restarting,
         ContainerState::Removing => ReplicaState::Removing,
@@ -204,6 +219,22 @@ fn replica_state(
         ContainerState::Dead => ReplicaState::Failed,
         ContainerState::Unknown => ReplicaState::Unknown,
     }
+}
+
+fn running_state(context: &ReportContext<'_>, container: &Container, health: HealthState) -> ReplicaState {
+    if context.crashes.is_looping(context.now, &container.id) {
+        return ReplicaState::Restarting;
+    }
+    match health {
+        HealthState::Unhealthy => return ReplicaState::Unhealthy,
+        HealthState::Starting => return ReplicaState::Starting,
+        HealthState::None | HealthState::Healthy | HealthState::Unknown => {}
+    }
+    // Whatever its health check says, the ingress would answer its visitors with 502.
+    if context.actual.closed_ports.contains_key(&container.replica_id) {
+        return ReplicaState::Starting;
+    }
+    ReplicaState::Running
 }
 
 fn missing_container_report(context: &ReportContext<'_>, spec: &ReplicaSpec) -> ReplicaReport {
@@ -221,48 +252,56 @@ fn missing_container_report(context: &ReportContext<'_>, spec: &ReplicaSpec) -> 
 
 /// Returns the last error of the replica, its image or its dependencies, or why the plan refused it.
 fn last_error(context: &ReportContext<'_>, item: &Item, spec: Option<&ReplicaSpec>) -> Option<String> {
-    let replica_error = context.retries.attempts(item).map(|attempts| attempts.error.clone());
-    let image = || {
-        let image = pull_name(&spec?.image);
-        let item = Item::Image(image.clone());
-        let error = match find_hold(context, &item) {
-            Some(HoldReason::Refused(reason)) => reason,
-            _ => &context.retries.attempts(&item)?.error,
-        };
-        Some(format!("image {image}: {error}"))
-    };
-    let refused = || match find_hold(context, item)? {
-        HoldReason::Refused(reason) => Some(reason.clone()),
-        _ => None,
-    };
-    replica_error.or_else(image).or_else(|| dependency_error(context, spec?)).or_else(refused)
+    if let Some(error) = step_error(context, item) {
+        return Some(error);
+    }
+    if let Some(error) = spec.and_then(|spec| dependency_error(context, spec)) {
+        return Some(error);
+    }
+    refusal(context, item)
 }
 
-/// Returns the last error of a network, volume or file that the replica depends on.
+/// Returns the last error of the image, or of a network, volume or file that the replica depends on.
 fn dependency_error(context: &ReportContext<'_>, spec: &ReplicaSpec) -> Option<String> {
-    dependencies(spec).into_iter().find_map(|item| {
-        let error = match (&item, find_hold(context, &item)) {
-            (Item::Volume(id), Some(HoldReason::Refused(reason)))
-                if context.actual.written_volumes.contains(id) =>
-            {
-                reason
-            }
-            _ => &context.retries.attempts(&item)?.error,
-        };
-        let desired = context.desired?;
-        let name = match &item {
-            Item::Network(id) => desired.networks.iter().find(|it| it.id == *id).map(|it| &it.name),
-            Item::Volume(id) => desired.volumes.iter().find(|it| it.id == *id).map(|it| &it.name),
+    let image = Item::Image(pull_name(&spec.image));
+    for item in std::iter::once(image).chain(dependencies(spec)) {
+        // Any other refused dependency only holds the replica.
+        let fatal_refusal = match &item {
+            Item::Image(_) => refusal(context, &item),
+            Item::Volume(id) if context.actual.written_volumes.contains(id) => refusal(context, &item),
             _ => None,
         };
-        let name = name.map(|name| format!(" {name}")).unwrap_or_default();
-        let kind = match item.section() {
-            Section::Networks => "network",
-            Section::Volumes => "volume",
-            _ => "file",
-        };
-        Some(format!("{kind}{name}: {error}"))
-    })
+        if let Some(error) = fatal_refusal.or_else(|| step_error(context, &item)) {
+            return Some(format!("{}: {error}", dependency_title(context.desired?, &item)));
+        }
+    }
+    None
+}
+
+fn dependency_title(desired: &DesiredState, item: &Item) -> String {
+    match item {
+        Item::Image(name) => format!("image {name}"),
+        Item::Network(id) => match desired.networks.iter().find(|network| network.id == *id) {
+            Some(network) => format!("network {}", network.name),
+            None => "network".to_owned(),
+        },
+        Item::Volume(id) => match desired.volume(id) {
+            Some(volume) => format!("volume {}", volume.name),
+            None => "volume".to_owned(),
+        },
+        _ => "file".to_owned(),
+    }
+}
+
+fn step_error(context: &ReportContext<'_>, item: &Item) -> Option<String> {
+    context.retries.attempts(item).map(|attempts| attempts.error.clone())
+}
+
+fn refusal(context: &ReportContext<'_>, item: &Item) -> Option<String> {
+    match find_hold(context, item)? {
+        HoldReason::Refused(refusal) => Some(refusal.to_string()),
+        _ => None,
+    }
 }
 
 fn find_hold<'a>(context: &ReportContext<'a>, item: &Item) -> Option<&'a HoldReason> {
@@ -294,8 +333,8 @@ fn primary_address(container: &Container, spec: Option<&ReplicaSpec>) -> Option<
 
 /// A stopped container has no address, but takes those of its specification when it starts again.
 fn other_addresses(container: &Container, spec: Option<&ReplicaSpec>, first: Option<IpAddr>) -> Vec<IpAddr> {
-    let assigned = spec.iter().flat_map(|it| &it.networks).map(|it| it.ip);
+    let assigned = spec.iter().flat_map(|spec| &spec.networks).map(|attachment| attachment.ip);
     let all: BTreeSet<IpAddr> =
         container.networks.values().flatten().copied().chain(assigned).map(IpAddr::V4).collect();
-    all.into_iter().filter(|it| Some(*it) != first).collect()
+    all.into_iter().filter(|ip| Some(*ip) != first).collect()
 }

@@ -126,7 +126,8 @@ impl RetryState {
 
     /// Returns the earliest pending retry time.
     pub fn next_retry(&self) -> Option<Moment> {
-        self.failed.iter().filter(|(item, _)| !self.busy.contains(*item)).map(|(_, a)| a.retry_at).min()
+        let waiting = self.failed.iter().filter(|(item, _)| !self.is_busy(item));
+        waiting.map(|(_, attempts)| attempts.retry_at).min()
     }
 }
 

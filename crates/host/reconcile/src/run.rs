@@ -17,16 +17,18 @@ const MAX_CONCURRENT_PULLS: usize = 8;
 const MAX_PULLS_PER_REGISTRY: usize = 3;
 
 /// Whether a step for `item` fits within the concurrency limits.
-pub fn has_capacity<'a>(in_progress: impl Iterator<Item = &'a Item> + Clone, item: &Item) -> bool {
-    let pulls = in_progress.clone().filter_map(|other| match other {
-        Item::Image(image) => Some(image),
-        _ => None,
-    });
-    let Item::Image(image) = item else {
-        return in_progress.count() - pulls.count() < MAX_CONCURRENT_STEPS;
-    };
-    let same_registry = pulls.clone().filter(|other| registry_of(other) == registry_of(image));
-    pulls.clone().count() < MAX_CONCURRENT_PULLS && same_registry.count() < MAX_PULLS_PER_REGISTRY
+pub fn has_capacity<'a>(in_progress: impl Iterator<Item = &'a Item>, item: &Item) -> bool {
+    let mut pulls = Vec::new();
+    let mut other_steps = 0;
+    for running in in_progress {
+        match running {
+            Item::Image(image) => pulls.push(image),
+            _ => other_steps += 1,
+        }
+    }
+    let Item::Image(image) = item else { return other_steps < MAX_CONCURRENT_STEPS };
+    let same_registry = pulls.iter().filter(|other| registry_of(other) == registry_of(image)).count();
+    pulls.len() < MAX_CONCURRENT_PULLS && same_registry < MAX_PULLS_PER_REGISTRY
 }
 
 /// A plan in execution.

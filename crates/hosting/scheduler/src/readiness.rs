@@ -1,9 +1,18 @@
 //! Evaluates a replica's readiness from its host's reports over time: pending, ready, or failed with an actionable
 //! reason.
 
-use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
-use hosting_model::hosting::{Phase, Release, Replica};
+use std::collections::{BTreeMap, BTreeSet};
+
+use host_proto::desired::Domain;
+use host_proto::id::{HostId, ReplicaId, ServiceId};
+use host_proto::report::{ReplicaReport, ReplicaState};
+use hosting_model::hosting::ingress::Rules;
+use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
+use hosting_model::service::Health;
 use model::RunningTime;
+
+use crate::access::only_redirects;
+use crate::step::running_deployment;
 
 /// A replica without a health check is ready after running this long, which excludes one that exits immediately.
 pub const SETTLE_MS: u64 = 3_000;
@@ -15,6 +24,8 @@ pub const ERROR_GRACE_MS: u64 = 8_000;
 pub const MAX_STARTUP_RESTARTS: u64 = 3;
 /// Minimum default deadline for a new replica.
 pub const MIN_DEADLINE_MS: u64 = 60_000;
+/// What the default deadline adds to the time that a health check may take.
+const DEADLINE_MARGIN_MS: u64 = 30_000;
 
 /// Pulling an image may take this long unless the service sets a deadline.
 pub const PULL_MS: u64 = 600_000;
@@ -37,24 +48,62 @@ pub enum Verdict {
 
 /// Returns the time allowed for a new replica of a release to become ready.
 pub fn deadline_ms(release: &Release) -> u64 {
-    release.spec.update.deadline_ms.unwrap_or_else(|| {
-        if release.spec.one_shot {
-            return ONE_SHOT_MS;
-        }
-        let check = release
-            .spec
-            .container
-            .health
-            .as_ref()
-            .map_or(0, hosting_model::service::Health::startup_timeout_ms);
+    if let Some(configured) = release.spec.update.deadline_ms {
+        return configured;
+    }
+    if release.spec.one_shot {
+        return ONE_SHOT_MS;
+    }
+    let health_check_ms = release.spec.container.health.as_ref().map_or(0, Health::startup_timeout_ms);
+    health_check_ms.saturating_add(DEADLINE_MARGIN_MS).max(MIN_DEADLINE_MS)
+}
 
-        check.saturating_add(30_000).max(MIN_DEADLINE_MS)
-    })
+/// Returns the ports that a project's new replicas on a host must open before the host reports them ready: those that
+/// their domains will send traffic to. `manual` are the domains that were added outside Compose files.
+pub fn ready_ports(
+    project: &ProjectSnapshot,
+    host: &HostId,
+    manual: &[(ServiceId, Domain)],
+    rules: &[Rules],
+) -> BTreeMap<ReplicaId, BTreeSet<u16>> {
+    let mut required = BTreeMap::new();
+    // A failover or an automatic rollback has no release to fall back on, so one domain with a wrong port must not
+    // keep the whole service down.
+    let Some(deployment) = running_deployment(project) else { return required };
+    for replica in project.replicas.iter().filter(|replica| replica.host_id == *host) {
+        // Neither a new domain nor an upgrade of Muster may take a serving replica out of traffic.
+        if !replica.is_pending() {
+            continue;
+        }
+        if !deployment.items.iter().any(|item| item.to.as_ref() == Some(&replica.release_id)) {
+            continue;
+        }
+        let Some(release) = project.release_of(replica) else { continue };
+        let mut domains = domains_of(release, manual);
+        domains.retain(|domain| !only_redirects(&project.project.name, domain, rules));
+        let ports: BTreeSet<u16> = domains.iter().map(|domain| domain.port).collect();
+        if !ports.is_empty() {
+            required.insert(replica.id.clone(), ports);
+        }
+    }
+    required
+}
+
+fn domains_of<'a>(release: &'a Release, manual: &'a [(ServiceId, Domain)]) -> Vec<&'a Domain> {
+    let mut domains: Vec<&Domain> = release.spec.domains.iter().collect();
+    for (_, added) in manual.iter().filter(|(service_id, _)| *service_id == release.service_id) {
+        // If the release declares the same domain, the ingress uses the release's port.
+        if !domains.iter().any(|domain| domain.key() == added.key()) {
+            domains.push(added);
+        }
+    }
+    domains
 }
 
 /// Evaluates a replica that is starting.
 pub fn evaluate(replica: &Replica, release: &Release, now: RunningTime) -> Verdict {
-    evaluate_with_uptime(replica, release, if replica.has_health_check() { 0 } else { SETTLE_MS }, now)
+    let uptime_ms = if replica.has_health_check() { 0 } else { SETTLE_MS };
+    evaluate_with_uptime(replica, release, uptime_ms, now)
 }
 
 /// Like [`evaluate`], but the replica must have been ready for `uptime_ms`.
@@ -64,71 +113,83 @@ pub fn evaluate_with_uptime(
     uptime_ms: u64,
     now: RunningTime,
 ) -> Verdict {
-    let deadline = add_ms(replica.phase_since, deadline_ms(release));
+    let deadline = start_deadline(replica, release);
     let Some(report) = &replica.report else {
         return pending_until(deadline, now, || "its host did not report that it started".to_owned());
     };
-    let since = replica.reported_since.unwrap_or(replica.phase_since);
-    // The default deadline is for starting. A large image must not use it up.
-    let deadline = match release.spec.update.deadline_ms {
-        None if replica.has_container() => {
-            add_ms(since.max(replica.phase_since), deadline_ms(release)).min(add_ms(deadline, PULL_MS))
-        }
-        None if report.state == ReplicaState::Creating => add_ms(replica.phase_since, PULL_MS),
-        _ => deadline,
-    };
+    let error_deadline = add_ms(last_change(replica), ERROR_GRACE_MS).min(deadline);
     match report.state {
-        ReplicaState::Exited if replica.is_completed(release) && release.spec.update.replaces_running => {
-            let reason = "it exited with code 0, but the previous release kept running; set restart: \"no\" if it is meant to run once";
-            Verdict::Failed(with_log_lines(reason.to_owned(), report))
-        }
-        ReplicaState::Exited if replica.is_completed(release) => Verdict::Ready,
+        ReplicaState::Exited if replica.is_completed(release) => evaluate_completed(release, report),
         // A job often shares its image, and so its health check, with a server.
         ReplicaState::Running | ReplicaState::Starting | ReplicaState::Unhealthy if release.spec.one_shot => {
             pending_until(deadline, now, || "it did not complete in time; raise x-muster.deadline".to_owned())
         }
-        ReplicaState::Running => match report.health {
-            HealthState::Healthy | HealthState::None => {
-                let settled = add_ms(replica.state_since(), uptime_ms);
-                if uptime_ms == 0 || now >= settled {
-                    Verdict::Ready
-                } else if report.restarts > MAX_STARTUP_RESTARTS {
-                    // Docker restarts a container so quickly that the host may only ever see it running.
-                    Verdict::Failed(failure_reason(report))
-                } else {
-                    Verdict::Pending { recheck_at: settled }
-                }
-            }
-            HealthState::Starting | HealthState::Unhealthy | HealthState::Unknown => {
-                pending_until(deadline, now, || timeout_reason(report))
-            }
-        },
+        ReplicaState::Running if replica.is_ready() => evaluate_uptime(replica, report, uptime_ms, now),
         ReplicaState::Unhealthy => Verdict::Failed(failure_reason(report)),
-        ReplicaState::Failed => {
-            let give_up_at = add_ms(since, ERROR_GRACE_MS);
-            let reason = || with_log_lines(last_error_or(report, "it failed to start"), report);
-            pending_until(give_up_at.min(deadline), now, reason)
-        }
+        ReplicaState::Failed => pending_until(error_deadline, now, || {
+            with_log_lines(last_error_or(report, "it failed to start"), report)
+        }),
         ReplicaState::Exited | ReplicaState::Restarting if report.restarts >= MAX_STARTUP_RESTARTS => {
             Verdict::Failed(failure_reason(report))
         }
-        ReplicaState::Exited => {
-            // The engine restarts it unless its restart policy says otherwise, in which case no further report arrives.
-            let give_up_at = add_ms(since, ERROR_GRACE_MS);
-            pending_until(give_up_at.min(deadline), now, || failure_reason(report))
-        }
+        // The engine restarts it unless its restart policy says otherwise, in which case no further report arrives.
+        ReplicaState::Exited => pending_until(error_deadline, now, || failure_reason(report)),
         ReplicaState::Held => pending_until(deadline, now, || {
             let held = report.held_reason.as_deref().unwrap_or("unknown reason");
             format!("it did not start in time: {held}")
         }),
         ReplicaState::Creating
         | ReplicaState::Starting
+        | ReplicaState::Running
         | ReplicaState::Restarting
         | ReplicaState::Stuck
         | ReplicaState::Removing
         | ReplicaState::Removed
         | ReplicaState::Unknown => pending_until(deadline, now, || timeout_reason(report)),
     }
+}
+
+/// Returns when a replica that is still not ready has failed.
+fn start_deadline(replica: &Replica, release: &Release) -> RunningTime {
+    let allowed_ms = deadline_ms(release);
+    let deadline = add_ms(replica.phase_since, allowed_ms);
+    if release.spec.update.deadline_ms.is_some() {
+        return deadline;
+    }
+    let Some(report) = &replica.report else { return deadline };
+    // The default deadline is for starting. A large image must not use it up.
+    if replica.has_container() {
+        let last_progress = last_change(replica).max(replica.phase_since);
+        return add_ms(last_progress, allowed_ms).min(add_ms(deadline, PULL_MS));
+    }
+    if report.state == ReplicaState::Creating {
+        return add_ms(replica.phase_since, PULL_MS);
+    }
+    deadline
+}
+
+fn last_change(replica: &Replica) -> RunningTime {
+    replica.reported_since.unwrap_or(replica.phase_since)
+}
+
+fn evaluate_completed(release: &Release, report: &ReplicaReport) -> Verdict {
+    if !release.spec.update.replaces_running {
+        return Verdict::Ready;
+    }
+    let reason = "it exited with code 0, but the previous release kept running; set restart: \"no\" if it is meant to run once";
+    Verdict::Failed(with_log_lines(reason.to_owned(), report))
+}
+
+fn evaluate_uptime(replica: &Replica, report: &ReplicaReport, uptime_ms: u64, now: RunningTime) -> Verdict {
+    let settled_at = add_ms(replica.state_since(), uptime_ms);
+    if uptime_ms == 0 || now >= settled_at {
+        return Verdict::Ready;
+    }
+    // Docker restarts a container so quickly that the host may only ever see it running.
+    if report.restarts > MAX_STARTUP_RESTARTS {
+        return Verdict::Failed(failure_reason(report));
+    }
+    Verdict::Pending { recheck_at: settled_at }
 }
 
 /// Evaluates a replica in the preparing phase. It is ready once its container is created, and then waits for as long as
@@ -198,8 +259,7 @@ fn exit_reason(report: &ReplicaReport) -> String {
 }
 
 /// Appends the container's last log lines to a reason.
-fn with_log_lines(text: String, report: &ReplicaReport) -> String {
-    let mut text = text;
+fn with_log_lines(mut text: String, report: &ReplicaReport) -> String {
     for line in &report.last_log_lines {
         text.push_str("\n  ");
         text.push_str(line);

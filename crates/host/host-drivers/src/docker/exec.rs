@@ -207,6 +207,6 @@ impl Session {
 }
 
 /// Whether a process belongs to the container with this ID.
-pub(super) fn is_in_container(pid: i32, container: &str) -> bool {
+pub(crate) fn is_in_container(pid: i32, container: &str) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|groups| groups.contains(container))
 }

@@ -33,6 +33,7 @@ pub(crate) fn container(dirs: &FileDirs, summary: ContainerSummary) -> Option<Co
         replica_id: label(labels::REPLICA)?.parse().ok()?,
         service_id: label(labels::SERVICE)?.parse().ok()?,
         release_id: label(labels::RELEASE)?.parse().ok()?,
+        project: label(labels::PROJECT).unwrap_or_default().to_owned(),
         title: title(label),
         spec_hash: label(labels::SPEC_HASH)?.to_owned(),
         state: state(summary.state),

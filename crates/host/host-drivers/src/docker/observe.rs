@@ -143,6 +143,7 @@ impl Observer {
             foreign,
             resumed: engine.resumed().clone(),
             synced: BTreeMap::new(),
+            closed_ports: BTreeMap::new(),
             images,
             files: Observed::Unknown("not inspected".to_owned()),
         }

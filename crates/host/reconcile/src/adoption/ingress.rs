@@ -11,26 +11,33 @@ pub(super) fn copy_unclaimed(
     remainder: &mut DesiredState,
 ) {
     let Some(ingress) = &previous.ingress else { return };
-    let unlisted = |route: &HttpRoute| {
-        let listed = server_state
-            .ingress
-            .iter()
-            .flat_map(|it| &it.routes)
-            .find(|it| it.domain.key() == route.domain.key());
-        let mut route = route.clone();
-        route.upstreams.retain(|it| {
-            listed
-                .is_none_or(|listed| listed.service_id == route.service_id && !listed.upstreams.contains(it))
-        });
-        (!route.upstreams.is_empty()).then_some(route)
-    };
-    let routes: Vec<_> = ingress.routes.iter().filter_map(unlisted).collect();
-    let has_certificate = |name: &String| server_state.certificates.iter().any(|it| it.names.contains(name));
-    remainder.certificates =
-        previous.certificates.iter().filter(|it| !it.names.iter().all(has_certificate)).cloned().collect();
-    if !(routes.is_empty() && remainder.certificates.is_empty()) {
-        remainder.ingress = Some(Ingress { routes, acme: None, ..ingress.clone() });
+    let routes: Vec<_> =
+        ingress.routes.iter().filter_map(|route| unclaimed_part(route, server_state)).collect();
+    let is_covered =
+        |name: &String| server_state.certificates.iter().any(|listed| listed.names.contains(name));
+    for certificate in &previous.certificates {
+        if !certificate.names.iter().all(is_covered) {
+            remainder.certificates.push(certificate.clone());
+        }
     }
+    if routes.is_empty() && remainder.certificates.is_empty() {
+        return;
+    }
+    remainder.ingress = Some(Ingress { routes, acme: None, ..ingress.clone() });
+}
+
+/// Returns a route with only the backends that the server does not list, if it has any.
+fn unclaimed_part(route: &HttpRoute, server_state: &DesiredState) -> Option<HttpRoute> {
+    let mut listed_routes = server_state.ingress.iter().flat_map(|ingress| &ingress.routes);
+    let mut unclaimed = route.clone();
+    if let Some(listed) = listed_routes.find(|listed| listed.domain.key() == route.domain.key()) {
+        // The server has given the domain to another service.
+        if listed.service_id != route.service_id {
+            return None;
+        }
+        unclaimed.upstreams.retain(|upstream| !listed.upstreams.contains(upstream));
+    }
+    if unclaimed.upstreams.is_empty() { None } else { Some(unclaimed) }
 }
 
 /// Merges the unclaimed routes and certificates into the server's state.
@@ -40,7 +47,7 @@ pub(super) fn merge(state: &mut DesiredState, unclaimed: &DesiredState) {
     let ingress =
         state.ingress.get_or_insert_with(|| Ingress { routes: Vec::new(), ..unclaimed_ingress.clone() });
     for route in &unclaimed_ingress.routes {
-        match ingress.routes.iter_mut().find(|it| it.domain.key() == route.domain.key()) {
+        match ingress.routes.iter_mut().find(|listed| listed.domain.key() == route.domain.key()) {
             Some(same) => {
                 same.upstreams.extend_from_slice(&route.upstreams);
                 // Unclaimed backends stay protected by their access rules.

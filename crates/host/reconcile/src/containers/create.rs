@@ -1,16 +1,15 @@
 //! Plans container creation: what must exist first, and what must be removed.
 
-use host_proto::desired::{DesiredRun, Kind, Mount, MountSource, Pull, ReplicaSpec, VolumeState};
+use host_proto::desired::{DesiredRun, MountSource, Pull, ReplicaSpec, VolumeState};
 use host_proto::id::NetworkId;
 
 use super::removal::removal_actions;
-use super::{Grouped, planned_removals, title, writers};
+use super::{Grouped, conflicts, failures, hold, replica_step, title, writers};
 use crate::action::Action;
 use crate::actual::{Container, ContainerState};
-use crate::adoption::conflicts_with;
 use crate::images::pull_name;
 use crate::item::{Item, Phase};
-use crate::plan::{HoldReason, Planner, Step};
+use crate::plan::{HoldReason, Planner, Refusal, Step};
 
 /// Plans a new container, in place of `old` if there is one.
 pub(super) fn create(
@@ -19,42 +18,46 @@ pub(super) fn create(
     grouped: &Grouped<'_>,
     old: Option<&Container>,
 ) {
-    let item = Item::Replica(spec.replica_id.clone());
     pull(planner, spec);
-    let prepared = check_replaceable(planner, spec, old)
-        .and_then(|()| prerequisites(planner, spec, grouped))
-        .and_then(|required_items| planner.needs(required_items));
-    let needs = match prepared {
-        Ok(needs) => needs,
-        Err(reason) => return planner.hold(item, title(spec), reason),
-    };
+    match creation_step(planner, spec, grouped, old) {
+        Ok(step) => planner.step(step),
+        Err(reason) => hold(planner, spec, reason),
+    }
+}
+
+fn creation_step(
+    planner: &Planner<'_>,
+    spec: &ReplicaSpec,
+    grouped: &Grouped<'_>,
+    old: Option<&Container>,
+) -> Result<Step, HoldReason> {
     let mut actions = Vec::new();
     if let Some(old) = old {
-        actions.extend(removal_actions(old, Some(spec.stop.grace_ms), planner.retries.failures(&item)));
+        check_replaceable(planner, spec, old)?;
+        actions.extend(removal_actions(old, Some(spec.stop.grace_ms), failures(planner, spec)));
     }
+    let needs = planner.needs(prerequisites(planner, spec, grouped)?)?;
     let name = spec.name.clone();
     actions.push(Action::CreateContainer { replica: spec.replica_id.clone(), name: name.clone() });
     if spec.desired == DesiredRun::Running {
         actions.push(Action::Start { container: name });
     }
-    planner.step(Step { item, title: title(spec), phase: Phase::Replicas, needs, actions });
+    Ok(replica_step(spec, needs, actions))
 }
 
-/// Checks that the existing container may be replaced. A dead one cannot run again, so adoption does not protect it.
-fn check_replaceable(
-    planner: &Planner<'_>,
-    spec: &ReplicaSpec,
-    old: Option<&Container>,
-) -> Result<(), HoldReason> {
-    let Some(old) = old else { return Ok(()) };
+fn check_replaceable(planner: &Planner<'_>, spec: &ReplicaSpec, old: &Container) -> Result<(), HoldReason> {
     if old.state == ContainerState::Removing {
         return Err(HoldReason::Busy);
     }
+    // A replacement removes a container, which a cached state must not do (STATE-5).
     if !planner.allowed.fresh {
         return Err(HoldReason::NotFresh);
     }
-    let same = old.spec_hash == spec.spec_hash;
-    if planner.allowed.adopt && !same { Err(HoldReason::Adopt) } else { Ok(()) }
+    // A container of the same spec is replaced only because it cannot run again, so adoption does not protect it.
+    if planner.allowed.adopt && old.spec_hash != spec.spec_hash {
+        return Err(HoldReason::Adopt);
+    }
+    Ok(())
 }
 
 /// Returns the items that must complete before creation, or why it is blocked.
@@ -64,7 +67,8 @@ fn prerequisites(
     grouped: &Grouped<'_>,
 ) -> Result<Vec<Item>, HoldReason> {
     if spec.desired == DesiredRun::Running {
-        may_start(planner, spec, grouped, true)?;
+        check_may_start(planner, spec)?;
+        check_depends_on(planner, spec, grouped)?;
     }
     for attachment in &spec.networks {
         network_name(planner, &attachment.network_id)?;
@@ -72,7 +76,7 @@ fn prerequisites(
     check_mounts_listed(planner, spec)?;
     let mut required_items = dependencies(spec);
     required_items.push(Item::Image(pull_name(&spec.image)));
-    required_items.extend(conflicting_removals(planner, spec, grouped)?);
+    required_items.extend(conflicts::before_first_start(planner, spec, grouped)?);
     // A job is started as soon as its container exists.
     if spec.desired != DesiredRun::Stopped {
         required_items.extend(writers::check(planner, spec, grouped)?);
@@ -80,133 +84,36 @@ fn prerequisites(
     Ok(required_items)
 }
 
-/// Checks that a replica may start: it is not fenced (R85) and, on its first start, its dependencies are ready. The
-/// control plane handles dependencies on other hosts.
-pub(super) fn may_start(
-    planner: &Planner<'_>,
-    spec: &ReplicaSpec,
-    grouped: &Grouped<'_>,
-    is_first_start: bool,
-) -> Result<(), HoldReason> {
+/// Checks that a replica has not been moved to another host (R85), as far as this host can know.
+pub(super) fn check_may_start(planner: &Planner<'_>, spec: &ReplicaSpec) -> Result<(), HoldReason> {
     if planner.desired.fenced_replica_ids.contains(&spec.replica_id) {
         return Err(HoldReason::Fenced);
     }
-    let is_confirmed = planner.allowed.fresh && !planner.allowed.unclaimed.contains(&spec.replica_id);
-    if spec.wait_for_server && !is_confirmed {
-        return Err(HoldReason::WaitingFor(vec![
-            "the server to confirm that it still belongs here".to_owned(),
-        ]));
+    if spec.wait_for_server && !planner.is_confirmed(&spec.replica_id) {
+        let awaited = "the server to confirm that it still belongs here".to_owned();
+        return Err(HoldReason::WaitingFor(vec![awaited]));
     }
-    if !is_first_start || spec.depends_on.is_empty() {
-        return Ok(());
-    }
-    let unready: Vec<String> = planner
-        .desired
-        .replicas
-        .iter()
-        .filter(|other| spec.depends_on.contains(&other.replica_id))
-        .filter(|other| {
-            let container = grouped.primary.get(&other.replica_id);
-            !container.is_some_and(|it| it.spec_hash == other.spec_hash && it.is_ready(&other.health.check))
-        })
-        .map(|other| format!("{} to be ready", title(other)))
-        .collect();
-    if unready.is_empty() { Ok(()) } else { Err(HoldReason::WaitingFor(unready)) }
+    Ok(())
 }
 
-/// Returns the removals that must first release a singleton slot, an address or a volume. A container that is created
-/// but not started holds no singleton slot.
-pub(super) fn conflicting_removals(
+/// Checks that the replicas that must precede a first start are ready. The control plane handles those on other hosts.
+pub(super) fn check_depends_on(
     planner: &Planner<'_>,
     spec: &ReplicaSpec,
     grouped: &Grouped<'_>,
-) -> Result<Vec<Item>, HoldReason> {
-    let removals = planned_removals(planner);
-    let is_singleton = spec.kind == Kind::Singleton && spec.desired == DesiredRun::Running;
-    let mut required_items = Vec::new();
-    for other in grouped.primary.values().filter(|other| other.replica_id != spec.replica_id) {
-        let unclaimed = planner.allowed.unclaimed.contains(&other.replica_id);
-        let singleton_conflict =
-            is_singleton && other.service_id == spec.service_id && (other.is_active() || unclaimed);
-        let address = spec
-            .networks
-            .iter()
-            .find(|attachment| other.networks.values().any(|ip| *ip == Some(attachment.ip)));
-        let volume = storage_conflict(planner, spec, other);
-        if removals.contains(&other.id) && (singleton_conflict || address.is_some() || volume.is_some()) {
-            required_items.push(Item::Replica(other.replica_id.clone()));
-        } else if let Some(reason) = volume {
-            return Err(reason);
-        } else if singleton_conflict {
-            return Err(HoldReason::WaitingFor(vec![format!(
-                "{} to be removed, because it is a singleton",
-                other.name
-            )]));
-        } else if let (Some(address), true) = (address, unclaimed) {
-            return Err(in_use_reason(planner, format!("address {}", address.ip), other));
+) -> Result<(), HoldReason> {
+    let mut awaited = Vec::new();
+    for other in &planner.desired.replicas {
+        if spec.depends_on.contains(&other.replica_id) && !is_ready(other, grouped) {
+            awaited.push(format!("{} to be ready", title(other)));
         }
     }
-    Ok(required_items)
+    if awaited.is_empty() { Ok(()) } else { Err(HoldReason::WaitingFor(awaited)) }
 }
 
-/// Like `conflicting_removals`, for a container that ran before: only volumes are checked.
-pub(super) fn volume_conflict_removals(
-    planner: &Planner<'_>,
-    spec: &ReplicaSpec,
-    grouped: &Grouped<'_>,
-) -> Result<Vec<Item>, HoldReason> {
-    let removals = planned_removals(planner);
-    let mut required_items = Vec::new();
-    for other in grouped.primary.values().filter(|other| other.replica_id != spec.replica_id) {
-        match storage_conflict(planner, spec, other) {
-            None => {}
-            Some(_) if removals.contains(&other.id) => {
-                required_items.push(Item::Replica(other.replica_id.clone()))
-            }
-            Some(reason) => return Err(reason),
-        }
-    }
-    Ok(required_items)
-}
-
-/// Returns why a replica must not run while `other` mounts a volume that it writes to. The control plane orders the
-/// replicas that it lists, but it cannot have intended to run one beside a container that it does not know.
-fn storage_conflict(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container) -> Option<HoldReason> {
-    let listed = planner.desired.replicas.iter().find(|it| it.replica_id == other.replica_id);
-    let unclaimed = |id| planner.allowed.unclaimed.contains(id);
-    let unknown_to_server = listed.is_none() || unclaimed(&other.replica_id);
-    let may_run = other.is_active() || unclaimed(&other.replica_id);
-    if spec.desired != DesiredRun::Running
-        || spec.service_id != other.service_id
-        || unknown_to_server == unclaimed(&spec.replica_id)
-        || !may_run
-        || listed.is_some_and(|listed| !conflicts_with(spec, listed))
-    {
-        return None;
-    }
-    if !unknown_to_server {
-        return Some(HoldReason::WaitingFor(vec![format!(
-            "{} to be removed, because it writes to the same storage",
-            other.name
-        )]));
-    }
-    let name = |mount: &Mount| match &mount.source {
-        MountSource::Volume { volume_id } => planner.desired.volume(volume_id).map(|it| it.name.as_str()),
-        _ => None,
-    };
-    let written = spec.mounts.iter().filter(|mount| !mount.read_only).filter_map(name);
-    let shared_volume = written.into_iter().find(|name| other.volumes.contains(*name));
-    match (shared_volume, listed) {
-        (Some(name), _) => Some(in_use_reason(planner, format!("volume `{name}`"), other)),
-        (None, Some(_)) if spec.kind != Kind::Singleton => {
-            Some(in_use_reason(planner, "its writable storage".to_owned(), other))
-        }
-        (None, _) => None,
-    }
-}
-
-fn in_use_reason(planner: &Planner<'_>, resource: String, by: &Container) -> HoldReason {
-    HoldReason::InUse { resource, by: by.name.clone(), adopting: planner.allowed.adopt }
+fn is_ready(spec: &ReplicaSpec, grouped: &Grouped<'_>) -> bool {
+    let Some(container) = grouped.primary.get(&spec.replica_id) else { return false };
+    container.spec_hash == spec.spec_hash && container.is_ready(&spec.health.check)
 }
 
 /// Returns the networks, volumes and files that a replica depends on.
@@ -222,10 +129,10 @@ pub(crate) fn dependencies(spec: &ReplicaSpec) -> Vec<Item> {
 
 /// Returns the engine name of a network in the state.
 pub(super) fn network_name<'a>(planner: &Planner<'a>, id: &NetworkId) -> Result<&'a str, HoldReason> {
-    let network = planner.desired.networks.iter().find(|network| network.id == *id);
-    network
-        .map(|network| network.name.as_str())
-        .ok_or_else(|| HoldReason::Refused(format!("its network {id} is not in the desired state")))
+    match planner.desired.networks.iter().find(|network| network.id == *id) {
+        Some(network) => Ok(&network.name),
+        None => Err(HoldReason::Refused(Refusal::UnlistedNetwork(id.clone()))),
+    }
 }
 
 /// Checks that the state lists the volumes and files that the replica mounts.
@@ -235,13 +142,11 @@ fn check_mounts_listed(planner: &Planner<'_>, spec: &ReplicaSpec) -> Result<(), 
             MountSource::Volume { volume_id } => {
                 let volume = planner.desired.volume(volume_id);
                 if volume.is_none_or(|volume| volume.state == VolumeState::Delete) {
-                    return Err(HoldReason::Refused(format!(
-                        "its volume {volume_id} is not kept in the desired state"
-                    )));
+                    return Err(HoldReason::Refused(Refusal::UnlistedVolume(volume_id.clone())));
                 }
             }
             MountSource::File { file_id } if planner.desired.file(file_id).is_none() => {
-                return Err(HoldReason::Refused(format!("its file {file_id} is not in the desired state")));
+                return Err(HoldReason::Refused(Refusal::UnlistedFile(file_id.clone())));
             }
             MountSource::File { .. } | MountSource::Tmpfs { .. } | MountSource::HostPath { .. } => {}
         }
@@ -253,19 +158,17 @@ fn check_mounts_listed(planner: &Planner<'_>, spec: &ReplicaSpec) -> Result<(), 
 fn pull(planner: &mut Planner<'_>, spec: &ReplicaSpec) {
     let image = pull_name(&spec.image);
     let item = Item::Image(image.clone());
-    let present = planner.actual.images.contains(&image);
+    if planner.plan.mentions(&item) {
+        return;
+    }
     // An image pinned by digest cannot change.
-    let repull = spec.image.pull == Pull::Always && spec.image.digest.is_none();
-    if (present && !repull) || planner.is_planned(&item) || planner.plan.mentions(&item) {
+    let must_refresh = spec.image.pull == Pull::Always && spec.image.digest.is_none();
+    if planner.actual.images.contains(&image) && !must_refresh {
         return;
     }
     let title = format!("image {image}");
     if spec.image.pull == Pull::Never {
-        return planner.hold(
-            item,
-            title,
-            HoldReason::Refused("not on this host, and the pull policy forbids pulling".to_owned()),
-        );
+        return planner.hold(item, title, HoldReason::Refused(Refusal::PullForbidden));
     }
     let actions = vec![Action::PullImage { image }];
     planner.step(Step { item, title, phase: Phase::Replicas, needs: Vec::new(), actions });

@@ -8,7 +8,7 @@ use host_proto::desired::{DesiredRun, MountSource, ReplicaSpec, VolumeKind};
 use host_proto::id::ServiceId;
 use host_proto::inventory::{Storage, same_image};
 
-use super::{Grouped, planned_removals};
+use super::Grouped;
 use crate::actual::{Actual, Container};
 use crate::item::Item;
 use crate::plan::{HoldReason, Planner};
@@ -20,22 +20,25 @@ struct ExclusiveMount<'a> {
     except: &'a BTreeSet<ServiceId>,
 }
 
-fn exclusive_mounts<'a>(
-    desired: &'a DesiredState,
-    spec: &'a ReplicaSpec,
-) -> impl Iterator<Item = ExclusiveMount<'a>> {
-    spec.sole_writer.iter().flat_map(|(target, except)| {
-        storage(desired, spec, target).into_iter().flatten().map(move |storage| ExclusiveMount {
-            storage,
-            target,
-            except,
-        })
-    })
+impl ExclusiveMount<'_> {
+    fn wait_for(&self, writer: &str) -> HoldReason {
+        HoldReason::WaitingFor(vec![format!("{writer} to stop, because it writes to {}", self.storage)])
+    }
+}
+
+fn exclusive_mounts<'a>(desired: &DesiredState, spec: &'a ReplicaSpec) -> Vec<ExclusiveMount<'a>> {
+    let mut mounts = Vec::new();
+    for (target, except) in &spec.sole_writer {
+        for storage in storage_at(desired, spec, target).unwrap_or_default() {
+            mounts.push(ExclusiveMount { storage, target, except });
+        }
+    }
+    mounts
 }
 
 /// Returns the storage at a mount point. A volume that binds a host path counts as both.
-fn storage(desired: &DesiredState, spec: &ReplicaSpec, target: &str) -> Option<Vec<Storage>> {
-    let Some(mount) = spec.mounts.iter().find(|it| it.target == target) else {
+fn storage_at(desired: &DesiredState, spec: &ReplicaSpec, target: &str) -> Option<Vec<Storage>> {
+    let Some(mount) = spec.mounts.iter().find(|mount| mount.target == target) else {
         return Some(vec![Storage::volume(spec.inherited_volumes.get(target)?, None)]);
     };
     match &mount.source {
@@ -60,25 +63,22 @@ pub(super) fn check(
 ) -> Result<Vec<Item>, HoldReason> {
     let mut needs = Vec::new();
     for claim in exclusive_mounts(planner.desired, spec) {
-        let wait_for = |name: &str| {
-            HoldReason::WaitingFor(vec![format!("{name} to stop, because it writes to {}", claim.storage)])
-        };
         if let Some(name) = foreign_writer(planner.actual, spec, &claim.storage) {
-            return Err(wait_for(name));
+            return Err(claim.wait_for(name));
         }
-        let mut others = planner.desired.replicas.iter().filter(|it| it.replica_id != spec.replica_id);
-        if let Some(other) =
-            others.find(|it| may_run(planner, it, grouped) && competes(planner, spec, &claim, it))
-        {
-            return Err(wait_for(&other.name));
+        for other in planner.desired.replicas.iter().filter(|other| other.replica_id != spec.replica_id) {
+            if may_run(planner, other, grouped) && competes(planner.desired, spec, &claim, other) {
+                return Err(claim.wait_for(&other.name));
+            }
         }
-        for (item, other) in unlisted(planner, grouped) {
-            let may_run = other.is_active() || planner.retries.is_busy(&item);
-            if !may_run || claim.except.contains(&other.service_id) || !writes(other, spec, &claim) {
+        for Unlisted { item, container } in unlisted(planner.desired, grouped) {
+            // A step from an earlier state may be starting it.
+            let may_run = container.is_active() || planner.retries.is_busy(&item);
+            if !may_run || !violates(container, spec, &claim) {
                 continue;
             }
-            if !planned_removals(planner).contains(&other.id) {
-                return Err(wait_for(&other.name));
+            if planner.removal_of(container).is_none() {
+                return Err(claim.wait_for(&container.name));
             }
             needs.push(item);
         }
@@ -88,58 +88,90 @@ pub(super) fn check(
 
 /// Returns a warning if a foreign container writes to a running replica's storage.
 pub(crate) fn warning(desired: &DesiredState, actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
-    exclusive_mounts(desired, spec).find_map(|claim| {
-        let name = foreign_writer(actual, spec, &claim.storage)?;
-        Some(format!(
-            "container {name} also writes to {}; stop it to avoid corrupting the data",
-            claim.storage
-        ))
-    })
+    for ExclusiveMount { storage, .. } in exclusive_mounts(desired, spec) {
+        if let Some(name) = foreign_writer(actual, spec, &storage) {
+            return Some(format!(
+                "container {name} also writes to {storage}; stop it to avoid corrupting the data"
+            ));
+        }
+    }
+    None
 }
 
 fn foreign_writer<'a>(actual: &'a Actual, spec: &ReplicaSpec, storage: &Storage) -> Option<&'a str> {
-    let found = actual.foreign.iter().find(|it| it.writes(storage, &spec.project, &spec.image.reference));
-    found.map(|it| it.name.as_str())
+    let writer =
+        actual.foreign.iter().find(|other| other.writes(storage, &spec.project, &spec.image.reference))?;
+    Some(&writer.name)
 }
 
 /// Whether a listed replica runs, or this plan or an unfinished step may start it.
 fn may_run(planner: &Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) -> bool {
+    if grouped.primary.get(&spec.replica_id).is_some_and(|container| container.is_active()) {
+        return true;
+    }
+    if spec.desired != DesiredRun::Running {
+        return false;
+    }
     let item = Item::Replica(spec.replica_id.clone());
-    grouped.primary.get(&spec.replica_id).is_some_and(|it| it.is_active())
-        || (spec.desired == DesiredRun::Running
-            && (planner.is_planned(&item) || planner.retries.is_busy(&item)))
+    planner.is_planned(&item) || planner.retries.is_busy(&item)
 }
 
-/// Whether `other` competes for the claimed storage. Jobs of the same project may run alongside its replicas, as may a
-/// replica that does not claim the storage.
+/// Whether another listed replica claims the same storage.
 fn competes(
-    planner: &Planner<'_>,
+    desired: &DesiredState,
     spec: &ReplicaSpec,
     claim: &ExclusiveMount<'_>,
     other: &ReplicaSpec,
 ) -> bool {
-    let same_project = spec.project == other.project;
-    let job = same_project && [spec.desired, other.desired].contains(&DesiredRun::Job);
-    let related = same_project || same_image(&spec.image.reference, &other.image.reference);
-    !job && !claim.except.contains(&other.service_id)
-        && exclusive_mounts(planner.desired, other)
-            .any(|other_claim| claim.storage.conflicts(&other_claim.storage, related))
+    if claim.except.contains(&other.service_id) {
+        return false;
+    }
+    let is_same_project = spec.project == other.project;
+    let either_is_job = spec.desired == DesiredRun::Job || other.desired == DesiredRun::Job;
+    // A project's jobs may run alongside its replicas.
+    if is_same_project && either_is_job {
+        return false;
+    }
+    let is_related = is_same_project || same_image(&spec.image.reference, &other.image.reference);
+    let other_claims = exclusive_mounts(desired, other);
+    other_claims.iter().any(|other_claim| claim.storage.conflicts(&other_claim.storage, is_related))
 }
 
-/// Returns the managed containers that the state does not list.
-fn unlisted<'a>(planner: &Planner<'_>, grouped: &Grouped<'a>) -> Vec<(Item, &'a Container)> {
-    let listed: BTreeSet<_> = planner.desired.replicas.iter().map(|it| &it.replica_id).collect();
-    let primary = grouped.primary.iter().filter(|(id, _)| !listed.contains(*id));
-    let primary = primary.map(|(id, it)| (Item::Replica((*id).clone()), *it));
-    primary.chain(grouped.duplicates.iter().map(|it| (Item::Container(it.id.clone()), *it))).collect()
+/// A managed container that the state does not list.
+struct Unlisted<'a> {
+    /// The item under which it is removed.
+    item: Item,
+    container: &'a Container,
 }
 
-fn writes(other: &Container, spec: &ReplicaSpec, claim: &ExclusiveMount<'_>) -> bool {
-    let related = other.title.split('/').next() == Some(&spec.project);
-    let is_subpath = claim.storage.volume.is_some() && !claim.storage.path.is_empty();
-    other.mounts.iter().filter(|it| !it.read_only).any(|it| {
+fn unlisted<'a>(desired: &DesiredState, grouped: &Grouped<'a>) -> Vec<Unlisted<'a>> {
+    let listed: BTreeSet<_> = desired.replicas.iter().map(|spec| &spec.replica_id).collect();
+    let mut unlisted = Vec::new();
+    for (&id, &container) in &grouped.primary {
+        if !listed.contains(id) {
+            unlisted.push(Unlisted { item: Item::Replica(id.clone()), container });
+        }
+    }
+    for &container in &grouped.duplicates {
+        unlisted.push(Unlisted { item: Item::Container(container.id.clone()), container });
+    }
+    unlisted
+}
+
+/// Whether an unlisted container can write to the claimed storage, and is not exempt.
+fn violates(other: &Container, spec: &ReplicaSpec, claim: &ExclusiveMount<'_>) -> bool {
+    if claim.except.contains(&other.service_id) {
+        return false;
+    }
+    let is_same_project = other.project == spec.project;
+    let claims_subpath = claim.storage.volume.is_some() && !claim.storage.path.is_empty();
+    for mount in other.mounts.iter().filter(|mount| !mount.read_only) {
         // The engine does not list a volume's subpath, so the mount point tells subpaths apart.
-        let is_other_subpath = is_subpath && it.storage.path.is_empty() && it.target != claim.target;
-        !is_other_subpath && claim.storage.conflicts(&it.storage, related)
-    })
+        let is_other_subpath =
+            claims_subpath && mount.storage.path.is_empty() && mount.target != claim.target;
+        if !is_other_subpath && claim.storage.conflicts(&mount.storage, is_same_project) {
+            return true;
+        }
+    }
+    false
 }

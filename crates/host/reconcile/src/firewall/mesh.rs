@@ -9,12 +9,15 @@ use host_proto::desired::{DesiredRun, DesiredState, ReplicaSpec};
 use host_proto::mesh::{INTERFACE, Mesh};
 
 use super::Subnet;
-use super::ruleset::Zone;
+use super::ruleset::{NamedChain, Zone};
 
-/// The mesh chains by name; none for a host without peers.
-pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str, Vec<String>)> {
-    let Some(mesh) = state.mesh.as_ref().filter(|it| !it.addresses.is_empty()) else { return Vec::new() };
-    let replicas: Vec<_> = state.replicas.iter().filter(|it| it.desired != DesiredRun::Absent).collect();
+const COUNT_NEW: &str = "ct state new counter";
+const CLAMP_MSS: &str = "tcp flags & syn == syn tcp option maxseg size set rt mtu";
+
+/// The mesh chains; none for a host without peers.
+pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<NamedChain> {
+    let Some(mesh) = state.mesh.as_ref().filter(|mesh| !mesh.addresses.is_empty()) else { return Vec::new() };
+    let replicas: Vec<_> = state.replicas.iter().filter(|spec| spec.desired != DesiredRun::Absent).collect();
     let hosts = set(mesh.addresses.values());
     let mut outbound = Vec::new();
     // A peer's ingress may reach any replica, as this host's may.
@@ -23,7 +26,7 @@ pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str,
     let mut snat = vec![hook("nat", "postrouting", 95)];
     for zone in zones {
         let remote = mesh.remote_subnets.get(&zone.id).into_iter().flatten();
-        let remote: BTreeSet<Subnet> = remote.filter_map(|it| it.parse().ok()).collect();
+        let remote: BTreeSet<Subnet> = remote.filter_map(|subnet| subnet.parse().ok()).collect();
         if remote.is_empty() {
             continue;
         }
@@ -43,41 +46,57 @@ pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str,
     inbound.push("drop".to_owned());
     // The first NAT decision is final, so mapping an address to itself bypasses Docker's masquerading.
     snat.push(format!("oifname \"{INTERFACE}\" meta nfproto ipv4 snat ip to ip saddr"));
-    // A replica on several networks would reply by its default route, which strict reverse-path filtering forbids.
-    let multihomed: BTreeSet<_> = replicas
-        .iter()
-        .filter(|it| it.networks.len() > 1)
-        .flat_map(|it| &it.networks)
-        .map(|it| it.ip)
-        .collect();
-    if !multihomed.is_empty() {
-        snat.push(format!("iifname \"{INTERFACE}\" ip daddr {} masquerade", set(multihomed)));
+    snat.extend(masquerade_multihomed(&replicas));
+    vec![
+        // Other firewalls' forward chains run between these two, so the counters differ by what those drop.
+        NamedChain { name: super::MESH_ALLOWED, lines: both_directions(-1, COUNT_NEW) },
+        NamedChain { name: super::MESH_FORWARDED, lines: both_directions(10_000, COUNT_NEW) },
+        NamedChain { name: "to_mesh", lines: outbound },
+        NamedChain { name: "from_mesh", lines: inbound },
+        NamedChain { name: "host_mesh", lines: host_rules(state, &hosts) },
+        NamedChain { name: "mesh_dnat", lines: alias_rules(mesh) },
+        NamedChain { name: "mesh_snat", lines: snat },
+        NamedChain { name: "mesh_mss", lines: both_directions(-6, CLAMP_MSS) },
+    ]
+}
+
+/// A replica on several networks would reply by its default route, which strict reverse-path filtering forbids.
+fn masquerade_multihomed(replicas: &[&ReplicaSpec]) -> Option<String> {
+    let mut addresses = BTreeSet::new();
+    for spec in replicas.iter().filter(|spec| spec.networks.len() > 1) {
+        addresses.extend(spec.networks.iter().map(|attachment| attachment.ip));
     }
-    let mut dnat = vec![hook("nat", "prerouting", -106)];
+    if addresses.is_empty() {
+        return None;
+    }
+    Some(format!("iifname \"{INTERFACE}\" ip daddr {} masquerade", set(addresses)))
+}
+
+fn alias_rules(mesh: &Mesh) -> Vec<String> {
+    let mut lines = vec![hook("nat", "prerouting", -106)];
     if !mesh.aliases.is_empty() {
         let locals = mesh.aliases.iter().map(|(local, alias)| (*alias, *local)).collect();
-        dnat.push(format!("iifname \"{INTERFACE}\" dnat ip to ip daddr map {}", map(&locals)));
+        lines.push(format!("iifname \"{INTERFACE}\" dnat ip to ip daddr map {}", map(&locals)));
     }
-    let mut local = vec![format!("ip saddr {hosts} icmp type echo-request accept")];
+    lines
+}
+
+/// What the set of `hosts` may send to this host itself.
+fn host_rules(state: &DesiredState, hosts: &str) -> Vec<String> {
+    let mut lines = vec![format!("ip saddr {hosts} icmp type echo-request accept")];
     // Hosts of the published format relay ACME challenges this way.
-    local
-        .extend(state.ingress.iter().map(|it| format!("ip saddr {hosts} tcp dport {} accept", it.http_port)));
-    let clamp =
-        |side| format!("{side} \"{INTERFACE}\" tcp flags & syn == syn tcp option maxseg size set rt mtu");
-    // Other firewalls' forward chains run between these two, so the counters differ by what those drop.
-    let counters = |priority| {
-        let count = |side| format!("{side} \"{INTERFACE}\" ct state new counter");
-        vec![hook("filter", "forward", priority), count("iifname"), count("oifname")]
-    };
+    if let Some(ingress) = &state.ingress {
+        lines.push(format!("ip saddr {hosts} tcp dport {} accept", ingress.http_port));
+    }
+    lines
+}
+
+/// A forward chain that applies a rule to the packets from and to the mesh.
+fn both_directions(priority: i32, rule: &str) -> Vec<String> {
     vec![
-        (super::MESH_ALLOWED, counters(-1)),
-        (super::MESH_FORWARDED, counters(10_000)),
-        ("to_mesh", outbound),
-        ("from_mesh", inbound),
-        ("host_mesh", local),
-        ("mesh_dnat", dnat),
-        ("mesh_snat", snat),
-        ("mesh_mss", vec![hook("filter", "forward", -6), clamp("iifname"), clamp("oifname")]),
+        hook("filter", "forward", priority),
+        format!("iifname \"{INTERFACE}\" {rule}"),
+        format!("oifname \"{INTERFACE}\" {rule}"),
     ]
 }
 
@@ -86,9 +105,13 @@ pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str,
 fn translated_sources(mesh: &Mesh, replicas: &[&ReplicaSpec], zone: &Zone) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
     let mut sources = BTreeMap::new();
     for replica in replicas {
-        let Some(member) = replica.networks.iter().find(|it| it.network_id == zone.id) else { continue };
+        let Some(member) = replica.networks.iter().find(|attachment| attachment.network_id == zone.id) else {
+            continue;
+        };
         let mesh_ip = mesh.aliases.get(&member.ip).copied().unwrap_or(member.ip);
-        sources.extend(replica.networks.iter().filter(|it| it.ip != mesh_ip).map(|it| (it.ip, mesh_ip)));
+        for attachment in replica.networks.iter().filter(|attachment| attachment.ip != mesh_ip) {
+            sources.insert(attachment.ip, mesh_ip);
+        }
     }
     sources
 }
@@ -98,7 +121,7 @@ pub(super) fn hook(kind: &str, name: &str, priority: i32) -> String {
 }
 
 pub(super) fn set(items: impl IntoIterator<Item = impl Display>) -> String {
-    format!("{{ {} }}", items.into_iter().map(|it| it.to_string()).collect::<Vec<_>>().join(", "))
+    format!("{{ {} }}", items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", "))
 }
 
 pub(super) fn map(pairs: &BTreeMap<Ipv4Addr, Ipv4Addr>) -> String {

@@ -5,8 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
-use host_proto::desired::{DesiredState, Protocol, Route, RouteKind, Upstream};
+use host_proto::desired::{DesiredState, Protocol, Route, RouteKind};
 use host_proto::id::ReplicaId;
+
+use super::ruleset::NamedChain;
 
 /// A host port that the kernel forwards.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,26 +51,42 @@ impl PortState {
             Some(IpAddr::V4(ip)) if !ip.is_loopback() => Some(ip),
             Some(_) => return None,
         };
-        // When no replica is ready, trying all of them is better than refusing.
-        let any_ready = route.upstreams.iter().any(|upstream| self.ready.contains_key(&upstream.replica_id));
-        let backend = |upstream: &Upstream| {
-            let IpAddr::V4(ip) = upstream.ip else { return None };
-            let ready = self.ready.get(&upstream.replica_id).copied();
-            (ready.is_some() || !any_ready)
-                .then(|| SocketAddrV4::new(ready.flatten().unwrap_or(ip), upstream.port))
-        };
-        let backends = route.upstreams.iter().filter_map(backend).collect();
-        Some(PublishedPort { protocol, ip, port: route.listen_port?, backends })
+        Some(PublishedPort { protocol, ip, port: route.listen_port?, backends: self.backends(route) })
     }
+
+    fn backends(&self, route: &Route) -> Vec<SocketAddrV4> {
+        let any_ready = route.upstreams.iter().any(|upstream| self.ready.contains_key(&upstream.replica_id));
+        let mut backends = Vec::new();
+        for upstream in &route.upstreams {
+            let IpAddr::V4(route_ip) = upstream.ip else { continue };
+            let ip = match self.ready.get(&upstream.replica_id) {
+                Some(default_route_ip) => default_route_ip.unwrap_or(route_ip),
+                None if any_ready => continue,
+                // When no replica is ready, trying all of them is better than refusing.
+                None => route_ip,
+            };
+            backends.push(SocketAddrV4::new(ip, upstream.port));
+        }
+        backends
+    }
+}
+
+/// What the ports that share their rules have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PortGroup {
+    ip: Option<Ipv4Addr>,
+    protocol: Protocol,
+    backends: Vec<Ipv4Addr>,
 }
 
 /// The NAT chains, and the chain `published_in` that lets replicas reach netd's sockets. Ports with the same backends
 /// share their rules, so a port range costs one set lookup.
-pub(super) fn chains(ports: &[PublishedPort]) -> [(&'static str, Vec<String>); 4] {
-    let mut groups: BTreeMap<_, BTreeMap<u16, &PublishedPort>> = BTreeMap::new();
+pub(super) fn chains(ports: &[PublishedPort]) -> [NamedChain; 4] {
+    let mut groups: BTreeMap<PortGroup, BTreeMap<u16, &PublishedPort>> = BTreeMap::new();
     for port in ports {
         let backends: Vec<Ipv4Addr> = port.backends.iter().map(|backend| *backend.ip()).collect();
-        groups.entry((port.ip, port.protocol, backends)).or_default().insert(port.port, port);
+        let group = PortGroup { ip: port.ip, protocol: port.protocol, backends };
+        groups.entry(group).or_default().insert(port.port, port);
     }
     let mut translate = vec![
         "ip daddr 127.0.0.0/8 return".to_owned(),
@@ -77,7 +95,7 @@ pub(super) fn chains(ports: &[PublishedPort]) -> [(&'static str, Vec<String>); 4
         "tcp flags & (syn | ack) != syn return".to_owned(),
     ];
     let mut accept = Vec::new();
-    for ((ip, protocol, backends), ports) in &groups {
+    for (PortGroup { ip, protocol, backends }, ports) in &groups {
         let protocol = if *protocol == Protocol::Tcp { "tcp" } else { "udp" };
         let address = ip.map(|ip| format!("ip daddr {ip} ")).unwrap_or_default();
         let numbers: Vec<String> = ports.keys().map(u16::to_string).collect();
@@ -102,9 +120,9 @@ pub(super) fn chains(ports: &[PublishedPort]) -> [(&'static str, Vec<String>); 4
         ]
     };
     [
-        ("prerouting", hook("prerouting", "iifname != \"mst*\" ")),
-        ("output", hook("output", "")),
-        ("published", translate),
-        ("published_in", accept),
+        NamedChain { name: "prerouting", lines: hook("prerouting", "iifname != \"mst*\" ") },
+        NamedChain { name: "output", lines: hook("output", "") },
+        NamedChain { name: "published", lines: translate },
+        NamedChain { name: "published_in", lines: accept },
     ]
 }

@@ -34,15 +34,20 @@ pub(super) struct Zone {
     pub(super) dns_port: u16,
 }
 
+/// A whole chain.
+pub(super) struct NamedChain {
+    pub(super) name: &'static str,
+    pub(super) lines: Vec<String>,
+}
+
 /// The state's explicit rules, rendered as lines.
 #[derive(Default)]
 pub(super) struct Chains {
     pub(super) net_out: Vec<String>,
     pub(super) net_in: Vec<String>,
     pub(super) host_in: Vec<String>,
-    /// Whole chains, by name.
-    pub(super) mesh: Vec<(&'static str, Vec<String>)>,
-    pub(super) services: Vec<(&'static str, Vec<String>)>,
+    pub(super) mesh: Vec<NamedChain>,
+    pub(super) services: Vec<NamedChain>,
 }
 
 /// A rendered nftables table.
@@ -61,18 +66,18 @@ pub(super) fn is_bridge(name: &str) -> bool {
 impl Ruleset {
     pub(super) fn new(zones: &[Zone], chains: &Chains, range: Subnet, published: &[PublishedPort]) -> Self {
         let mut text = format!("table {TABLE} {{\n");
-        for (name, lines) in hooks(zones) {
-            write_chain(&mut text, &name, &lines);
+        for NamedChain { name, lines } in hooks(zones) {
+            write_chain(&mut text, name, &lines);
         }
         let has_mesh = !chains.mesh.is_empty();
-        for (name, lines) in chains.mesh.iter().chain(&chains.services) {
+        for NamedChain { name, lines } in chains.mesh.iter().chain(&chains.services) {
             write_chain(&mut text, name, lines);
         }
         write_chain(&mut text, "leaving", &dispatch(zones, "from", has_mesh));
         let mut entering = vec!["jump net_in".to_owned(), "drop".to_owned()];
         if !published.is_empty() {
             entering.insert(1, "ct status dnat accept".to_owned());
-            for (name, lines) in ports::chains(published) {
+            for NamedChain { name, lines } in ports::chains(published) {
                 write_chain(&mut text, name, &lines);
             }
         }
@@ -125,7 +130,7 @@ fn write_chain(text: &mut String, name: &str, lines: &[String]) {
 
 /// Returns the `forward` and `input` base chains. They run just before the engine's rules (priority 0), so that Muster
 /// rejects a packet before the engine silently drops it.
-fn hooks(zones: &[Zone]) -> [(String, Vec<String>); 2] {
+fn hooks(zones: &[Zone]) -> [NamedChain; 2] {
     let forward = [
         "type filter hook forward priority -5; policy accept;",
         ESTABLISHED,
@@ -147,7 +152,7 @@ fn hooks(zones: &[Zone]) -> [(String, Vec<String>); 2] {
     if !denied.is_empty() {
         forward.insert(1, format!("iifname {{ {} }} ct direction original jump leaving", denied.join(", ")));
     }
-    [("forward".to_owned(), forward), ("input".to_owned(), lines(input))]
+    [NamedChain { name: "forward", lines: forward }, NamedChain { name: "input", lines: lines(input) }]
 }
 
 /// Jumps to the chain of the input bridge, and rejects packets from unknown bridges.

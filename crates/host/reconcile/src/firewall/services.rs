@@ -1,68 +1,95 @@
 //! NAT for addresses on a container's own bridge: the gateway's DNS port and stable service addresses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{DesiredState, ServiceAddress};
 
 use super::mesh::{hook, map, set};
-use super::ruleset::{REJECT, Zone};
+use super::ruleset::{NamedChain, REJECT, Zone};
 
 /// Returns the state's service addresses, except those that a container uses.
 pub fn service_addresses(state: &DesiredState) -> impl Iterator<Item = &ServiceAddress> {
-    let container_ips: std::collections::BTreeSet<_> =
-        state.replicas.iter().flat_map(|it| &it.networks).map(|it| it.ip).collect();
-    state.dns.service_addresses.iter().filter(move |it| !container_ips.contains(&it.ip))
+    let container_ips: BTreeSet<_> =
+        state.replicas.iter().flat_map(|spec| &spec.networks).map(|attachment| attachment.ip).collect();
+    state.dns.service_addresses.iter().filter(move |address| !container_ips.contains(&address.ip))
 }
 
-/// Returns the NAT chains by name, or none if there is nothing to translate.
-pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str, Vec<String>)> {
-    let (mut dnat, mut snat, mut service_ips) = (Vec::new(), Vec::new(), Vec::new());
+/// Returns the NAT chains, or none if there is nothing to translate.
+pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<NamedChain> {
+    let mut dnat = Vec::new();
+    let mut snat = Vec::new();
+    let mut service_ips = Vec::new();
     for zone in zones {
-        let (input_match, output_match) =
-            (format!("iifname \"{}\"", zone.bridge), format!("oifname \"{}\"", zone.bridge));
-        if zone.internal_dns && zone.dns_port != 53 {
-            let (gateway, port) = (zone.gateway, zone.dns_port);
-            dnat.extend(["udp", "tcp"].map(|it| {
-                format!("{input_match} ip daddr {gateway} {it} dport 53 dnat ip to {gateway}:{port}")
-            }));
+        dnat.extend(dns_redirects(zone));
+        let addresses: Vec<_> =
+            service_addresses(state).filter(|address| belongs_to(address, zone)).collect();
+        for address in &addresses {
+            dnat.extend(dnat_rule(zone, address));
+            service_ips.push(address.ip);
         }
-        let local: Vec<_> = service_addresses(state)
-            .filter(|it| it.network_id == zone.id && zone.subnet.contains(it.ip) && it.ip != zone.gateway)
-            .collect();
-        if local.is_empty() {
-            continue;
-        }
-        for ServiceAddress { ip, backends, .. } in &local {
-            let backend_map = set(backends.iter().enumerate().map(|(index, it)| format!("{index} : {it}")));
-            dnat.extend(match backends.as_slice() {
-                [] => None,
-                [one] => Some(format!("{input_match} ip daddr {ip} dnat ip to {one}")),
-                many => Some(format!(
-                    "{input_match} ip daddr {ip} dnat ip to numgen inc mod {} map {backend_map}",
-                    many.len()
-                )),
-            });
-        }
-        // A reply within the bridge would bypass the host. The client appears under its own stable address, which is
-        // also what its name resolves to, or else as the gateway.
-        let translated = format!("{output_match} ct original ip daddr {}", set(local.iter().map(|it| it.ip)));
-        let sources: BTreeMap<_, _> =
-            local.iter().flat_map(|it| it.replicas.iter().map(|replica| (*replica, it.ip))).collect();
-        if !sources.is_empty() {
-            snat.push(format!("{translated} snat ip to ip saddr map {}", map(&sources)));
-        }
-        snat.push(format!("{translated} snat ip to {}", zone.gateway));
-        service_ips.extend(local.iter().map(|it| it.ip));
+        snat.extend(snat_rules(zone, &addresses));
     }
     let mut chains = Vec::new();
     if !dnat.is_empty() {
-        chains.push(("service_dnat", [vec![hook("nat", "prerouting", -107)], dnat].concat()));
+        dnat.insert(0, hook("nat", "prerouting", -107));
+        chains.push(NamedChain { name: "service_dnat", lines: dnat });
     }
     if !service_ips.is_empty() {
-        chains.push(("service_snat", [vec![hook("nat", "postrouting", 94)], snat].concat()));
+        snat.insert(0, hook("nat", "postrouting", 94));
+        chains.push(NamedChain { name: "service_snat", lines: snat });
         // The host has these addresses only to answer ARP. Without a backend, they must not lead to its own ports.
-        let reject_rule = format!("ip daddr {} {REJECT}", set(service_ips));
-        chains.push(("service_closed", vec![hook("filter", "input", -6), reject_rule]));
+        let reject = format!("ip daddr {} {REJECT}", set(service_ips));
+        chains.push(NamedChain { name: "service_closed", lines: vec![hook("filter", "input", -6), reject] });
     }
     chains
+}
+
+fn belongs_to(address: &ServiceAddress, zone: &Zone) -> bool {
+    address.network_id == zone.id && zone.subnet.contains(address.ip) && address.ip != zone.gateway
+}
+
+fn dns_redirects(zone: &Zone) -> Vec<String> {
+    if !zone.internal_dns || zone.dns_port == 53 {
+        return Vec::new();
+    }
+    let Zone { bridge, gateway, dns_port, .. } = zone;
+    let redirect = |protocol: &str| {
+        format!("iifname \"{bridge}\" ip daddr {gateway} {protocol} dport 53 dnat ip to {gateway}:{dns_port}")
+    };
+    vec![redirect("udp"), redirect("tcp")]
+}
+
+/// Sends new connections to the backends, round robin.
+fn dnat_rule(zone: &Zone, address: &ServiceAddress) -> Option<String> {
+    let target = match address.backends.as_slice() {
+        [] => return None,
+        [backend] => backend.to_string(),
+        backends => {
+            let entries = backends.iter().enumerate().map(|(index, backend)| format!("{index} : {backend}"));
+            format!("numgen inc mod {} map {}", backends.len(), set(entries))
+        }
+    };
+    Some(format!("iifname \"{}\" ip daddr {} dnat ip to {target}", zone.bridge, address.ip))
+}
+
+/// A reply within the bridge would bypass the host. The client appears under its own stable address, which is also what
+/// its name resolves to, or else as the gateway.
+fn snat_rules(zone: &Zone, addresses: &[&ServiceAddress]) -> Vec<String> {
+    if addresses.is_empty() {
+        return Vec::new();
+    }
+    let destinations = set(addresses.iter().map(|address| address.ip));
+    let translated = format!("oifname \"{}\" ct original ip daddr {destinations}", zone.bridge);
+    let mut sources = BTreeMap::new();
+    for address in addresses {
+        for replica_ip in &address.replicas {
+            sources.insert(*replica_ip, address.ip);
+        }
+    }
+    let mut rules = Vec::new();
+    if !sources.is_empty() {
+        rules.push(format!("{translated} snat ip to ip saddr map {}", map(&sources)));
+    }
+    rules.push(format!("{translated} snat ip to {}", zone.gateway));
+    rules
 }

@@ -65,13 +65,13 @@ impl fmt::Display for HoldReason {
             Self::Fenced => f.write_str("not allowed to start on this host"),
             Self::InUse { resource, by, adopting } => {
                 write!(f, "{resource} is in use by {by}, which is unknown to this server")?;
-                match adopting {
-                    true => f.write_str(
-                        "; `muster hosts set HOST --adopting=false` lets this host remove it and \
-                         everything else unknown to this server",
-                    ),
-                    false => f.write_str("; it must be removed first"),
+                if !adopting {
+                    return f.write_str("; it must be removed first");
                 }
+                f.write_str(
+                    "; `muster hosts set HOST --adopting=false` lets this host remove it and everything else \
+                     unknown to this server",
+                )
             }
             Self::WaitingFor(names) => write!(f, "waiting for {}", names.join(", ")),
             Self::Needs { title, reason } => match &**reason {
@@ -84,7 +84,7 @@ impl fmt::Display for HoldReason {
             Self::Retry { failures, in_ms, error } => {
                 write!(f, "failed {failures} times, retrying in {} s: {error}", in_ms.div_ceil(1000))
             }
-            Self::Refused(reason) => f.write_str(reason),
+            Self::Refused(reason) => write!(f, "{reason}"),
             Self::Unknown(reason) => write!(f, "unknown: {reason}"),
             Self::Busy => f.write_str("in progress"),
         }

@@ -1,7 +1,6 @@
 //! A replica's desired state and its host's last report.
 
 use std::net::Ipv4Addr;
-
 use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
@@ -59,42 +58,73 @@ pub struct ReplicaHistory {
 impl ReplicaHistory {
     /// Records a report that follows `previous`.
     pub fn record(&mut self, previous: Option<&ReplicaReport>, report: &ReplicaReport, now: RunningTime) {
-        let is_same_run = previous.is_some_and(|it| {
-            (it.state, it.health, it.restarts) == (report.state, report.health, report.restarts)
-                && it.started_at == report.started_at
-        });
-        // The engine resets its count at a manual start, as after a backup.
-        let restarts = report.restarts.saturating_sub(previous.map_or(0, |it| it.restarts));
-        // Queue workers exit on purpose after a while, and rely on being restarted.
-        let was_steady = previous.is_some_and(is_ready)
-            && self.state_since.is_some_and(|at| now.since(at) >= STEADY_AFTER);
-        let is_planned = was_steady && report.exit_code == Some(0) && !report.oom_killed;
-        if restarts > 0 && !is_planned {
-            let began_at = self.crash_loop_since(previous, now);
-            self.restarted_at.extend((0..restarts).take(CRASH_LOOP_RESTARTS).map(|_| now));
-            self.restarted_at.drain(..self.restarted_at.len().saturating_sub(CRASH_LOOP_RESTARTS));
-            self.loop_began_at = began_at.or(self.restarted_at.first().copied());
-        }
+        self.record_crashes(previous, report, now);
         let oom_kills = latest_oom_kills(self.oom_kills.iter().chain(&report.oom_kills).cloned());
         if oom_kills != self.oom_kills {
             self.oom_kills = oom_kills;
             self.oom_reported_at = Some(now);
         }
-        self.state_since = self.state_since.filter(|_| is_same_run).or(Some(now));
-        self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
+        let has_changed = previous.is_none_or(|previous| !is_same_state(previous, report));
+        if has_changed || self.state_since.is_none() {
+            self.state_since = Some(now);
+        }
+        if is_ready(report) {
+            self.down_since = None;
+        } else if self.down_since.is_none() {
+            self.down_since = Some(now);
+        }
+    }
+
+    fn record_crashes(&mut self, previous: Option<&ReplicaReport>, report: &ReplicaReport, now: RunningTime) {
+        // The engine resets its count at a manual start, as after a backup.
+        let restarts = report.restarts.saturating_sub(previous.map_or(0, |previous| previous.restarts));
+        if restarts == 0 {
+            return;
+        }
+        // Queue workers exit on purpose after a while, and rely on being restarted.
+        let was_steady = previous.is_some_and(is_ready)
+            && self.state_since.is_some_and(|at| now.since(at) >= STEADY_AFTER);
+        let exited_cleanly = report.exit_code == Some(0) && !report.oom_killed;
+        if was_steady && exited_cleanly {
+            return;
+        }
+        let ongoing_loop = self.crash_loop_since(previous, now);
+        for _ in (0..restarts).take(CRASH_LOOP_RESTARTS) {
+            self.restarted_at.push(now);
+        }
+        let surplus = self.restarted_at.len().saturating_sub(CRASH_LOOP_RESTARTS);
+        self.restarted_at.drain(..surplus);
+        self.loop_began_at = ongoing_loop.or(self.restarted_at.first().copied());
     }
 
     fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: RunningTime) -> Option<RunningTime> {
         let [first, .., last] = *self.restarted_at.last_chunk::<CRASH_LOOP_RESTARTS>()?;
         let span = last.since(first);
+        if span > CRASH_LOOP_WINDOW {
+            return None;
+        }
+        if now < last.after(span.max(STEADY_AFTER)) {
+            return self.loop_began_at;
+        }
+        // The engine's backoff can last longer than that.
+        if report?.state != ReplicaState::Restarting {
+            return None;
+        }
         // A planned restart also passes through this state, but does not revive an old loop.
-        let is_backing_off = report.is_some_and(|it| it.state == ReplicaState::Restarting)
-            && self.down_since.is_none_or(|at| at <= last);
-        let continues = is_backing_off || now < last.after(span.max(STEADY_AFTER));
-        self.loop_began_at.filter(|_| span <= CRASH_LOOP_WINDOW && continues)
+        if self.down_since.is_some_and(|at| at > last) {
+            return None;
+        }
+        self.loop_began_at
     }
 }
 
+/// Whether two reports show the same state and health, in the same run of the container.
+fn is_same_state(previous: &ReplicaReport, report: &ReplicaReport) -> bool {
+    let is_same_run = previous.restarts == report.restarts && previous.started_at == report.started_at;
+    is_same_run && previous.state == report.state && previous.health == report.health
+}
+
+/// A host reports `Starting` instead of `Running` until the replica's `ready_ports` accept connections.
 fn is_ready(report: &ReplicaReport) -> bool {
     report.state == ReplicaState::Running && matches!(report.health, HealthState::None | HealthState::Healthy)
 }
@@ -147,7 +177,10 @@ impl Replica {
 
     /// Since when it has not been ready; `None` if it is ready or has not been reported.
     pub fn down_since(&self) -> Option<RunningTime> {
-        self.history.down_since.or(self.reported_since).filter(|_| !self.is_ready())
+        if self.is_ready() {
+            return None;
+        }
+        self.history.down_since.or(self.reported_since)
     }
 
     /// When the engine last restarted it after a crash.
@@ -164,17 +197,24 @@ impl Replica {
     /// Like [`Self::crash_loop_since`], but ignores the restarts before `from`.
     pub fn crash_loop_after(&self, from: RunningTime, now: RunningTime) -> Option<RunningTime> {
         let began_at = self.crash_loop_since(now)?;
-        self.history.restarted_at.iter().all(|at| *at >= from).then(|| began_at.max(from))
+        if self.history.restarted_at.iter().any(|at| *at < from) {
+            return None;
+        }
+        Some(began_at.max(from))
     }
 
     /// Whether it has exited with 0 and its release counts that as success.
     pub fn is_completed(&self, release: &super::Release) -> bool {
-        let exited = |it: &ReplicaReport| it.state == ReplicaState::Exited && it.exit_code == Some(0);
+        if self.is_ready() {
+            return false;
+        }
         // A one-shot replica only reaches these phases by completing, regardless of its container's later state.
-        let recorded = release.spec.one_shot
-            && matches!(self.phase, Phase::Serving | Phase::Draining)
-            && !self.is_ready();
-        recorded || (release.spec.can_complete() && self.report.as_ref().is_some_and(exited))
+        if release.spec.one_shot && matches!(self.phase, Phase::Serving | Phase::Draining) {
+            return true;
+        }
+        let Some(report) = &self.report else { return false };
+        let has_succeeded = report.state == ReplicaState::Exited && report.exit_code == Some(0);
+        has_succeeded && release.spec.can_complete()
     }
 
     /// Whether it has a health check.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host_proto::id::HostId;
-use host_proto::report::ReplicaState;
+use host_proto::report::{ReplicaReport, ReplicaState};
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Task};
 use hosting_model::service::bind::is_directory;
 use hosting_model::states::ReplicaStatus;
 use model::RunningTime;
 
 use crate::desired::engine_volume_name;
-use crate::mobility::{is_stoppable, uses};
+use crate::mobility::{is_stoppable, uses, uses_volume};
 use crate::readiness::{Verdict, deadline_ms, evaluate, evaluate_prepared};
 use crate::{Presence, moves};
 
@@ -73,9 +73,8 @@ pub(super) fn is_within(since: RunningTime, limit: Duration, now: RunningTime) -
 
 /// Whether a replica has completed and was meant to. A release that replaced a running one must keep running.
 pub(super) fn has_finished(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
-    snapshot
-        .release_of(replica)
-        .is_some_and(|it| replica.is_completed(it) && !it.spec.update.replaces_running)
+    let Some(release) = snapshot.release_of(replica) else { return false };
+    replica.is_completed(release) && !release.spec.update.replaces_running
 }
 
 /// The displayed state of a replica.
@@ -85,15 +84,15 @@ pub fn status(
     hosts: &Hosts,
     now: RunningTime,
 ) -> ReplicaStatus {
-    let is_known = |it: &Replica| hosts.get(&it.host_id).is_some_and(HostPresence::is_known);
-    let replaces = |it: &Replica| it.number == replica.number && it.phase == Phase::Serving && is_known(it);
+    if has_finished(snapshot, replica) {
+        return ReplicaStatus::Completed;
+    }
+    // The last report predates the outage of the host or its engine.
+    if !has_current_report(replica, hosts) {
+        let is_replaced = has_replacement(snapshot, replica, hosts);
+        return if is_replaced { ReplicaStatus::Replaced } else { ReplicaStatus::Stranded };
+    }
     match replica.state() {
-        _ if has_finished(snapshot, replica) => ReplicaStatus::Completed,
-        // The last report predates the outage of the host or its engine.
-        _ if !is_known(replica) => match snapshot.replicas_of(&replica.service_id).any(replaces) {
-            true => ReplicaStatus::Replaced,
-            false => ReplicaStatus::Stranded,
-        },
         ReplicaState::Exited | ReplicaState::Removed | ReplicaState::Removing => ReplicaStatus::Stopped,
         _ if replica.crash_loop_since(now).is_some() => ReplicaStatus::Failed,
         ReplicaState::Running if replica.is_ready() && !replica.has_health_check() => ReplicaStatus::Running,
@@ -109,6 +108,16 @@ pub fn status(
     }
 }
 
+fn has_current_report(replica: &Replica, hosts: &Hosts) -> bool {
+    hosts.get(&replica.host_id).is_some_and(HostPresence::is_known)
+}
+
+fn has_replacement(snapshot: &ProjectSnapshot, replica: &Replica, hosts: &Hosts) -> bool {
+    let mut same_number =
+        snapshot.replicas_of(&replica.service_id).filter(|other| other.number == replica.number);
+    same_number.any(|other| other.phase == Phase::Serving && has_current_report(other, hosts))
+}
+
 /// Whether a replica is in service and known to be ready or completed.
 pub fn is_working(snapshot: &ProjectSnapshot, replica: &Replica, hosts: &Hosts, now: RunningTime) -> bool {
     use ReplicaStatus::{Completed, Healthy, Running};
@@ -118,7 +127,10 @@ pub fn is_working(snapshot: &ProjectSnapshot, replica: &Replica, hosts: &Hosts, 
 
 /// Describes a replica's OOM kills, with their times and its limit.
 pub fn oom_kills(snapshot: &ProjectSnapshot, replica: &Replica) -> Option<String> {
-    let times = Some(&replica.history.oom_kills).filter(|it| !it.is_empty())?.join(", ");
+    if replica.history.oom_kills.is_empty() {
+        return None;
+    }
+    let times = replica.history.oom_kills.join(", ");
     let cause = match snapshot.release_of(replica)?.spec.container.resources.memory_bytes {
         Some(bytes) => format!("its limit is {} MiB", bytes >> 20),
         None => "it has no limit, so its host was full".to_owned(),
@@ -168,141 +180,184 @@ pub(super) struct DownReplica<'a> {
 impl DownReplica<'_> {
     /// Returns `None` for a replica that is not meant to serve: it is leaving, or ready and waiting for its turn.
     pub(super) fn outage(&self) -> Option<Outage> {
-        let Self { replica, release, host, now, .. } = *self;
-        let show = format!("muster services show {}", self.subject);
-        if !replica.is_active() {
-            let limit = self.start_time() + Duration::from_millis(release.spec.container.stop.grace_ms);
-            let is_stopping = host.is_known() && is_within(replica.phase_since, limit, now);
-            return is_stopping.then(|| Outage::expected("replacing", "a replica is being replaced", show));
+        if !self.replica.is_active() {
+            return self.replacement_outage();
         }
         if let Some(outage) = self.host_outage() {
             return Some(outage);
         }
-        if replica.crash_loop_since(now).is_some() {
+        // Neither a move nor a backup explains a crash loop.
+        if self.is_crash_looping() {
             return Some(self.failure());
         }
-        let service = self.snapshot.service_of(replica).map_or("", |it| &it.name);
-        let next_step = format!("muster services moves {}", self.snapshot.project.name);
-        if moves::moving(self.snapshot, service).is_some_and(|it| it.down.contains(service)) {
-            return Some(Outage::fault("not_started", "it has not worked since before its move", next_step));
-        }
-        if moves::stopped_at(self.snapshot, service).is_some_and(|at| is_within(at, BACKUP_LIMIT, now)) {
-            return Some(Outage::expected("moving", "a replica is moving to another host", next_step));
+        if let Some(outage) = self.move_outage() {
+            return Some(outage);
         }
         if self.is_stopped_by_backup() {
             let next_step = format!("muster volumes backups {}", self.snapshot.project.name);
             return Some(Outage::expected("backup", "a backup stopped a replica", next_step));
         }
-        let is_recent = is_within(replica.state_since(), self.start_time(), now);
-        let is_starting = match replica.phase {
-            Phase::Serving => is_recent && self.was_started_on_purpose(),
-            phase => {
-                let judge = if phase == Phase::Preparing { evaluate_prepared } else { evaluate };
-                match judge(replica, release, now) {
-                    Verdict::Ready if !is_recent => return None,
-                    verdict => !matches!(verdict, Verdict::Failed(_)),
-                }
-            }
-        };
-        Some(if is_starting {
-            Outage::expected("starting", "a replica is starting", show)
-        } else {
-            self.failure()
-        })
+        self.start_outage()
     }
 
-    fn start_time(&self) -> Duration {
+    fn start_timeout(&self) -> Duration {
         Duration::from_millis(deadline_ms(self.release))
     }
 
+    fn is_crash_looping(&self) -> bool {
+        self.replica.crash_loop_since(self.now).is_some()
+    }
+
+    fn show_command(&self) -> String {
+        format!("muster services show {}", self.subject)
+    }
+
+    /// A leaving replica explains a gap for as long as it may take to stop and its successor to start.
+    fn replacement_outage(&self) -> Option<Outage> {
+        let limit = self.start_timeout() + Duration::from_millis(self.release.spec.container.stop.grace_ms);
+        let is_stopping = self.host.is_known() && is_within(self.replica.phase_since, limit, self.now);
+        is_stopping.then(|| Outage::expected("replacing", "a replica is being replaced", self.show_command()))
+    }
+
     fn host_outage(&self) -> Option<Outage> {
-        let (host, name) = (self.host, &self.host.name);
-        let (show, undrain) = (format!("muster hosts show {name}"), format!("muster hosts undrain {name}"));
-        let is_stopped = host.maintenance_since.is_some() && is_stoppable(self.snapshot, self.replica);
+        let host = self.host;
+        let name = &host.name;
+        let show = format!("muster hosts show {name}");
+        let undrain = format!("muster hosts undrain {name}");
         if host.presence == Presence::Awaited {
-            Some(Outage::expected(SERVER_STARTING, host.unknown_reason()?, show))
-        } else if host.is_in_maintenance(self.now) && (is_stopped || !host.is_known()) {
-            Some(Outage::expected("maintenance", format!("host {name} is in maintenance"), undrain))
-        } else if !host.is_known() {
+            return Some(Outage::expected(SERVER_STARTING, host.unknown_reason()?, show));
+        }
+        let is_stopped = host.maintenance_since.is_some() && is_stoppable(self.snapshot, self.replica);
+        let is_down_with_host = is_stopped || !host.is_known();
+        if is_down_with_host && host.is_in_maintenance(self.now) {
+            return Some(Outage::expected("maintenance", format!("host {name} is in maintenance"), undrain));
+        }
+        if !host.is_known() {
             let outage = Outage::fault("host_unavailable", format!("host {name} is unavailable"), show);
-            Some(Outage { host: Some(name.clone()), ..outage })
-        } else if host.may_have_replaced(self.replica) {
+            return Some(Outage { host: Some(name.clone()), ..outage });
+        }
+        if host.may_have_replaced(self.replica) {
             let text = format!("host {name} is ahead of the database, and may run another release");
-            Some(Outage::expected("host_held", text, "muster holds".to_owned()))
-        } else if is_stopped {
+            return Some(Outage::expected("host_held", text, "muster holds".to_owned()));
+        }
+        if is_stopped {
             let hours = MAINTENANCE_LIMIT.as_secs() / 3600;
             let text = format!("host {name} has been in maintenance for more than {hours} hours");
-            Some(Outage::fault("maintenance_overdue", text, undrain))
-        } else {
-            None
+            return Some(Outage::fault("maintenance_overdue", text, undrain));
+        }
+        None
+    }
+
+    fn move_outage(&self) -> Option<Outage> {
+        let service = self.snapshot.service_of(self.replica).map_or("", |service| &service.name);
+        let next_step = format!("muster services moves {}", self.snapshot.project.name);
+        if moves::moving(self.snapshot, service).is_some_and(|moving| moving.down.contains(service)) {
+            return Some(Outage::fault("not_started", "it has not worked since before its move", next_step));
+        }
+        let stopped_at = moves::stopped_at(self.snapshot, service)?;
+        if !is_within(stopped_at, BACKUP_LIMIT, self.now) {
+            return None;
+        }
+        Some(Outage::expected("moving", "a replica is moving to another host", next_step))
+    }
+
+    fn start_outage(&self) -> Option<Outage> {
+        let Self { replica, release, now, .. } = *self;
+        let starting = Outage::expected("starting", "a replica is starting", self.show_command());
+        let is_recent = is_within(replica.state_since(), self.start_timeout(), now);
+        let verdict = match replica.phase {
+            Phase::Serving if is_recent && self.was_started_on_purpose() => return Some(starting),
+            Phase::Serving => return Some(self.failure()),
+            Phase::Preparing => evaluate_prepared(replica, release, now),
+            _ => evaluate(replica, release, now),
+        };
+        match verdict {
+            // It has started, and waits for its turn.
+            Verdict::Ready if !is_recent => None,
+            Verdict::Ready | Verdict::Pending { .. } => Some(starting),
+            Verdict::Failed(_) => Some(self.failure()),
         }
     }
 
-    /// A backup covers the replicas that mount its volume, until they have had time to start again. The limit counts
-    /// from when the replica went down, so a series of backups cannot extend it.
     fn is_stopped_by_backup(&self) -> bool {
+        let Some(down_since) = self.replica.down_since() else { return false };
+        // The limit counts from when the replica went down, so a series of backups cannot extend it.
+        if !is_within(down_since, BACKUP_LIMIT, self.now) {
+            return false;
+        }
+        // A backup does not explain an outage that began before it.
+        self.is_covered_by_backup(down_since) && self.is_covered_by_backup(self.now)
+    }
+
+    /// A backup covers the replicas that it stops, until they have had time to start again.
+    fn is_covered_by_backup(&self, at: RunningTime) -> bool {
+        self.backups.iter().filter(|backup| self.is_stopped_by(backup)).any(|backup| {
+            let covers_until = backup.finished_at.map(|end| end.after(self.start_timeout()));
+            backup.created_at <= at && covers_until.is_none_or(|until| at < until)
+        })
+    }
+
+    /// Whether the replica mounts the volume or directory whose users a backup stops.
+    fn is_stopped_by(&self, backup: &Task) -> bool {
         let Self { snapshot, replica, .. } = *self;
-        let stops_replica = |backup: &&Task| {
-            let stops_directory = backup
-                .details
-                .stops_volume
-                .as_ref()
-                .is_some_and(|it| is_directory(it) && uses(snapshot, replica, it));
-            backup.host_id.as_ref() == Some(&replica.host_id)
-                && (stops_directory
-                    || snapshot.volumes.iter().any(|volume| {
-                        volume.host_id == replica.host_id
-                            && uses(snapshot, replica, &volume.spec.name)
-                            && backup.details.stops_volume == Some(engine_volume_name(snapshot, volume))
-                    }))
-        };
-        let is_covered = |at: RunningTime| {
-            self.backups.iter().filter(stops_replica).any(|backup| {
-                backup.created_at <= at
-                    && backup.finished_at.is_none_or(|end| at < end.after(self.start_time()))
-            })
-        };
-        let since = replica.down_since().filter(|since| is_within(*since, BACKUP_LIMIT, self.now));
-        since.is_some_and(is_covered) && is_covered(self.now)
+        let Some(stopped) = &backup.details.stops_volume else { return false };
+        if backup.host_id.as_ref() != Some(&replica.host_id) {
+            return false;
+        }
+        if is_directory(stopped) && uses(snapshot, replica, stopped) {
+            return true;
+        }
+        let mut local_volumes = snapshot.volumes.iter().filter(|volume| volume.host_id == replica.host_id);
+        local_volumes.any(|volume| {
+            uses_volume(snapshot, replica, &volume.spec.name)
+                && engine_volume_name(snapshot, volume) == *stopped
+        })
     }
 
     /// Whether it starts after a stop or a reboot, rather than after a crash.
     fn was_started_on_purpose(&self) -> bool {
         use ReplicaState::{Creating, Held, Starting};
-        let replica = self.replica;
-        matches!(replica.state(), Creating | Held | Starting)
-            && replica.last_restart().is_none_or(|at| Some(at) < replica.down_since())
+        if !matches!(self.replica.state(), Creating | Held | Starting) {
+            return false;
+        }
+        let Some(crashed_at) = self.replica.last_restart() else { return true };
+        self.replica.down_since().is_some_and(|down_since| crashed_at < down_since)
     }
 
     fn failure(&self) -> Outage {
-        use ReplicaState::{Exited, Failed, Restarting, Unhealthy};
-        let (logs, show) =
-            (format!("muster logs {}", self.subject), format!("muster services show {}", self.subject));
         let Some(report) = &self.replica.report else {
-            return Outage::fault("not_started", "a replica has not started", show);
+            return Outage::fault("not_started", "a replica has not started", self.show_command());
         };
-        let exit = match report.exit_code {
-            _ if report.oom_killed => " (out of memory)".to_owned(),
-            Some(code) => format!(" (exit code {code})"),
-            None => String::new(),
-        };
-        let outage = match report.state {
-            _ if self.replica.crash_loop_since(self.now).is_some() => {
-                Outage::fault("crash_loop", format!("a replica keeps restarting{exit}"), logs)
-            }
+        let kills = if report.oom_killed { oom_kills(self.snapshot, self.replica) } else { None };
+        let detail = kills.or_else(|| report.last_error.clone()).or_else(|| report.held_reason.clone());
+        Outage { detail, ..self.reported_fault(report) }
+    }
+
+    fn reported_fault(&self, report: &ReplicaReport) -> Outage {
+        use ReplicaState::{Exited, Failed, Restarting, Unhealthy};
+        let logs = format!("muster logs {}", self.subject);
+        let exit = exit_suffix(report);
+        if self.is_crash_looping() {
+            return Outage::fault("crash_loop", format!("a replica keeps restarting{exit}"), logs);
+        }
+        match report.state {
             Exited if self.replica.is_completed(self.release) => {
                 let text = "a replica exited with code 0; set restart: \"no\" if it is meant to run once";
                 Outage::fault("exited", text, logs)
             }
             Unhealthy => Outage::fault("unhealthy", "a replica fails its health check", logs),
             Restarting | Exited => Outage::fault("exited", format!("a replica has stopped{exit}"), logs),
-            Failed => Outage::fault("cannot_start", "a replica cannot be started", show),
-            _ => Outage::fault("not_ready", "a replica is not ready", show),
-        };
-        let kills = oom_kills(self.snapshot, self.replica).filter(|_| report.oom_killed);
-        let detail = kills.or_else(|| report.last_error.clone()).or_else(|| report.held_reason.clone());
-        Outage { detail, ..outage }
+            Failed => Outage::fault("cannot_start", "a replica cannot be started", self.show_command()),
+            _ => Outage::fault("not_ready", "a replica is not ready", self.show_command()),
+        }
     }
+}
+
+fn exit_suffix(report: &ReplicaReport) -> String {
+    if report.oom_killed {
+        return " (out of memory)".to_owned();
+    }
+    report.exit_code.map(|code| format!(" (exit code {code})")).unwrap_or_default()
 }
 
 /// The reason while a host has not had time to reconnect.
