@@ -110,7 +110,8 @@ export class Host {
   #hello() {
     const { state } = this;
     this.#send('hello', {
-      protocol: { major: 1, minor: 0 }, features: ['logs', 'builds', 'jobs', 'upgrade', 'image_check'], agent: { version: state.version, arch: 'x86_64', os: 'linux', started_at: state.startedAt },
+      protocol: { major: 1, minor: 0 }, features: ['logs', 'builds', 'jobs', 'upgrade', 'image_check', 'ready_ports'],
+      agent: { version: state.version, arch: 'x86_64', os: 'linux', started_at: state.startedAt },
       identity: { ...identity(state), boot_id: 'boot-1', session_secret_prev: state.secret }, time_at: now(), facts: facts(state),
       epoch: state.desired?.epoch, generation: state.desired?.generation ?? 0, section_hashes: {}, from_cache: false,
       replicas: state.replicas.map((spec) => replicaReport(spec, state)), replicas_known: true, foreign: { containers: 0, networks: 0, ports: [] },

@@ -21,8 +21,11 @@ from world import Child, World, check, descendants, wait_for
 
 TARGETS = {"Caddy": 1.5, "nginx": 1.0}
 RULES_TARGET = 0.9
-PROJECT = "services: {web: {image: 'lab/busybox:1', command: [sleep, '3600'], x-muster: {domains: {name: bench.test, https: false}}}}"
-CANARY = "services: {{web: {{image: 'lab/busybox:1', command: [sleep, '{}'], x-muster: {{canary: {{stages: [25], soak: 1h}}}}}}}}"
+# httpd holds the port until the replica is ready. nginx then takes its place.
+PROJECT = """services:
+  web: {image: 'lab/busybox:1', command: [sh, -c, 'httpd; exec sleep 3600'], x-muster: {domains: {name: bench.test, https: false}}}"""
+CANARY = """services:
+  web: {{image: 'lab/busybox:1', command: [sh, -c, 'httpd; exec sleep {}'], x-muster: {{canary: {{stages: [25], soak: 1h}}}}}}"""
 BACKEND = f"server {{ listen 80; return 200 {'x' * 1024}; }}"
 NGINX = "daemon off; worker_processes {workers}; pid {pid}; events {{}} http {{ access_log off; keepalive_requests 100000000; {http} }}"
 NGINX_PROXY = """
@@ -101,7 +104,11 @@ def start_canary(cluster: Cluster) -> None:
     plane.must("domains", "add", "rules.test", "rules/web", "--no-https", "--allow", ",".join(ranges))
     plane.deploying("rules", CANARY.format(3601)).line("to soak")
     plane.deployed("pair", PROJECT.replace("bench.test", "pair.test").replace("image:", "scale: 2, image:"))
-    for host, container in cluster.running("rules", "web") + cluster.running("pair", "web"):
+
+
+def start_backends(cluster: Cluster, project: str) -> None:
+    for host, container in cluster.running(project, "web"):
+        host.run("docker", "exec", container["Id"], "sh", "-c", "kill $(pidof httpd)")
         namespace = sockets.namespace_of(host, host.engine.inspect(container["Id"]))
         nginx(cluster.world, container["Id"], namespace, 1, BACKEND)
 
@@ -111,17 +118,12 @@ def start(cluster: Cluster) -> list[Proxy]:
     cluster.plane.must("ingress", "set", "--access-log", "false")
     cluster.plane.deployed("bench", PROJECT)
     start_canary(cluster)
+    for project in ("bench", "rules", "pair"):
+        start_backends(cluster, project)
     [network] = cluster.one("bench", "web")[1]["NetworkSettings"]["Networks"].values()
     # A P-256 key, like that of the fallback certificate that the ingress serves here.
     cert, key = self_signed(world.folder, "bench", f"DNS:bench.test,DNS:{host.ip}")
     values = {"backend": network["IPAddress"], "cert": cert, "key": key}
-    nginx(
-        world,
-        "backend",
-        cluster.namespace("bench", "web"),
-        1,
-        BACKEND,
-    )
     caddyfile = world.folder / "Caddyfile"
     caddyfile.write_text(CADDY.format(**values))
     caddy = [

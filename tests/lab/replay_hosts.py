@@ -24,7 +24,8 @@ def archive() -> bytes:
     base, made = images._base(), {}
     for tag, behavior in BEHAVIORS.items():
         scripts = {
-            "start": f"trap 'exit 0' TERM; rm -f /tmp/ready; {behavior}",
+            # The models accept connections on a domain's port whenever they run.
+            "start": f"trap 'exit 0' TERM; rm -f /tmp/ready; httpd -p 80; {behavior}",
             "check": "test -e /tmp/ready",
             "migrate": "exit 1" if tag == "crash" else "sleep 3",
             "pg_dumpall": f"sed 's/^/row /' {DATA_PATH}/rows; echo '-- dump complete'",

@@ -6,16 +6,16 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use host_proto::delta::{self, Base};
-use host_proto::desired::{DesiredState, HealthCheck, MountSource, Network, ReplicaSpec, Section};
+use host_proto::desired::{DesiredState, MountSource, Network, ReplicaSpec, Section};
+pub use host_proto::fake::Records;
 use host_proto::id::{NetworkId, ReplicaId};
-use host_proto::join::{CONNECT_PATH, JOIN_PATH, JoinRequest, JoinResponse};
+use host_proto::join::{CONNECT_PATH, JOIN_PATH, JoinResponse};
 use host_proto::message::{
-    AgentBuild, DockerFacts, Facts, Foreign, Hello, Identity, LogLine, LogLines, LogStream, LogsResult,
-    OrphanedVolume, Pong, ProtocolVersion, SectionResult, StateApplied, TokenRotated, UsedSubnet,
+    DockerFacts, Facts, Foreign, Hello, Identity, LogLine, LogLines, LogStream, LogsResult, OrphanedVolume,
+    Pong, StateApplied, TokenRotated, UsedSubnet,
 };
-use host_proto::records::{RecordsRequest, RecordsResult};
-use host_proto::report::{HealthState, ItemResult, ItemState, Outcome, ReplicaReport, ReplicaState};
-use host_proto::{Frame, Secret, ToAgent, ToServer};
+use host_proto::report::{HealthState, ItemResult, ItemState, ReplicaReport, ReplicaState};
+use host_proto::{Frame, Secret, ToAgent, ToServer, fake};
 
 use crate::raw::{Connection, Response};
 
@@ -35,13 +35,13 @@ pub struct Machine {
 impl Machine {
     /// Derives all identifiers from `name`, so different names give different machines.
     pub fn named(name: &str) -> Self {
-        Self {
-            machine_id: format!("machine-of-{name}"),
-            instance_id: format!("instance-of-{name}"),
-            boot_id: format!("first-boot-of-{name}"),
-            wg_public_key: format!("key-of-{name}"),
-            hostname: name.to_owned(),
-        }
+        let Identity { machine_id, instance_id, boot_id, wg_public_key, .. } = fake::identity(name);
+        Self { machine_id, instance_id, boot_id, wg_public_key, hostname: name.to_owned() }
+    }
+
+    fn identity(&self, session_secret_prev: Option<Secret>) -> Identity {
+        let Self { machine_id, instance_id, boot_id, wg_public_key, .. } = self.clone();
+        Identity { machine_id, instance_id, boot_id, wg_public_key, session_secret_prev }
     }
 
     /// The facts that the machine reports.
@@ -65,15 +65,7 @@ impl Machine {
     /// # Errors
     /// The response, if the server refuses.
     pub async fn join(&self, server: SocketAddr, token: &str) -> Result<JoinResponse, Response> {
-        let request = JoinRequest {
-            join_token: Secret::new(token),
-            machine_id: self.machine_id.clone(),
-            instance_id: self.instance_id.clone(),
-            wg_public_key: self.wg_public_key.clone(),
-            wg_endpoints: Vec::new(),
-            facts: self.facts(),
-            requested_name: None,
-        };
+        let request = fake::join_request(self.identity(None), self.facts(), token);
         let body = serde_json::to_vec(&request).expect("JSON");
         let line = format!("POST {JOIN_PATH}");
         let headers = [("content-type", "application/json")];
@@ -100,6 +92,8 @@ pub enum ImageBehavior {
     Completes,
     /// The container keeps exiting with code 3, and has been restarted three times.
     Crashes,
+    /// The container works, but accepts connections only on this port.
+    ListensOn(u16),
 }
 
 /// State of a simulated host: the desired states that it received and its resources.
@@ -123,23 +117,6 @@ pub struct SimHostState {
     /// Named volumes and foreign containers on the host.
     pub inventory: host_proto::inventory::Inventory,
     pub records: Records,
-}
-
-/// The records that a host keeps for the server, by name.
-#[derive(Debug, Clone, Default)]
-pub struct Records(pub BTreeMap<String, String>);
-
-impl Records {
-    pub fn answer(&mut self, request: RecordsRequest) -> RecordsResult {
-        self.0.extend(request.write.map(|it| (it.name, it.content)));
-        self.0.retain(|name, _| !request.delete.contains(name));
-        RecordsResult {
-            request_id: request.request_id,
-            names: self.0.keys().cloned().collect(),
-            content: request.read.and_then(|name| self.0.get(&name).cloned()),
-            error: None,
-        }
-    }
 }
 
 impl SimHostState {
@@ -203,7 +180,7 @@ pub struct HelloOptions {
     pub replicas_unknown: bool,
     /// Protocol features to announce.
     pub features: Vec<String>,
-    /// Simulates an agent that predates deltas.
+    /// Simulates an agent that predates deltas and `ready_ports`.
     pub whole_states: bool,
 }
 
@@ -345,6 +322,13 @@ impl SimHost {
             let behavior = host.image_behaviors.get(&spec.image.reference).copied();
             let has_failed = |network: &NetworkId| failed_networks.iter().any(|it| it.id == network.as_str());
             let mut report = report(spec, behavior);
+            if let Some(ImageBehavior::ListensOn(open)) = behavior
+                && let Some(required) = state.ready_ports.get(&spec.replica_id)
+                && let Some(closed) = required.iter().find(|port| **port != open)
+            {
+                report.state = ReplicaState::Starting;
+                report.last_error = Some(format!("port {closed} accepts no connections"));
+            }
             if spec.networks.iter().any(|it| has_failed(&it.network_id)) {
                 report.state = ReplicaState::Failed;
                 report.container_id = None;
@@ -380,35 +364,16 @@ impl SimHost {
             (host.reports_used_subnets && !failed_networks.is_empty()).then(|| host.used_subnets.clone());
         let items: Vec<ItemResult> = host.items.iter().cloned().chain(failed_networks).collect();
         let applied = StateApplied {
-            epoch: state.epoch.clone(),
-            generation: state.generation,
-            result: if items.is_empty() { Outcome::Applied } else { Outcome::Partial },
-            refused_reason: None,
-            sections: sections(&state, &items),
-            items,
-            replicas: replica_reports,
             removed,
-            idle: Vec::new(),
-            net_selftest: None,
             blocks,
             left_volumes: Some(host.unlisted_volumes(&state)),
             inventory: Some(host.inventory.clone()),
-            duration_ms: 1,
+            ..fake::applied(&state, replica_reports, items)
         };
         host.replicas = replicas;
         host.states.push(state);
         applied
     }
-}
-
-/// Per-section results: successful unless `items` has an entry for the section.
-fn sections(state: &DesiredState, items: &[ItemResult]) -> BTreeMap<Section, SectionResult> {
-    let result = |section: &Section| SectionResult {
-        ok: !items.iter().any(|item| item.section == *section),
-        hash: state.section_hashes.get(section).cloned().unwrap_or_default(),
-        error: None,
-    };
-    Section::ALL.iter().map(|section| (*section, result(section))).collect()
 }
 
 /// The fixed log line that every replica returns.
@@ -427,35 +392,23 @@ fn log_line(replica_id: &ReplicaId) -> LogLine {
 pub fn hello(machine: &Machine, options: HelloOptions) -> Hello {
     let HelloOptions { session_secret, applied, replicas, blocks, facts, replicas_unknown, .. } = options;
     let mut features = options.features;
-    features.extend((!options.whole_states).then(|| delta::FEATURE.to_owned()));
+    if !options.whole_states {
+        features.extend([delta::FEATURE, host_proto::desired::READY_PORTS].map(str::to_owned));
+    }
     let (epoch, generation) = applied.map_or((None, 0), |(epoch, generation)| (Some(epoch), generation));
+    let facts = facts.unwrap_or_else(|| machine.facts());
     Hello {
-        protocol: ProtocolVersion::CURRENT,
         features,
-        agent: AgentBuild { version: "0.0.0-sim".to_owned(), ..AgentBuild::default() },
-        identity: Identity {
-            machine_id: machine.machine_id.clone(),
-            instance_id: machine.instance_id.clone(),
-            boot_id: machine.boot_id.clone(),
-            wg_public_key: machine.wg_public_key.clone(),
-            session_secret_prev: session_secret,
-        },
-        // It has no clock, so the server measures no skew.
-        time_at: String::new(),
-        facts: facts.unwrap_or_else(|| machine.facts()),
         epoch,
         generation,
-        section_hashes: BTreeMap::new(),
-        from_cache: false,
-        cache_age_ms: None,
         replicas,
         replicas_known: !replicas_unknown,
         foreign: Foreign { blocks, ..Foreign::default() },
+        ..fake::hello(machine.identity(session_secret), facts)
     }
 }
 
 fn report(spec: &ReplicaSpec, behavior: Option<ImageBehavior>) -> ReplicaReport {
-    let has_health_check = !matches!(spec.health.check, HealthCheck::None | HealthCheck::Disabled);
     let (state, health, error) = match behavior {
         Some(ImageBehavior::NoImage) => {
             (ReplicaState::Failed, HealthState::None, Some("no such image".to_owned()))
@@ -471,12 +424,9 @@ fn report(spec: &ReplicaSpec, behavior: Option<ImageBehavior>) -> ReplicaReport 
         Some(ImageBehavior::Completes) => (ReplicaState::Exited, HealthState::None, None),
         Some(ImageBehavior::Crashes) => (ReplicaState::Restarting, HealthState::None, None),
         Some(ImageBehavior::Slow) => (ReplicaState::Starting, HealthState::None, None),
-        None if has_health_check => (ReplicaState::Running, HealthState::Healthy, None),
-        None => (ReplicaState::Running, HealthState::None, None),
+        Some(ImageBehavior::ListensOn(_)) | None => return fake::running(spec),
     };
-    let ids = (spec.replica_id.clone(), spec.service_id.clone(), spec.release_id.clone());
     ReplicaReport {
-        container_id: Some("c0ffee".to_owned()),
         health,
         last_error: error,
         exit_code: match behavior {
@@ -485,6 +435,7 @@ fn report(spec: &ReplicaSpec, behavior: Option<ImageBehavior>) -> ReplicaReport 
             _ => None,
         },
         restarts: if behavior == Some(ImageBehavior::Crashes) { 3 } else { 0 },
-        ..ReplicaReport::new(ids, &spec.spec_hash, state)
+        state,
+        ..fake::running(spec)
     }
 }

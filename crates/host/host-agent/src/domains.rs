@@ -3,11 +3,10 @@
 pub(crate) mod firewall;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use host_drivers::netd;
+use host_drivers::{listeners, netd};
 use host_proto::desired::Ingress;
 use host_proto::id::CertificateId;
 use host_proto::message::{IngressStatus, Intervals, Metrics, ServiceTraffic, ToServer};
@@ -73,23 +72,11 @@ pub(crate) async fn add_metrics(options: &Options, metrics: &mut Metrics) {
 
 /// The TCP ports on which programs other than netd listen, and the proxy's counters.
 pub(crate) async fn foreign_ports(options: &Options) -> (Vec<u16>, Vec<ServiceTraffic>) {
-    let listening = tokio::task::spawn_blocking(listening_ports).await.unwrap_or_default();
+    let sockets = tokio::task::spawn_blocking(listeners::of_host).await.unwrap_or_default();
+    let listening: BTreeSet<u16> = sockets.iter().map(SocketAddr::port).collect();
     let status = netd::Client::new(options.netd_socket()).status().await.unwrap_or_default();
     let own: BTreeSet<u16> = status.items.iter().filter_map(|it| Some(it.address?.port())).collect();
     (listening.difference(&own).copied().collect(), status.ingress.traffic)
-}
-
-/// The kernel lists listening sockets (state 0A) first, so a busy host's connections are not read.
-fn listening_ports() -> BTreeSet<u16> {
-    let port = |line: String| {
-        let mut fields = line.split_whitespace();
-        let (local, state) = (fields.nth(1)?, fields.nth(1)?);
-        u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok().filter(|_| state == "0A")
-    };
-    let files = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|path| File::open(path).ok());
-    files
-        .flat_map(|file| BufReader::new(file).lines().skip(1).map_while(move |line| port(line.ok()?)))
-        .collect()
 }
 
 #[derive(Default)]

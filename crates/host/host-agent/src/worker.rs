@@ -12,6 +12,7 @@ use std::time::Duration;
 use host_drivers::docker::ObserveRequest;
 use host_drivers::docker::events::Hint;
 use host_drivers::health::{Prober, Target};
+use host_drivers::ready_ports::PortChecker;
 use host_proto::desired::DesiredState;
 use host_proto::id::ReplicaId;
 use host_proto::message::{HostLogLevel, HostLogSource, Intervals, Ping, Pong, ToServer};
@@ -108,6 +109,7 @@ pub(crate) struct Worker {
     prober: Prober,
     /// The health check targets given to the prober.
     probe_targets: BTreeMap<ReplicaId, Target>,
+    port_checker: PortChecker,
     /// When the current state arrived.
     state_received_at: Moment,
     next_gc: Moment,
@@ -185,6 +187,7 @@ impl Worker {
             engine_down: false,
             prober: Prober::spawn(),
             probe_targets: BTreeMap::new(),
+            port_checker: PortChecker::default(),
             state_received_at: Moment::default(),
             next_gc: Moment::default(),
         }
@@ -220,6 +223,7 @@ impl Worker {
                     self.advance().await;
                 }
                 Ok(()) = health.changed() => self.due = true,
+                () = self.port_checker.changed() => self.due = true,
                 () = tokio::time::sleep_until(wake) => self.due = true,
             }
         }

@@ -164,13 +164,17 @@ impl Task {
 
 async fn run_check(target: &Target) -> bool {
     match &target.health.check {
-        HealthCheck::Tcp { port } => TcpStream::connect((target.ip, *port)).await.is_ok(),
+        HealthCheck::Tcp { port } => accepts_connection(target.ip, *port).await,
         HealthCheck::Http { path, port, expect } => {
             let at = SocketAddr::from((target.ip, *port));
             http_status(at, path, &target.health).await.is_some_and(|status| is_expected(status, expect))
         }
         HealthCheck::None | HealthCheck::Disabled | HealthCheck::Exec { .. } | HealthCheck::Unknown => false,
     }
+}
+
+pub(crate) async fn accepts_connection(ip: Ipv4Addr, port: u16) -> bool {
+    TcpStream::connect((ip, port)).await.is_ok()
 }
 
 fn is_expected(status: u16, expect: &[u16]) -> bool {

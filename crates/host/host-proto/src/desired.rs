@@ -13,7 +13,7 @@ mod takeover;
 pub mod telemetry;
 mod volume;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use ingress::{Acme, AcmeOrder, Domain, HttpRoute, Ingress};
 pub use net::{
@@ -35,6 +35,9 @@ pub use volume::{Upload, VolumeKind, VolumeOrigin, is_sha256, volume_kind};
 
 use crate::id::{FileId, ReplicaId, ServiceId, VolumeId};
 use crate::secret::Secret;
+
+/// Feature flag of hosts that check [`DesiredState::ready_ports`].
+pub const READY_PORTS: &str = "ready_ports";
 
 /// What a host should run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -91,6 +94,10 @@ pub struct DesiredState {
     /// Containers.
     #[serde(default)]
     pub replicas: Vec<ReplicaSpec>,
+    /// TCP ports that must accept a connection, at a replica's first address, before it is reported as `running`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, schema(value_type = std::collections::BTreeMap<String, Vec<u16>>))]
+    pub ready_ports: BTreeMap<ReplicaId, BTreeSet<u16>>,
     /// Foreign containers that an adoption stops or restores.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<Takeover>,
@@ -132,6 +139,7 @@ impl DesiredState {
             volumes: Vec::new(),
             files: Vec::new(),
             replicas: Vec::new(),
+            ready_ports: BTreeMap::new(),
             takeovers: Vec::new(),
             routes: Vec::new(),
             ingress: None,

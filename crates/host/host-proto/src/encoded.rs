@@ -64,7 +64,7 @@ impl EncodedState {
         let DesiredState {
             epoch, generation, base_generation, adopt, removals, section_hashes: _, fenced_replica_ids, mode,
             networks, firewall, peers, mesh, dns, volumes, files, replicas, takeovers, routes, ingress,
-            certificates, registry, gc, retired_replica_ids,
+            certificates, registry, gc, retired_replica_ids, ready_ports,
         } = state;
         let mut out = Writer::default();
         out.array("networks", cache.networks.encode(networks)).end(Section::Networks);
@@ -80,6 +80,9 @@ impl EncodedState {
             .field("fenced_replica_ids", fenced_replica_ids);
         if !retired_replica_ids.is_empty() {
             out.field("retired_replica_ids", retired_replica_ids);
+        }
+        if !ready_ports.is_empty() {
+            out.field("ready_ports", ready_ports);
         }
         if !takeovers.is_empty() {
             out.field("takeovers", takeovers);

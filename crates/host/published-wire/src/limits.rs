@@ -80,7 +80,7 @@ checks! {
         additional_contexts "build.additional_contexts", extra_hosts "build.extra_hosts";
     pub(crate) state(DesiredState) [
         epoch generation base_generation adopt removals section_hashes fenced_replica_ids mode networks peers dns
-        volumes files replicas routes ingress certificates registry gc
+        volumes files replicas ready_ports routes ingress certificates registry gc
     ]
         firewall "a firewall rule that rejects" if firewall.iter().any(|it| it.action != Action::Accept),
         mesh "a subnet that several hosts use" if mesh.iter().any(|it| !it.aliases.is_empty()), takeovers "an adoption",

@@ -167,11 +167,26 @@ impl Ingress {
         );
         let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
         *lock(&self.watched) = Some(projects().map(|it| it.id.clone()).collect());
+        if let Some(old) = cached.as_ref() {
+            self.update_ready_ports(&old.rows, &new.rows);
+        }
         if let Some(old) = cached.replace(new.clone()).filter(|old| !old.is_equivalent(&new)) {
             old.hosts.iter().chain(new.hosts.iter()).for_each(|host| self.live.state_changed(&host.id));
             self.hub.projects_changed(projects().map(|it| it.name.clone()));
         }
         Ok(new)
+    }
+
+    /// Updates the hosts of new replicas, which check the ports of domains even if they run no ingress.
+    fn update_ready_ports(&self, old: &IngressRows, new: &IngressRows) {
+        if old.domains.manual == new.domains.manual && old.rules == new.rules {
+            return;
+        }
+        for project in &new.domains.projects {
+            for replica in project.replicas.iter().filter(|replica| replica.is_pending()) {
+                self.live.state_changed(&replica.host_id);
+            }
+        }
     }
 
     /// Passes the current state to `decide` and stores the changes that it returns.

@@ -1,16 +1,12 @@
-//! Messages of simulated hosts: join and hello identities, and reports of running replicas.
+//! Fills the fake host's messages to the size of a real one's.
 
 use std::net::Ipv4Addr;
 
-use host_proto::{
-    Secret,
-    desired::{HealthCheck, ReplicaSpec},
-    join::JoinRequest,
-    message::{
-        AgentBuild, Disk, DockerFacts, Facts, Foreign, Hello, Identity, ProtocolVersion, WireGuardFacts,
-    },
-    report::{HealthState, ReplicaReport, ReplicaState},
-};
+use host_proto::desired::ReplicaSpec;
+use host_proto::fake;
+use host_proto::join::JoinRequest;
+use host_proto::message::{AgentBuild, Disk, DockerFacts, Facts, Foreign, Hello, WireGuardFacts};
+use host_proto::report::ReplicaReport;
 
 /// A placeholder timestamp; only its length matters.
 pub(super) const NOW: &str = "2026-01-01T00:00:00Z";
@@ -20,49 +16,29 @@ const FIRST_IP: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 
 /// The join request of a machine.
 pub(super) fn join(facts: &Facts, token: &str) -> JoinRequest {
-    let name = &facts.hostname;
-    JoinRequest {
-        join_token: Secret::new(token),
-        machine_id: format!("machine-of-{name}"),
-        instance_id: format!("instance-of-{name}"),
-        wg_public_key: format!("key-of-{name}"),
-        wg_endpoints: Vec::new(),
-        facts: facts.clone(),
-        requested_name: None,
-    }
+    fake::join_request(fake::identity(&facts.hostname), facts.clone(), token)
 }
 
 /// The first message on a connection. The session overrides the fields that it tracks.
 pub(super) fn hello(facts: &Facts) -> Hello {
-    let name = &facts.hostname;
     Hello {
-        protocol: ProtocolVersion::CURRENT,
-        features: ["logs", host_proto::delta::FEATURE, host_proto::records::FEATURE]
-            .map(str::to_owned)
-            .into(),
+        features: [
+            "logs",
+            host_proto::delta::FEATURE,
+            host_proto::records::FEATURE,
+            host_proto::desired::READY_PORTS,
+        ]
+        .map(str::to_owned)
+        .into(),
         agent: AgentBuild {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             arch: "x86_64".to_owned(),
             os: "linux".to_owned(),
             started_at: NOW.to_owned(),
         },
-        identity: Identity {
-            machine_id: format!("machine-of-{name}"),
-            instance_id: format!("instance-of-{name}"),
-            boot_id: format!("boot-of-{name}"),
-            wg_public_key: format!("key-of-{name}"),
-            session_secret_prev: None,
-        },
         time_at: NOW.to_owned(),
-        facts: facts.clone(),
-        epoch: None,
-        generation: 0,
-        section_hashes: Default::default(),
-        from_cache: false,
-        cache_age_ms: None,
-        replicas: Vec::new(),
-        replicas_known: true,
         foreign: Foreign { containers: 1, networks: 3, ports: vec![22], blocks: Vec::new() },
+        ..fake::hello(fake::identity(&facts.hostname), facts.clone())
     }
 }
 
@@ -111,30 +87,9 @@ pub(super) fn facts(name: &str, mesh_index: Option<u32>) -> Facts {
 /// The report of a running replica.
 pub(super) fn running(spec: &ReplicaSpec) -> ReplicaReport {
     ReplicaReport {
-        replica_id: spec.replica_id.clone(),
-        service_id: spec.service_id.clone(),
-        release_id: spec.release_id.clone(),
-        spec_hash: spec.spec_hash.clone(),
         container_id: Some("c0ffee".repeat(10)),
-        state: ReplicaState::Running,
-        health: match spec.health.check {
-            HealthCheck::Exec { .. } => HealthState::Healthy,
-            _ => HealthState::None,
-        },
         started_at: Some(NOW.to_owned()),
-        exit_code: None,
-        oom_killed: false,
-        oom_kills: Vec::new(),
-        layer_databases: Vec::new(),
-        restarts: 0,
         ip: spec.networks.first().map(|network| network.ip.into()),
-        other_ips: Vec::new(),
-        image_digest: None,
-        last_error: None,
-        last_log_lines: Vec::new(),
-        held_reason: None,
-        anonymous_volumes: Default::default(),
-        resolved_image: None,
-        warning: None,
+        ..fake::running(spec)
     }
 }

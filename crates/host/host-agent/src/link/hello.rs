@@ -62,6 +62,7 @@ impl Machine {
                 "streams",
                 "upgrade",
                 host_proto::delta::FEATURE,
+                host_proto::desired::READY_PORTS,
                 host_proto::task::EXEC_JOBS,
                 host_proto::message::LOG_ARCHIVE,
                 host_proto::mesh::MESH_INGRESS,

@@ -57,6 +57,10 @@ impl Worker {
         self.crashes.observe(now, &actual);
         self.update_probe_targets(state.as_deref(), &actual).await;
         actual.set_health(&self.prober.states().borrow());
+        if let Some(state) = &state {
+            let checks = reconcile::ready_ports::checks(state, &actual);
+            actual.closed_ports = self.port_checker.run(checks).await;
+        }
         let by_name =
             self.deps.engines.drivers().is_some_and(|drivers| drivers.engine.picks_gateway_by_name());
         self.deps.net.observe(state.as_deref(), &actual, by_name).await;

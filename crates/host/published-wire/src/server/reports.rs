@@ -23,6 +23,10 @@ pub(super) fn item((section, id, name): Subject<'_>, state: ItemState, error: St
     ItemResult { section, id: id.to_owned(), name, state, error: Some(error), attempts: 1, retry_in_ms: None }
 }
 
+fn describe_loopback_only(port: u16) -> String {
+    format!("it listens on port {port} only at 127.0.0.1")
+}
+
 impl ServerEdge {
     pub(super) fn hello(&mut self, it: format::Hello, request: &str) -> Result {
         let facts = Facts { hostname: self.settings.hostname.clone(), ..it.facts.read()? };
@@ -45,8 +49,7 @@ impl ServerEdge {
     fn report(&self, status: &Status) -> Result<ReplicaReport> {
         let mut it: ReplicaReport = status.read()?;
         it.started_at = set(micros(status.started_at) / 1000).map(self.settings.codecs.format_time);
-        it.warning =
-            status.loopback_only.first().map(|port| format!("it listens on port {port} only at 127.0.0.1"));
+        it.warning = status.loopback_only.first().copied().map(describe_loopback_only);
         if matches!(it.state, ReplicaState::Exited | ReplicaState::Restarting) {
             it.last_log_lines = status.diagnosis.lines().map(str::to_owned).collect();
         }
@@ -64,7 +67,18 @@ impl ServerEdge {
             (true, "healthy") => it.health = HealthState::None,
             _ => {}
         }
+        self.check_ready_ports(status, &mut it);
         Ok(it)
+    }
+
+    /// The format cannot ask for a port check, but its agents may name the ports that listen only on loopback.
+    fn check_ready_ports(&self, status: &Status, report: &mut ReplicaReport) {
+        let Some(required) = self.state.ready_ports.get(&report.replica_id) else { return };
+        let Some(port) = status.loopback_only.iter().find(|port| required.contains(*port)) else { return };
+        if report.state == ReplicaState::Running {
+            report.state = ReplicaState::Starting;
+            report.last_error = Some(describe_loopback_only(*port));
+        }
     }
 
     pub(super) fn reports(&self) -> Vec<ReplicaReport> {

@@ -161,3 +161,19 @@ fn the_server_writes_values_as_they_are_published() {
     let health = &sent["replicas"][0]["health"];
     assert_eq!(json!([health["graceSec"], health["deadlineSec"]]), json!([1, 780]));
 }
+
+#[test]
+fn a_new_replica_whose_domains_port_is_loopback_only_is_not_ready() {
+    let mut edge = connected(&Mux::new(Side::Server), &Value::Null);
+    let mut state = state(json!({}));
+    state["ready_ports"] = json!({ "rep_1": [80] });
+    publish(&mut edge, ToAgent::DesiredState(from(state)));
+    for (port, expected) in [(80, ReplicaState::Starting), (9090, ReplicaState::Running)] {
+        let status = json!({ "replicaId": "rep_1", "state": "healthy", "loopbackOnly": [port] });
+        let Some(ToServer::ReplicaStatus(reported)) = receive(&mut edge, "replica_status", &status).pop()
+        else {
+            panic!("no status");
+        };
+        assert_eq!(reported.replicas[0].state, expected);
+    }
+}

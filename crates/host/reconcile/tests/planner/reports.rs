@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::world::{Simulation, state};
 use host_proto::desired::{DesiredRun, RestartPolicy};
 use host_proto::report::{HealthState, ItemState, ReplicaReport, ReplicaState};
+use reconcile::ready_ports::{self, ClosedPort};
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{Action, Actual, ContainerState, Details, Item, Phase, Run, StepErrorKind};
 
@@ -239,4 +240,35 @@ fn a_stopped_container_has_not_completed_and_runs_again_unless_its_policy_says_n
             (replica_reports(&sim, &CrashLoopDetector::default())[0].exit_code, !sim.plan().is_idle());
         assert_eq!(found, (reported, is_started), "{policy:?} {code} {completed}");
     }
+}
+
+#[test]
+fn replica_with_a_closed_port_is_starting_even_if_it_is_healthy() {
+    let mut sim = Simulation::settled(state(2));
+    let closed = ClosedPort { port: 80, listeners: Some(["127.0.0.1:80".parse().unwrap()].into()) };
+    sim.actual.closed_ports.insert("rep_2".parse().unwrap(), closed.clone());
+    for (health, expected) in [
+        (HealthState::None, ReplicaState::Starting),
+        (HealthState::Healthy, ReplicaState::Starting),
+        (HealthState::Unhealthy, ReplicaState::Unhealthy),
+    ] {
+        sim.container("rep_2").health = health;
+        assert_eq!(states(&sim), [ReplicaState::Running, expected]);
+        let report = replica_reports(&sim, &CrashLoopDetector::default()).remove(1);
+        assert_eq!((report.health, report.last_error), (health, Some(closed.to_string())));
+    }
+}
+
+#[test]
+fn ready_ports_restart_nothing_and_are_checked_only_on_running_replicas_with_an_address() {
+    let mut sim = Simulation::settled(state(4));
+    for id in ["rep_1", "rep_2", "rep_3"] {
+        sim.desired.ready_ports.insert(id.parse().unwrap(), [80].into());
+    }
+    assert!(sim.plan().is_satisfied());
+    sim.container("rep_2").state = ContainerState::Created;
+    sim.spec(3).networks.clear();
+    let checks = ready_ports::checks(&sim.desired, &sim.actual);
+    let addresses: Vec<String> = checks.values().map(|check| check.ip.to_string()).collect();
+    assert_eq!(addresses, ["10.208.4.2"]);
 }

@@ -1,6 +1,7 @@
 //! Domains from the API to simulated ingress hosts: plans, orders, uploads and the stop gate. No CA is involved.
 
 mod canary;
+mod ready_ports;
 mod rules;
 
 use std::sync::{Arc, Mutex};
