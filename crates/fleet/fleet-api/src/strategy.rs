@@ -21,10 +21,10 @@ pub fn json(strategy: &Strategy) -> RolloutStrategy {
 
 /// Like `json`, but fills in the defaults for a batch size of `percent`.
 pub fn with_defaults(strategy: &Strategy, percent: u8) -> RolloutStrategy {
-    let (first, later) = strategy.soaks(percent);
+    let soaks = strategy.soaks(percent);
     json(&strategy.clone().merged_over(&Strategy {
-        soak_seconds: Some(first.as_secs()),
-        later_soak_seconds: Some(later.as_secs()),
+        soak_seconds: Some(soaks.first.as_secs()),
+        later_soak_seconds: Some(soaks.later.as_secs()),
         stages: Some(Vec::new()),
         canary: Some(String::new()),
         approval: Some(Default::default()),

@@ -105,7 +105,8 @@ impl Configs {
         self.require_secrets(&plan, revision).await?;
         let eligible = self.eligible(current.into(), revision).await?;
         let ran = self.replaced_working_revision(server, current, revision).await?;
-        let (is_immediate, now) = (strategy.is_immediate(percent), clock::now());
+        let is_immediate = strategy.is_immediate(percent);
+        let now = clock::now();
         // Agents that already have the revision from an earlier attempt stay part of the rollout.
         let retained = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !is_immediate);
         let mut updated = Assignment {
@@ -124,46 +125,52 @@ impl Configs {
         };
         self.recovery_for(&audit).start_rollout(&mut updated);
         updated.restart_review();
-        let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
-            // A composed offer has its own hash.
-            offer if current.slot.is_config() && plan.has_stacks() => {
-                let placements = self.store.slot_placements(current.slot, self.rejections.all()).await?;
-                let failed = placements.into_iter().filter(|(_, it)| {
-                    (it.state, it.assignment, it.revision) == (ConfigState::Failed, Some(id), Some(revision))
-                });
-                let plain = offer.map(|offer| self.rejections.agents(id, offer.hash())).unwrap_or_default();
-                failed.map(|(uid, _)| uid).chain(plain).collect()
-            }
-            Some(offer) => self.rejections.agents(id, offer.hash()),
-            None if matches!(current.slot, Slot::Package(_)) => {
-                let remote = self.peers.call_reachable::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
-                let remote = remote.into_iter().flatten().map(|uid| uid.0);
-                remote.chain(self.retry_packages(server, id, revision)).collect()
-            }
-            None => Vec::new(),
-        };
+        let retried = self.agents_to_retry(server, &plan, current, revision).await?;
         // Their response deadline restarts, and a second failure counts.
         let retried_uids: HashSet<_> = retried.iter().collect();
-        let renewed = retained().filter(|(uid, grant)| {
-            retried_uids.contains(uid) || (grant.failure.is_some() && !grant.forgiven)
-        });
-        let grant =
-            renewed.map(|(uid, grant)| (uid, Grant { at: now, forgiven: false, failure: None, ..*grant }));
-        // A grant that was rolled back to the settled revision is obsolete.
-        let is_obsolete = |grant: &Grant| {
-            grant.previous == current.settled.map_or(SlotContent::Unknown, SlotContent::Revision)
-        };
-        let revoke =
-            plan.grants(id).filter(|(_, grant)| grant.reverted && is_obsolete(grant)).map(|(uid, _)| uid);
-        let (grant, revoke) = (grant.collect(), revoke.collect());
+        let mut renewed = Vec::new();
+        for (uid, grant) in retained() {
+            if retried_uids.contains(&uid) || grant.has_open_failure() {
+                renewed.push((uid, Grant { at: now, forgiven: false, failure: None, ..*grant }));
+            }
+        }
         let change = AssignmentChange {
             settle: is_immediate || plan.withdrawn.contains(&id),
-            grant,
-            revoke,
+            grant: renewed,
+            revoke: obsolete_grants(&plan, current),
             ran,
             ..AssignmentChange::of(updated)
         };
         self.change_and_retry(server, &plan, change, &retried, audit).await
+    }
+
+    /// The agents that have rejected a revision, and would not be offered it again by themselves.
+    async fn agents_to_retry(
+        &self,
+        server: &Server<Endpoint>,
+        plan: &Plan,
+        assignment: &Assignment,
+        revision: RevisionId,
+    ) -> Result<Vec<InstanceUid>, StoreError> {
+        let Assignment { id, slot, .. } = *assignment;
+        if matches!(slot, Slot::Package(_)) {
+            let remote = self.peers.call_reachable::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
+            let remote = remote.into_iter().flatten().map(|uid| uid.0);
+            return Ok(remote.chain(self.retry_packages(server, id, revision)).collect());
+        }
+        let mut agents = Vec::new();
+        // A composed offer has its own hash, so only the placement tells which revision was rejected.
+        if slot.is_config() && plan.has_stacks() {
+            for (uid, placement) in self.store.slot_placements(slot, self.rejections.all()).await? {
+                if placement.state == ConfigState::Failed && placement.is_for(id, revision) {
+                    agents.push(uid);
+                }
+            }
+        }
+        if let Some(offer) = plan.revision(revision).and_then(|loaded| loaded.offer()) {
+            agents.extend(self.rejections.agents(id, offer.hash()));
+        }
+        Ok(agents)
     }
 
     /// Updates an assignment's targeting or rollout settings.
@@ -253,7 +260,7 @@ impl Configs {
         let _guard = self.change_lock.lock().await;
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
-        if (current.state, current.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
+        if current.state != AssignmentState::Rolling || current.approval != ApprovalState::Pending {
             return Err(ChangeError::State(Refusal::NotAwaitingApproval));
         }
         let mut updated =
@@ -277,7 +284,8 @@ impl Configs {
         if !current.is_open() {
             return Err(ChangeError::State(Refusal::NoRollout));
         }
-        let (state, updated_at) = (AssignmentState::Aborted, clock::now());
+        let state = AssignmentState::Aborted;
+        let updated_at = clock::now();
         // Keep the original fault, which is more informative than the abort.
         let pause = Some(match current.pause.clone().filter(|fault| fault.kind != FaultKind::Operator) {
             Some(fault) => Fault { text: format!("{}; then: {reason}", fault.text), ..fault },
@@ -304,7 +312,8 @@ impl Configs {
             return Err(ChangeError::State(Refusal::CannotWithdraw));
         }
         if clear {
-            let (state, updated_at) = (AssignmentState::Clearing, clock::now());
+            let state = AssignmentState::Clearing;
+            let updated_at = clock::now();
             let mut updated = Assignment { state, pause: None, updated_at, ..current.clone() };
             let recovery = self.recovery_for(&audit);
             recovery.unfreeze(&mut updated);
@@ -450,12 +459,10 @@ impl Configs {
             self.peers.publish(Notice::Retry(changed.slot, wrap(retried.iter().copied())));
         }
         next.apply(&change, changed.clone());
-        let before =
-            plan.assignment(changed.id).map(|assignment| (&assignment.selector, assignment.priority));
-        let affected = match before == Some((&changed.selector, changed.priority)) {
-            true => Affected::AssignedAgents,
-            false => Affected::AllAgents,
-        };
+        let has_same_agents = plan
+            .assignment(changed.id)
+            .is_some_and(|before| before.selector == changed.selector && before.priority == changed.priority);
+        let affected = if has_same_agents { Affected::AssignedAgents } else { Affected::AllAgents };
         self.commit_plan(server, next, changed.id, affected).await?;
         Ok(changed)
     }
@@ -514,13 +521,22 @@ impl Configs {
 
 /// Whether deleting an assignment would remove a layer from agents. A Bridge keeps resources that an offer omits.
 fn is_merged_layer(plan: &Plan, assignment: &Assignment) -> bool {
-    let contents = assignment.goal().and_then(|id| plan.revision(id)?.contents.as_ref());
+    if !assignment.slot.is_layer() || assignment.state == AssignmentState::Clearing {
+        return false;
+    }
     let has_delivered = assignment.settled.is_some()
         || plan.grants(assignment.id).any(|(_, grant)| grant.content().revision().is_some());
-    assignment.slot.is_layer()
-        && assignment.state != AssignmentState::Clearing
-        && has_delivered
-        && contents.is_none_or(|contents| contents.rejection_reason(false).is_none())
+    let contents = assignment.goal().and_then(|id| plan.contents(id));
+    let is_for_collectors = contents.is_none_or(|contents| contents.rejection_reason(false).is_none());
+    has_delivered && is_for_collectors
+}
+
+/// The agents that were rolled back to the settled revision, which they also get without a grant.
+fn obsolete_grants(plan: &Plan, assignment: &Assignment) -> Vec<InstanceUid> {
+    let settled = assignment.settled.map_or(SlotContent::Unknown, SlotContent::Revision);
+    let obsolete =
+        plan.grants(assignment.id).filter(|(_, grant)| grant.reverted && grant.previous == settled);
+    obsolete.map(|(uid, _)| uid).collect()
 }
 
 /// Returns an assignment's representation in the audit log.
@@ -541,7 +557,9 @@ pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
             "text": fault.text,
         })),
     });
-    if let Some(review) = assignment.rollout_strategy.review.as_ref().filter(|it| !it.findings.is_empty()) {
+    if let Some(review) =
+        assignment.rollout_strategy.review.as_ref().filter(|review| !review.findings.is_empty())
+    {
         json["findings"] = json!(fleet_api::strategy::findings(review));
     }
     if let Some(drop) = assignment.rollout_strategy.accepted_drop {

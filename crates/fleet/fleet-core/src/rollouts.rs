@@ -2,14 +2,16 @@
 //! durable before its offers are sent, so after a crash exactly the same agents are offered the same revision.
 
 mod arrivals;
-mod candidate;
 mod candidates;
 mod comparison;
 mod coverage;
+mod decision;
 mod departures;
 mod drift;
 mod lifecycle;
+mod placements;
 mod release;
+mod render;
 mod rollback;
 mod sequence;
 mod steps;
@@ -17,25 +19,26 @@ mod timeline;
 mod validation;
 mod watch;
 
-use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use decision::Decision;
 use fleet_model::assignment::recovery::Recovery;
 use fleet_model::assignment::rollout::Coverage;
-use fleet_model::assignment::{ApplyStatus, ApprovalState, FaultKind, Rollout, Step};
-use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slot};
+use fleet_model::assignment::{ApplyStatus, Rollout};
+use fleet_model::{Assignment, AssignmentState, ConfigPlacement, Slot};
 use fleet_plan::Plan;
 use fleet_store::assignments::RolloutSample;
 use fleet_store::{AssignmentChange, Store};
 use model::{AssignmentId, RevisionId, RunningTime};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
+use placements::{PendingPlacements, TRANSIENT_WRITE_DELAY};
 pub(crate) use release::{Prepare, Prepared};
 use server_base::events::Hub;
-use server_base::{clock, error_chain, lock};
+use server_base::{clock, error_chain};
 use steps::{audit_entry, describe};
 use store::StoreError;
 use tokio::time::Instant;
@@ -53,13 +56,30 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Poll interval in a cluster, where other servers' updates must be fetched.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
-/// How long the write of a transient state is delayed, in case it is superseded.
-const TRANSIENT_WRITE_DELAY: Duration = Duration::from_secs(1);
-/// Maximum number of placements per write.
-const WRITE_CHUNK: usize = 4000;
 
-/// Placements waiting to be written, with the time they were queued.
-type PendingPlacements = HashMap<(InstanceUid, Slot), (ConfigPlacement, Instant)>;
+/// The state machine of an active rollout, with the target and start time that it was created for.
+#[derive(Debug)]
+struct Machine {
+    target: RevisionId,
+    started: RunningTime,
+    rollout: Rollout,
+}
+
+impl Machine {
+    /// An operator may have stopped the rollout, or started another, since the machine was created.
+    fn is_current(&self, assignment: &Assignment) -> bool {
+        assignment.state == AssignmentState::Rolling
+            && assignment.target == Some(self.target)
+            && assignment.rollout_started == self.started
+    }
+}
+
+/// A connected agent that a rollout can release.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    uid: InstanceUid,
+    is_healthy: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct Rollouts {
@@ -67,8 +87,7 @@ pub(crate) struct Rollouts {
     pub(crate) server: Server<Endpoint>,
     pub(crate) store: Store,
     pub(crate) hub: Arc<Hub>,
-    /// The state machine of each active rollout, with the target and start time that it was created for.
-    running: HashMap<AssignmentId, ((RevisionId, RunningTime), Rollout)>,
+    running: HashMap<AssignmentId, Machine>,
     /// For each state machine that is in step with the plan, the agents that have a grant but are not in it.
     former: HashMap<AssignmentId, HashSet<InstanceUid>>,
     departures: HashMap<AssignmentId, departures::Departures>,
@@ -132,13 +151,11 @@ impl Rollouts {
     pub(crate) async fn run(mut self) {
         let mut placements = PendingPlacements::new();
         loop {
-            let interval = if self.running.is_empty() { IDLE_INTERVAL } else { ACTIVE_INTERVAL };
-            let interval = if placements.is_empty() { interval } else { TRANSIENT_WRITE_DELAY / 2 };
-            let has_peers = !self.configs.peers.cluster.peers().is_empty();
+            let interval = self.poll_interval(&placements);
             tokio::select! {
                 biased;
                 () = self.configs.wake.notified() => tokio::time::sleep(DEBOUNCE_INTERVAL).await,
-                () = server_base::tasks::tick(if has_peers { SYNC_INTERVAL } else { interval }) => {}
+                () = server_base::tasks::tick(interval) => {}
             }
             if !self.configs.is_leader.load(Ordering::Acquire) {
                 self.started = clock::now();
@@ -160,6 +177,20 @@ impl Rollouts {
             }
             self.publish().await;
         }
+    }
+
+    fn poll_interval(&self, placements: &PendingPlacements) -> Duration {
+        if !self.configs.peers.cluster.peers().is_empty() {
+            return SYNC_INTERVAL;
+        }
+        if !placements.is_empty() {
+            return TRANSIENT_WRITE_DELAY / 2;
+        }
+        if self.running.is_empty() { IDLE_INTERVAL } else { ACTIVE_INTERVAL }
+    }
+
+    fn rollout(&self, id: AssignmentId) -> Option<&Rollout> {
+        self.running.get(&id).map(|machine| &machine.rollout)
     }
 
     /// The part of an iteration that every server runs for its own agents.
@@ -186,51 +217,18 @@ impl Rollouts {
         synced.is_some_and(|synced| synced.version == assignment.version)
     }
 
-    /// Processes pending updates. The map is reused while updates keep arriving, because allocating one for the whole
-    /// fleet in each iteration costs more than processing it.
-    fn drain_updates(&mut self, placements: &mut PendingPlacements) {
-        let mut updates = std::mem::take(&mut self.update_buffer);
-        // Taken together, so that each list has every layer for which an update is current.
-        let joined = {
-            let mut queued = self.configs.updates();
-            std::mem::swap(&mut updates, &mut *queued);
-            std::mem::take(&mut *lock(&self.configs.joined_layers))
-        };
-        if updates.is_empty() && joined.is_empty() {
-            return;
-        }
-        let (plan, now) = (self.configs.plan(), Instant::now());
-        for (key, update) in updates.drain() {
-            self.apply_update(&plan, key, &update);
-            match placements.entry(key) {
-                Entry::Occupied(mut known) => known.get_mut().0 = update.placement,
-                Entry::Vacant(vacant) => drop(vacant.insert((update.placement, now))),
-            }
-            if update.needs_drift_check {
-                self.drift_queue.push_back(key.0);
-            }
-        }
-        self.update_buffer = updates;
-        if !joined.is_empty() {
-            placements.retain(|(uid, slot), _| {
-                !slot.is_layer() || joined.get(uid).is_none_or(|layers| layers.contains(slot))
-            });
-            self.retained_layers.extend(joined);
-        }
-    }
-
     /// Passes an agent's update to the state machines. The agent may have disconnected since.
-    fn apply_update(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), update: &AgentUpdate) {
+    fn apply_update(&mut self, plan: &Plan, uid: InstanceUid, slot: Slot, update: &AgentUpdate) {
         self.note_arrival(plan, &update.placement);
-        for (id, ((target, _), rollout)) in &mut self.running {
-            let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
+        for (id, Machine { target, rollout, .. }) in &mut self.running {
+            let Some(assignment) = plan.assignment(*id).filter(|assignment| assignment.slot == slot) else {
+                continue;
+            };
             let was_released = rollout.has(uid);
             if update.progressed {
                 rollout.record_progress(uid, clock::now());
             }
-            let is_target = |placement: &ConfigPlacement| {
-                placement.assignment == Some(*id) && placement.revision == Some(*target)
-            };
+            let is_target = |placement: &ConfigPlacement| placement.is_for(*id, *target);
             let fault = update.fault.as_deref().filter(|placement| is_target(placement));
             let is_immediate = assignment.has_implicit_grants();
             if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.placement)) {
@@ -241,7 +239,9 @@ impl Rollouts {
                 self.faults.insert((uid, slot), fault.reason.clone());
             } else if update.placement.assignment != Some(*id) || update.placement.is_withheld() {
                 rollout.forget(uid);
-            } else if let Some(apply_status) = update.apply_status.filter(|_| is_target(&update.placement)) {
+            } else if is_target(&update.placement)
+                && let Some(apply_status) = update.apply_status
+            {
                 // Progress with another revision is irrelevant to this one.
                 rollout.update_status(uid, apply_status, update.healthy);
                 rollout.set_assumed(uid, update.placement.is_assumed(apply_status));
@@ -252,74 +252,17 @@ impl Rollouts {
         }
     }
 
-    /// Persists placements, keeping those that fail for a retry. Transient states are delayed briefly: most agents
-    /// respond to an offer immediately, so only the result is written.
-    async fn persist_placements(&mut self, placements: &mut PendingPlacements) {
-        if let Err(error) = self.configs.rejections.flush(&self.store, &self.configs.peers).await {
-            tracing::debug!(error = %error_chain(&error), "cannot store rejected offers");
-        }
-        let retained: Vec<_> = self.retained_layers.clone().into_iter().collect();
-        for chunk in retained.chunks(WRITE_CHUNK) {
-            if let Err(error) = self.store.retain_layers(chunk.to_vec()).await {
-                return tracing::debug!(error = %error_chain(&error), "cannot delete former layers");
-            }
-            self.hub.changed(chunk.iter().map(|(uid, _)| *uid));
-        }
-        self.retained_layers = HashMap::new();
-        let is_transient = |placement: &ConfigPlacement| {
-            matches!(placement.state, ConfigState::Offered | ConfigState::Applying)
-                && placement.reason.is_empty()
-        };
-        let is_due = |(placement, since): &(ConfigPlacement, Instant)| {
-            !is_transient(placement) || since.elapsed() >= TRANSIENT_WRITE_DELAY
-        };
-        let due = placements.iter().filter(|(_, waiting)| is_due(waiting));
-        let mut due: Vec<_> = due.map(|(key, _)| *key).collect();
-        // Each chunk then touches its own part of the index, instead of all of it.
-        due.sort_unstable_by_key(|(uid, _)| *uid);
-        for chunk in due.chunks(WRITE_CHUNK) {
-            let rows: Vec<_> = chunk.iter().map(|key| (key.0, key.1, placements[key].0.clone())).collect();
-            let written = match self.record_failures(&rows).await {
-                Ok(()) => self.store.put_slot_placements(rows).await,
-                Err(error) => Err(error),
-            };
-            if let Err(error) = written {
-                tracing::debug!(error = %error_chain(&error), "configuration state updates are delayed");
-                return;
-            }
-            chunk.iter().for_each(|key| drop(placements.remove(key)));
-            self.hub.changed(chunk.iter().map(|(uid, ..)| *uid));
-        }
-    }
-
-    /// Records when agents began to fail. Failures from before startup are identified from the store.
-    async fn record_failures(
-        &self,
-        chunk: &[(InstanceUid, Slot, ConfigPlacement)],
-    ) -> Result<(), StoreError> {
-        let failures = &self.configs.failures;
-        let configs = || chunk.iter().filter(|(_, slot, _)| *slot == Slot::Config);
-        let is_new = |(uid, _, placement): &&(_, _, ConfigPlacement)| {
-            placement.state == ConfigState::Failed && !failures.contains(*uid)
-        };
-        let new: Vec<_> = configs().filter(is_new).map(|(uid, ..)| *uid).collect();
-        let stored = match new.is_empty() {
-            true => HashMap::new(),
-            false => self.store.agent_placements(new).await?,
-        };
-        let now = clock::now();
-        configs().for_each(|(uid, _, placement)| failures.record(*uid, placement, stored.get(uid), now));
-        Ok(())
-    }
-
     /// Advances every rollout by one step.
     async fn step_all(&mut self) -> Result<(), StoreError> {
         self.store_baselines().await?;
         self.reopen_all().await?;
-        let (plan, recovery) = (self.configs.plan(), self.configs.recovery());
+        let plan = self.configs.plan();
+        let recovery = self.configs.recovery();
         for assignment in plan.in_progress() {
+            if recovery.is_frozen(assignment) {
+                continue;
+            }
             match assignment.state {
-                _ if recovery.is_frozen(assignment) => {}
                 AssignmentState::Rolling => self.step(assignment.id).await?,
                 AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
                 AssignmentState::Clearing if self.is_synced(assignment) => self.clear(assignment).await?,
@@ -335,107 +278,43 @@ impl Rollouts {
         let configs = self.configs.clone();
         let _changing = configs.change_lock.lock().await;
         let plan = configs.plan();
-        let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::Rolling) else {
+        let Some(assignment) = plan.assignment(id) else { return Ok(()) };
+        let Some(machine) = self.running.get_mut(&id).filter(|machine| machine.is_current(assignment)) else {
             return Ok(());
         };
-        // An operator may have started another rollout since the state machine was created.
-        let is_current =
-            |(target, started)| assignment.target == Some(target) && assignment.rollout_started == started;
-        let Some(((target, _), rollout)) = self.running.get_mut(&id).filter(|(key, _)| is_current(*key))
-        else {
-            return Ok(());
-        };
-        let (target, now) = (*target, clock::now());
-        rollout.configure(assignment);
-        if rollout.waits(now) {
+        let target = machine.target;
+        let now = clock::now();
+        machine.rollout.configure(assignment);
+        if machine.rollout.waits(now) {
             return Ok(());
         }
         // Refresh observations before deciding, since an agent may have just disconnected.
         self.poll_agents();
-        let Some(failed) = self.running.get_mut(&id).map(|(_, rollout)| rollout.evaluate(now)) else {
-            return Ok(());
+        let Some(machine) = self.running.get_mut(&id) else { return Ok(()) };
+        let failed = machine.rollout.evaluate(now);
+        let decision = self.decide(&plan, assignment, target, now).await?;
+        let releases_all = matches!(decision, Decision::ReleaseAll(_));
+        let mut change = match decision {
+            Decision::Change(change) | Decision::ReleaseAll(change) => change,
+            Decision::Wait if failed.is_empty() => return Ok(()),
+            // Failures within the budget are stored too, so that they still count after a restart.
+            Decision::Wait => AssignmentChange::of(Assignment { updated_at: now, ..assignment.clone() }),
         };
-        let (change, drains) = self.decide(&plan, (assignment, target), now).await?;
-        let unchanged = || AssignmentChange::of(Assignment { updated_at: now, ..assignment.clone() });
-        let Some(mut change) = change.or_else(|| (!failed.is_empty()).then(unchanged)) else { return Ok(()) };
-        if let Some((_, rollout)) = self.running.get(&id) {
+        if let Some(rollout) = self.rollout(id) {
             let recorded = &mut change.assignment.record_mut().coverage;
             *recorded = Coverage { validation: recorded.validation, ..rollout.status(now).coverage };
             change.assignment.rollout_strategy.review = Some(rollout.review());
         }
         self.commit_change(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
-        if let Some((_, rollout)) = self.running.get_mut(&id) {
-            failed.into_iter().for_each(|(uid, kind)| rollout.record(uid, kind));
-            if drains {
+        if let Some(Machine { rollout, .. }) = self.running.get_mut(&id) {
+            for (uid, kind) in failed {
+                rollout.record(uid, kind);
+            }
+            if releases_all {
                 rollout.drain();
             }
         }
         Ok(())
-    }
-
-    /// The change that a rollout's next step makes, and whether it releases every candidate.
-    async fn decide(
-        &mut self,
-        plan: &Plan,
-        (assignment, target): (&Assignment, RevisionId),
-        now: RunningTime,
-    ) -> Result<(Option<AssignmentChange>, bool), StoreError> {
-        let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok((None, false)) };
-        match rollout.step(now, 1) {
-            Step::Wait(_) => return Ok((None, false)),
-            Step::Stop(fault) => return Ok((Some(self.stop(plan, assignment, fault, now).await?), false)),
-            // A failure on the known agents is enough to stop, but proceeding requires all servers to be in sync.
-            _ if !self.is_synced(assignment) => return Ok((None, false)),
-            _ if self.may_have_lost_stage(assignment).await? => return Ok((None, false)),
-            Step::Release(_) | Step::AskApproval | Step::Finish => {}
-        }
-        let candidates = self.candidates(assignment, target).await;
-        let Some(candidates) = self.order_candidates(plan, assignment, candidates, now) else {
-            return Ok((None, false));
-        };
-        let count = candidates.len();
-        if self.awaits_reconnects(assignment, count as u64).await? {
-            return Ok((None, false));
-        }
-        let (step, fleet, mut validated) =
-            (rollout.step(now, count as u64), rollout.fleet_size(count as u64), 0);
-        if matches!(step, Step::Release(_)) {
-            match self.validation(assignment, &candidates) {
-                validation::Outcome::Pending => return Ok((None, false)),
-                validation::Outcome::Passed(agents) => validated = agents,
-                validation::Outcome::Rejected(fault) => {
-                    return Ok((Some(self.stop(plan, assignment, fault, now).await?), false));
-                }
-            }
-        }
-        let asks_approval = step == Step::AskApproval;
-        let change = match step {
-            Step::Stop(fault) => Some(self.stop(plan, assignment, fault, now).await?),
-            Step::AskApproval => {
-                let approval = ApprovalState::Pending;
-                Some(AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() }))
-            }
-            Step::Release(size) => self.release(plan, (assignment, target), candidates, size, now).await?,
-            Step::Wait(_) => None,
-            // A pending canary stage prevents the rollout from finishing, even if no agent is connected.
-            Step::Finish if assignment.next_canary().is_some() => {
-                self.release(plan, (assignment, target), candidates, 0, now).await?
-            }
-            Step::Finish => self.end(plan, (assignment, target), now).await?,
-        };
-        let Some(mut change) = change else { return Ok((None, false)) };
-        let lacks_canary =
-            change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary);
-        if asks_approval || lacks_canary {
-            change.event = steps::event(plan, &change.assignment);
-        }
-        if !change.grant.is_empty() {
-            let recorded = change.assignment.record_mut();
-            recorded.fleet = fleet;
-            recorded.coverage.validation += validated;
-        }
-        let drains = count > 0 && change.grant.len() == count;
-        Ok((Some(change), drains))
     }
 
     /// Persists a change, applies it to the plan and updates the affected agents.
@@ -452,23 +331,25 @@ impl Rollouts {
             released = change.grant.len(),
             "assignment {id}: {}", describe(plan, &change)
         );
-        let (mut next, version) = (plan.clone(), updated.version);
+        let mut next = plan.clone();
+        let version = updated.version;
         next.apply(&change, updated);
         next.load_revisions(&self.store).await?;
         let is_reordered = next.withdrawn != plan.withdrawn;
-        let is_rolling =
-            |plan: &Plan| plan.assignment(id).is_some_and(|one| one.state == AssignmentState::Rolling);
+        let is_rolling = |plan: &Plan| {
+            plan.assignment(id).is_some_and(|assignment| assignment.state == AssignmentState::Rolling)
+        };
         let is_stage = is_rolling(plan) && is_rolling(&next) && !is_reordered;
         self.configs.install_plan(next);
         self.configs.peers.publish(if is_stage { Notice::Stage(id, version) } else { Notice::Plan });
         self.hub.assignments_changed([id]);
-        match change.settle || change.revert {
-            _ if is_reordered => Configs::decide_all(&self.server).await,
-            true => Configs::refresh_all(&self.server, id).await,
-            false => {
-                let granted = change.grant.iter().filter_map(|(uid, _)| self.server.agents().get(*uid));
-                Configs::refresh_some(&self.server, granted.collect(), id).await;
-            }
+        if is_reordered {
+            Configs::decide_all(&self.server).await;
+        } else if change.settle || change.revert {
+            Configs::refresh_all(&self.server, id).await;
+        } else {
+            let granted = change.grant.iter().filter_map(|(uid, _)| self.server.agents().get(*uid));
+            Configs::refresh_some(&self.server, granted.collect(), id).await;
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ pub use desired::{Desired, DesiredSource, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
 pub use slot::Slot;
 pub use strategy::Strategy;
-use strategy::{RolloutRecord, VolumeDrop};
+use strategy::{RolloutRecord, Soaks, VolumeDrop};
 
 /// Default batch size, as a percentage of the agents.
 pub const DEFAULT_BATCH_PERCENT: u8 = 10;
@@ -123,8 +123,15 @@ pub struct Assignment {
 impl Assignment {
     /// The canary selector, if the next stage is the canary stage. A settled revision needs none.
     pub fn next_canary(&self) -> Option<Selector> {
-        let is_next = self.batches == 0 && self.settled != self.target;
-        Selector::parse(self.rollout_strategy.canary().filter(|_| is_next)?).ok()
+        if self.batches > 0 || self.settled == self.target {
+            return None;
+        }
+        Selector::parse(self.rollout_strategy.canary()?).ok()
+    }
+
+    /// The soak times of its current or last rollout.
+    pub fn soaks(&self) -> Soaks {
+        self.rollout_strategy.soaks(self.rollout_percent)
     }
 
     /// This assignment, paused because no agent matches its canary selector.
@@ -165,12 +172,17 @@ impl Assignment {
     /// The drop in volume that has stopped its rollout, if one has.
     pub fn observed_drop(&self) -> VolumeDrop {
         let is_cause = self.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Telemetry);
-        RolloutRecord::of(self).filter(|_| is_cause).unwrap_or_default().observed_drop
+        if !is_cause {
+            return VolumeDrop::default();
+        }
+        RolloutRecord::of(self).unwrap_or_default().observed_drop
     }
 
     /// A retry that starts from the first stage measures again. Otherwise the open findings stand.
     pub fn restart_review(&mut self) {
-        if let Some(review) = self.rollout_strategy.review.as_mut().filter(|_| self.batches == 0) {
+        if self.batches == 0
+            && let Some(review) = &mut self.rollout_strategy.review
+        {
             review.findings.retain(|finding| finding.is_accepted);
             review.notes.clear();
         }
@@ -269,8 +281,22 @@ pub struct Grant {
 impl Grant {
     /// Creates a grant with no previous state or baseline.
     pub const fn new(revision: RevisionId, batch: u32, was_healthy: bool, at: RunningTime) -> Self {
-        let (previous, forgiven, reverted) = (SlotContent::Unknown, false, false);
-        Self { revision, batch, was_healthy, forgiven, at, previous, reverted, failure: None, baseline: None }
+        Self {
+            revision,
+            batch,
+            was_healthy,
+            forgiven: false,
+            at,
+            previous: SlotContent::Unknown,
+            reverted: false,
+            failure: None,
+            baseline: None,
+        }
+    }
+
+    /// Whether the agent failed a gate, and no operator has ignored that.
+    pub const fn has_open_failure(&self) -> bool {
+        self.failure.is_some() && !self.forgiven
     }
 
     /// Returns what the agent should run.

@@ -120,8 +120,13 @@ impl Configs {
         if let Ok(sealed) =
             self.plan().secrets.sealer.seal(SEAL_CONTEXT, &encoded).map(|sealed| sealed.ciphertext)
         {
-            let baseline =
-                AgentBaseline { assignment, uid, revision: Some(revision), hash: attempt.0.to_vec(), sealed };
+            let baseline = AgentBaseline {
+                assignment,
+                uid,
+                revision: Some(revision),
+                hash: attempt.hash.to_vec(),
+                sealed,
+            };
             lock(&self.unsaved_baselines).insert(uid, (baseline, attempt));
             self.wake.notify_one();
         }

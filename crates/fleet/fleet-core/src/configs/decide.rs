@@ -19,6 +19,14 @@ use server_base::lock;
 use super::{AgentUpdate, ConfigTracker, Configs};
 use crate::opamp::LiveAgent;
 
+/// What is known about the layers that an agent had.
+#[derive(Clone, Copy)]
+enum FormerLayers {
+    Tracked,
+    /// It may have had any layer.
+    Unknown,
+}
+
 impl Configs {
     /// Handles an agent's status report.
     pub(crate) fn reported(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
@@ -80,27 +88,47 @@ impl Configs {
         tracker.bridge = bridge::is_bridge(&attributes).then(|| tracker.bridge.take().unwrap_or_default());
         let has_pods = tracker.bridge.is_some() || bridge::standalone::is_workload(&attributes);
         tracker.pods = has_pods.then(|| tracker.pods.take().unwrap_or_default());
-        let (uid, approved) = (agent.instance_uid(), agent.data().is_approved());
-        let winner = plan.winner(Slot::Config, uid, &attributes).filter(|_| approved);
-        let desired = if approved { plan.desired(Slot::Config, uid, winner) } else { Desired::Unmanaged };
-        let may_stack = plan.has_stacks() && approved && is_described(agent);
-        let stack = may_stack.then(|| self.stack_for(agent, &plan, &tracker, &attributes, desired)).flatten();
-        let hash = |stack: &Option<Box<Stack>>| Some(stack.as_ref()?.offer(&plan, uid)?.hash().clone());
-        let is_self_induced = report.is_some_and(|report| !report.is_first())
-            && (desired != tracker.desired || hash(&stack) != hash(&tracker.stack));
-        tracker.is_damped = is_self_induced && !self.may_change(agent.instance_uid());
-        if !tracker.is_damped {
-            tracker.winner = winner;
-            set_desired(agent, &mut tracker, desired);
-            // Its stored layers may predate this connection.
-            let is_unknown = description.is_some() && tracker.stack.is_none();
-            self.set_stack(agent, &plan, &mut tracker, stack, is_unknown);
-        }
+        self.match_assignments(agent, &plan, &mut tracker, &attributes, report);
         self.offer(agent, &plan, &mut tracker, report);
         tracker.needs_drift_check |= report.is_some_and(|report| reports_config_after_offer(agent, report));
         tracker.needs_drift_check |= already_applied(agent, &mut tracker);
         self.update_placement(agent, &plan, &mut tracker);
         *slot = tracker.is_needed().then_some(tracker);
+    }
+
+    /// Chooses an agent's base and layers.
+    fn match_assignments(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        tracker: &mut ConfigTracker,
+        attributes: &Attributes,
+        report: Option<&StatusReport<'_>>,
+    ) {
+        let uid = agent.instance_uid();
+        let is_approved = agent.data().is_approved();
+        let winner = if is_approved { plan.winner(Slot::Config, uid, attributes) } else { None };
+        let desired = if is_approved { plan.desired(Slot::Config, uid, winner) } else { Desired::Unmanaged };
+        let may_stack = plan.has_stacks() && is_approved && is_described(agent);
+        let stack = if may_stack { self.stack_for(agent, plan, tracker, attributes, desired) } else { None };
+        let hash = |stack: &Option<Box<Stack>>| Some(stack.as_ref()?.offer(plan, uid)?.hash().clone());
+        // A configuration can change the attributes that select it, and the agent would then alternate for ever.
+        let is_self_induced = report.is_some_and(|report| !report.is_first())
+            && (desired != tracker.desired || hash(&stack) != hash(&tracker.stack));
+        tracker.is_damped = is_self_induced && !self.may_change(uid);
+        if tracker.is_damped {
+            return;
+        }
+        tracker.winner = winner;
+        set_desired(agent, tracker, desired);
+        // Its stored layers may predate this connection.
+        let has_description = report.is_some_and(|report| report.raw(Part::Description).is_some());
+        let former = if has_description && tracker.stack.is_none() {
+            FormerLayers::Unknown
+        } else {
+            FormerLayers::Tracked
+        };
+        self.set_stack(agent, plan, tracker, stack, former);
     }
 
     /// Recomputes the desired configuration of an agent controlled by this assignment, after its revisions changed but
@@ -133,7 +161,7 @@ impl Configs {
             let attributes = agent.read(|session| tracker.attributes(session));
             self.stack_for(agent, plan, tracker, &attributes, tracker.desired)
         });
-        self.set_stack(agent, plan, tracker, stack.flatten(), false);
+        self.set_stack(agent, plan, tracker, stack.flatten(), FormerLayers::Tracked);
     }
 
     /// Builds an agent's stack on the given base.
@@ -145,7 +173,8 @@ impl Configs {
         attributes: &Attributes,
         desired: Desired,
     ) -> Option<Box<Stack>> {
-        let (uid, applied_hash) = (agent.instance_uid(), tracker.reported_hash());
+        let uid = agent.instance_uid();
+        let applied_hash = tracker.reported_hash();
         let unanswered = tracker.unanswered.as_ref().filter(|(offer, _)| !tracker.has_answered(offer.hash()));
         let running =
             unanswered.map(|(_, outline)| outline.clone()).or_else(|| self.ledger.lock().outline(uid));
@@ -154,22 +183,25 @@ impl Configs {
             .map(Box::new)
     }
 
-    /// Replaces an agent's stack and reports the layers that it lost. With `is_unknown`, it may have had any layer.
+    /// Replaces an agent's stack and reports the layers that it lost.
     fn set_stack(
         &self,
         agent: &LiveAgent,
         plan: &Plan,
         tracker: &mut ConfigTracker,
         mut stack: Option<Box<Stack>>,
-        is_unknown: bool,
+        former: FormerLayers,
     ) {
-        let (uid, healthy) = (agent.instance_uid(), agent.data().health());
+        let is_unknown = matches!(former, FormerLayers::Unknown);
+        let uid = agent.instance_uid();
+        let healthy = agent.data().health();
         let previous_slots = tracker.stack.iter().flat_map(|old| old.layers()).map(|part| part.slot);
-        let may_have_released = plan.in_progress().filter(|one| {
-            is_unknown
-                && one.slot.is_layer()
-                && one.state == AssignmentState::Rolling
-                && (one.has_implicit_grants() || plan.grant(one.id, uid).is_some())
+        let may_have_released = plan.in_progress().filter(|assignment| {
+            let is_rolling_layer = assignment.slot.is_layer() && assignment.state == AssignmentState::Rolling;
+            if !is_unknown || !is_rolling_layer {
+                return false;
+            }
+            assignment.has_implicit_grants() || plan.grant(assignment.id, uid).is_some()
         });
         if plan.has_stacks() {
             let mut joined = lock(&self.joined_layers);
@@ -178,7 +210,7 @@ impl Configs {
                 self.wake.notify_one();
             }
         }
-        for slot in previous_slots.chain(may_have_released.map(|one| one.slot)) {
+        for slot in previous_slots.chain(may_have_released.map(|assignment| assignment.slot)) {
             if stack.as_ref().is_none_or(|new| new.layers().iter().all(|part| part.slot != slot)) {
                 self.record_update((uid, slot), AgentUpdate::of(&SlotStatus::UNMANAGED, healthy, false));
             }
@@ -207,7 +239,9 @@ impl Configs {
         let Some(tracker) = slot.as_mut() else { return };
         let plan = self.plan();
         let status = report.raw(Part::RemoteConfigStatus);
-        status.iter().for_each(|status| tracker.set_status(status, &plan.secrets.scrubber));
+        if let Some(status) = status {
+            tracker.set_status(status, &plan.secrets.scrubber);
+        }
         tracker.is_idle = agent.data().is_idle();
         // Whether layers may be offered without a base depends on its current configuration.
         let lacks_base = tracker.stack.as_ref().is_some_and(|stack| stack.base().revision.is_none());
@@ -260,16 +294,16 @@ impl Configs {
             tracker.stack.iter_mut().flat_map(|stack| &mut stack.parts[1..]).zip(layers)
         {
             let slot_status = slot_status.kept_if(agent.data().keeps_config());
-            let current = (slot_status.placement.state, slot_status.apply_status);
+            let state = slot_status.placement.state;
+            let current = (state, slot_status.apply_status);
             let before = part.last_reported.replace(current);
             let assignment = slot_status.desired.assignment().and_then(|id| plan.assignment(id));
             let is_watched =
                 assignment.is_some_and(|assignment| assignment.state == AssignmentState::Rolling);
-            let has_reason = matches!(current.0, ConfigState::Failed | ConfigState::NotConfigurable);
-            if before.is_none_or(|(state, _)| state != current.0)
-                || has_reason
-                || (is_watched && (has_reported || is_restacked || before != Some(current)))
-            {
+            let has_reason = matches!(state, ConfigState::Failed | ConfigState::NotConfigurable);
+            let is_new_state = before.is_none_or(|(old_state, _)| old_state != state);
+            let has_progressed = has_reported || is_restacked || before != Some(current);
+            if is_new_state || has_reason || (is_watched && has_progressed) {
                 let update = AgentUpdate::of(&slot_status, agent.data().health(), is_restacked);
                 self.record_update((agent.instance_uid(), part.slot), update);
             }
@@ -325,7 +359,10 @@ impl Configs {
         let mut slot = agent.data().config_tracker();
         let tracker = slot.as_mut()?;
         let claims_applied = matches!(tracker.placement.state, ConfigState::InSync | ConfigState::Drifted);
-        let fingerprint = tracker.fingerprint().filter(|_| tracker.needs_drift_check && claims_applied)?;
+        if !tracker.needs_drift_check || !claims_applied {
+            return None;
+        }
+        let fingerprint = tracker.fingerprint()?;
         tracker.needs_drift_check = false;
         let files = match tracker.stack.as_ref().and_then(|stack| stack.rendering()) {
             Some(rendering) => rendering.files(),
@@ -371,15 +408,17 @@ fn already_applied(agent: &LiveAgent, tracker: &mut ConfigTracker) -> bool {
         session.part(Part::EffectiveConfig).is_some()
             && session.offered().is_some_and(|(_, state)| was_never_sent(state))
     });
-    let fingerprint = tracker.fingerprint().filter(|_| is_preapplied);
-    fingerprint.is_some() && std::mem::replace(&mut tracker.preapplied, fingerprint) != fingerprint
+    if !is_preapplied {
+        return false;
+    }
+    let Some(fingerprint) = tracker.fingerprint() else { return false };
+    tracker.preapplied.replace(fingerprint) != Some(fingerprint)
 }
 
 /// Whether a report carries an effective configuration from after the offer was sent. Earlier ones say nothing about
 /// the offer.
 fn reports_config_after_offer(agent: &LiveAgent, report: &StatusReport<'_>) -> bool {
-    use opamp_proto::server::OfferState as O;
-    let was_sent = |state| matches!(state, O::Sent { .. } | O::Settled { .. });
+    let was_sent = |state| matches!(state, OfferState::Sent { .. } | OfferState::Settled { .. });
     report.raw(Part::EffectiveConfig).is_some()
         && agent.read(|session| session.offered().is_some_and(|(_, state)| was_sent(state)))
 }

@@ -36,10 +36,11 @@ impl Rollouts {
 
     /// Reopens the rollouts that agents wait for.
     pub(super) async fn reopen_all(&mut self) -> Result<(), StoreError> {
-        let (configs, recovery) = (self.configs.clone(), self.configs.recovery());
+        let configs = self.configs.clone();
+        let recovery = self.configs.recovery();
         let plan = configs.plan();
         if self.arrivals.searched_at.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL) {
-            if plan.assignments().iter().any(|one| recovery.may_reopen(one)) {
+            if plan.assignments().iter().any(|assignment| recovery.may_reopen(assignment)) {
                 let placements = self.store.connected_placements().await?;
                 placements.iter().for_each(|placement| self.note_arrival(&plan, placement));
             }
@@ -48,13 +49,15 @@ impl Rollouts {
         for id in std::mem::take(&mut self.arrivals.assignments) {
             let _changing = configs.change_lock.lock().await;
             let plan = configs.plan();
-            match plan.assignment(id).filter(|one| recovery.may_reopen(one)) {
-                Some(one) if recovery.is_frozen(one) => drop(self.arrivals.assignments.insert(id)),
-                Some(one) => {
-                    self.commit_change(&plan, AssignmentChange::of(one.reopened(clock::now()))).await?
-                }
-                None => {}
+            let Some(assignment) = plan.assignment(id) else { continue };
+            if !recovery.may_reopen(assignment) {
+                continue;
             }
+            if recovery.is_frozen(assignment) {
+                self.arrivals.assignments.insert(id);
+                continue;
+            }
+            self.commit_change(&plan, AssignmentChange::of(assignment.reopened(clock::now()))).await?;
         }
         Ok(())
     }
@@ -63,12 +66,16 @@ impl Rollouts {
     /// revision, so the rollout waits for them to reconnect, and for the answer to their hold.
     pub(super) async fn may_have_lost_stage(&self, assignment: &Assignment) -> Result<bool, StoreError> {
         let recovery = self.configs.recovery();
-        let lost_at = recovery.lost_at.filter(|_| recovery.may_be_outdated(assignment));
-        let Some(lost_at) = lost_at else { return Ok(false) };
-        let is_early = assignment.batches == 0
-            && clock::now().since(lost_at.max(self.started)) < self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
-        Ok((is_early && self.absent(&self.configs.plan(), assignment).await? > 0)
-            || self.store.kept_counts().await?.iter().any(|(id, _)| *id == Some(assignment.id)))
+        let Some(lost_at) = recovery.lost_at else { return Ok(false) };
+        if !recovery.may_be_outdated(assignment) {
+            return Ok(false);
+        }
+        let waited = clock::now().since(lost_at.max(self.started));
+        let is_early = assignment.batches == 0 && waited < self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
+        if is_early && self.absent(&self.configs.plan(), assignment).await? > 0 {
+            return Ok(true);
+        }
+        Ok(self.store.kept_counts().await?.iter().any(|(id, _)| *id == Some(assignment.id)))
     }
 
     /// The change that ends a rollout: it settles a proven target, and leaves any other open. `None` while missing
@@ -76,10 +83,11 @@ impl Rollouts {
     pub(super) async fn end(
         &self,
         plan: &Plan,
-        (assignment, target): (&Assignment, RevisionId),
+        assignment: &Assignment,
+        target: RevisionId,
         now: RunningTime,
     ) -> Result<Option<AssignmentChange>, StoreError> {
-        let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok(None) };
+        let Some(rollout) = self.rollout(assignment.id) else { return Ok(None) };
         if assignment.settled == Some(target) || self.is_proven(plan, assignment, rollout, now).await? {
             let ran = rollout.has_working_agent().then_some(target);
             return Ok(Some(AssignmentChange { ran, ..finish(assignment, target, now) }));
@@ -106,8 +114,8 @@ impl Rollouts {
 
     /// How many of an assignment's agents are offline and expected back.
     async fn absent(&self, plan: &Plan, assignment: &Assignment) -> Result<u64, StoreError> {
-        let rivals = plan.assignments().iter().filter(|one| one.slot == assignment.slot);
-        let rivals = rivals.map(|one| (one.id, one.selector.clone())).collect();
+        let rivals = plan.assignments().iter().filter(|rival| rival.slot == assignment.slot);
+        let rivals = rivals.map(|rival| (rival.id, rival.selector.clone())).collect();
         let since = assignment.rollout_started.before(RECENT);
         let counts = self.store.match_counts(vec![(assignment.slot, rivals)], Some(since)).await?;
         Ok(counts.get(&assignment.id).map_or(0, |count| count.offline))

@@ -7,14 +7,12 @@ use fleet_model::assignment::rollout::shuffle_key;
 use fleet_model::assignment::{ApplyStatus, Desired};
 use fleet_model::{Assignment, ConfigState};
 use fleet_plan::Plan;
-use model::{AssignmentId, RevisionId};
-use opamp_proto::InstanceUid;
+use model::RevisionId;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
-use super::Rollouts;
+use super::{Candidate, Rollouts};
 use crate::configs::Configs;
-use crate::configs::observed::Observed;
 
 /// How long after a server start a rollout waits for agents to reconnect and fill its next batch.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
@@ -29,7 +27,7 @@ impl Rollouts {
         assignment: &Assignment,
         candidates: u64,
     ) -> Result<bool, StoreError> {
-        let soak = assignment.rollout_strategy.soaks(assignment.rollout_percent).0;
+        let soak = assignment.soaks().first;
         let grace = if soak.is_zero() { RECONNECT_GRACE } else { STAGED_RECONNECT_GRACE };
         let just_restarted = assignment.created_at < self.started && clock::now().since(self.started) < grace;
         if !just_restarted || candidates >= assignment.batch_size || assignment.settled == assignment.target {
@@ -39,52 +37,50 @@ impl Rollouts {
     }
 
     /// The connected agents that the rollout could release, in an order that spreads a batch over the fleet.
-    pub(super) async fn candidates(
-        &self,
-        assignment: &Assignment,
-        target: RevisionId,
-    ) -> Vec<(InstanceUid, bool)> {
-        let (server, configs, assignment) = (self.server.clone(), self.configs.clone(), assignment.clone());
+    pub(super) async fn candidates(&self, assignment: &Assignment, target: RevisionId) -> Vec<Candidate> {
+        let server = self.server.clone();
+        let configs = self.configs.clone();
+        let assignment = assignment.clone();
         let scan = move || {
-            let (id, mut found) = (assignment.id, Vec::new());
+            let id = assignment.id;
+            let mut found = Vec::new();
             let takes_kept = configs.recovery().answer(&assignment) == Some(Answer::Staged);
             configs.observe_all(&server, &assignment, |uid, agent| {
-                if !takes_kept && agent.slot_status.as_ref().is_some_and(|it| it.placement.is_kept()) {
+                let Some(status) = &agent.slot_status else { return };
+                if agent.silent || !status.is_capable() {
                     return;
                 }
-                found.extend(
-                    candidate_health(agent, id, target)
-                        .map(|is_healthy| (shuffle_key(uid, id), uid, is_healthy)),
-                );
+                // After lost history, an agent keeps what it runs until a person has answered.
+                if status.placement.is_kept() && !takes_kept {
+                    return;
+                }
+                if status.desired.assignment() == Some(id) && status.desired.revision() != Some(target) {
+                    let candidate = Candidate { uid, is_healthy: agent.healthy != Some(false) };
+                    found.push((shuffle_key(uid, id), candidate));
+                }
             });
             found.sort_unstable();
-            found.dedup_by_key(|(_, uid, _)| *uid);
-            found.into_iter().map(|(_, uid, is_healthy)| (uid, is_healthy)).collect()
+            found.dedup_by_key(|(_, candidate)| candidate.uid);
+            found.into_iter().map(|(_, candidate)| candidate).collect()
         };
         server_base::tasks::blocking(scan).await.unwrap_or_default()
     }
 
     /// Deletes a clearing assignment once every agent that had its configuration has responded.
     pub(super) async fn clear(&self, assignment: &Assignment) -> Result<(), StoreError> {
-        let (id, mut is_pending) = (assignment.id, false);
+        let id = assignment.id;
+        let mut is_pending = false;
         self.configs.observe_all(&self.server, assignment, |_, agent| {
             let answered = matches!(
                 agent.apply_status(),
                 Some(ApplyStatus::Applied | ApplyStatus::Failed | ApplyStatus::Unanswered)
             );
-            is_pending |=
-                !answered && agent.slot_status.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
+            is_pending |= !answered
+                && agent.slot_status.as_ref().is_some_and(|status| status.desired == Desired::Clear(id));
         });
         let counts = self.store.assignment_counts().await?;
-        // Agents that never received anything from it have nothing to clear.
-        let has_nothing = |state| matches!(state, ConfigState::Unmanaged | ConfigState::NotConfigurable);
-        let is_open = |count: &fleet_store::AssignmentCount| {
-            count.assignment == id
-                && !count.connected
-                && !has_nothing(count.state)
-                && (count.revision.is_some() || count.state != ConfigState::InSync)
-        };
-        if is_pending || counts.iter().any(is_open) {
+        if is_pending || counts.iter().any(|count| count.assignment == id && is_offline_and_uncleared(count))
+        {
             return Ok(());
         }
         let configs = &self.configs;
@@ -101,12 +97,14 @@ impl Rollouts {
     }
 }
 
-/// Returns whether a candidate is healthy, or `None` if the agent is not a candidate. A candidate belongs to this
-/// assignment, accepts configurations, is not silent and does not have the target yet.
-fn candidate_health(agent: &Observed, id: AssignmentId, target: RevisionId) -> Option<bool> {
-    let slot_status = agent.slot_status.as_ref()?;
-    let desired = slot_status.desired;
-    let is_pending = desired.assignment() == Some(id) && desired.revision() != Some(target);
-    let is_capable = slot_status.is_capable();
-    (is_pending && is_capable && !agent.silent).then_some(agent.healthy != Some(false))
+fn is_offline_and_uncleared(count: &fleet_store::AssignmentCount) -> bool {
+    if count.connected {
+        return false;
+    }
+    match count.state {
+        // Agents that never received anything from the assignment have nothing to clear.
+        ConfigState::Unmanaged | ConfigState::NotConfigurable => false,
+        ConfigState::InSync => count.revision.is_some(),
+        _ => true,
+    }
 }

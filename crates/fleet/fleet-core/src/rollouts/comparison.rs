@@ -24,11 +24,11 @@ pub(super) struct Comparisons<'p> {
 impl<'p> Comparisons<'p> {
     pub(super) fn new(plan: &'p Plan, assignment: &'p Assignment) -> Self {
         let strategy = &assignment.rollout_strategy;
-        let (soak, _) = strategy.soaks(assignment.rollout_percent);
+        let soak = assignment.soaks().first;
         let is_done = plan.grants(assignment.id).any(|(_, grant)| {
             assignment.target.is_some_and(|target| grant.is_for(target))
                 && grant.was_healthy
-                && grant.baseline.is_some_and(|it| it.is_compared)
+                && grant.baseline.is_some_and(|baseline| baseline.is_compared)
         });
         let is_due = !is_done && !soak.is_zero() && strategy.telemetry_gate != Some(false);
         let request = CompareRequest { id: clock::now().0 as u32, seconds: (soak.as_secs() / 2) as u32 };
@@ -39,10 +39,12 @@ impl<'p> Comparisons<'p> {
     /// measure: it would show nothing of a fault that both revisions have.
     pub(super) fn enlist(&mut self, agent: &LiveAgent, mut baseline: Baseline) -> Baseline {
         let grant = self.plan.grant(self.assignment.id, agent.instance_uid());
-        let is_settled = grant.is_none_or(|it| it.reverted || Some(it.revision) == self.assignment.settled);
-        let Some(request) = self.request.filter(|_| is_settled && !agent.data().is_idle()) else {
+        let is_settled =
+            grant.is_none_or(|grant| grant.reverted || Some(grant.revision) == self.assignment.settled);
+        let Some(request) = self.request else { return baseline };
+        if !is_settled || agent.data().is_idle() {
             return baseline;
-        };
+        }
         baseline.is_compared = true;
         if self.asked < MAX_SUPERVISORS && self.assignment.slot.is_config() {
             let data = agent_config::notes::encode(&request).into();

@@ -27,18 +27,18 @@ pub(super) fn goal_effects(plan: &Plan, assignment: &Assignment) -> Effects {
 
 /// What the gate expects of an assignment's revision. Those that its agents run alongside it may buffer data too.
 pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations {
-    let others = plan.assignments().iter().filter(|one| one.slot != assignment.slot);
-    let others = others.map(|one| goal_effects(plan, one).hold).max().unwrap_or_default();
-    let (own, goal) = (goal_effects(plan, assignment), assignment.goal());
+    let others = plan.assignments().iter().filter(|other| other.slot != assignment.slot);
+    let others = others.map(|other| goal_effects(plan, other).hold).max().unwrap_or_default();
+    let own = goal_effects(plan, assignment);
+    let goal = assignment.goal();
     let [old, new] = [assignment.settled, goal].map(|id| plan.revision(id?)?.files.as_ref());
+    let is_change = assignment.settled != goal;
+    let revisions = if is_change && assignment.slot.is_config() { Revisions::of(old, new) } else { None };
     Expectations {
         hold: (own.hold + others).min(MAX_HOLD),
         scrape: own.scrape,
-        keeps_exporters: assignment.settled != goal && have_same_exporters(old, new),
-        edit: Revisions::of(old, new)
-            .filter(|_| assignment.settled != goal && assignment.slot.is_config())
-            .map(|it| it.edit())
-            .unwrap_or_default(),
+        keeps_exporters: is_change && have_same_exporters(old, new),
+        edit: revisions.map(|revisions| revisions.edit()).unwrap_or_default(),
     }
 }
 
@@ -55,12 +55,14 @@ pub(crate) struct CoverageRequest {
 impl Configs {
     /// Returns an agent's delivery baseline, if its metrics will still arrive after the update.
     pub(super) fn delivery(&self, agent: &LiveAgent, effects: Effects) -> Option<Baseline> {
-        let (is_relayed, now) = (agent.data().relays_metrics.load(Ordering::Relaxed), clock::now());
+        let is_relayed = agent.data().relays_metrics.load(Ordering::Relaxed);
+        let now = clock::now();
         let is_replaced = effects.has_readers && !is_relayed;
-        self.telemetry
-            .baseline(agent.instance_uid(), now)
-            .or_else(|| is_relayed.then(|| Baseline::blank(now)))
-            .filter(|_| !is_replaced && !effects.disables_metrics)
+        if is_replaced || effects.disables_metrics {
+            return None;
+        }
+        let baseline = self.telemetry.baseline(agent.instance_uid(), now);
+        baseline.or_else(|| is_relayed.then(|| Baseline::blank(now)))
     }
 
     /// How many of the connected agents that would get a revision each gate could cover.
@@ -76,41 +78,44 @@ impl Configs {
         let higher_priority = higher_priority.iter().map(|(_, selector)| selector.to_string()).collect();
         let effects =
             server_base::tasks::blocking(move || Effects::of(to_config_files(&stored).ok().as_ref()));
-        let (slot, selector, effects) =
-            (proposal.slot, proposal.selector.to_string(), effects.await.unwrap_or_default());
+        let slot = proposal.slot;
+        let selector = proposal.selector.to_string();
+        let effects = effects.await.unwrap_or_default();
         let request = CoverageRequest { slot, revision, selector, higher_priority, effects };
         let remote = self.peers.call_reachable::<Coverage>(route::COVERAGE, &request).await;
         Ok(remote.into_iter().fold(Self::local_coverage(server.clone(), request).await, Coverage::plus))
     }
 
     /// Computes the coverage of this server's agents.
-    pub(crate) async fn local_coverage(server: Server<Endpoint>, survey: CoverageRequest) -> Coverage {
+    pub(crate) async fn local_coverage(server: Server<Endpoint>, request: CoverageRequest) -> Coverage {
         let scan = move || {
-            let (configs, selector) = (&server.handler().configs, Selector::parse(&survey.selector).ok()?);
+            let configs = &server.handler().configs;
+            let selector = Selector::parse(&request.selector).ok()?;
             let higher_priority: Vec<_> =
-                survey.higher_priority.iter().filter_map(|it| Selector::parse(it).ok()).collect();
-            let (plan, mut sum) = (configs.plan(), Coverage::default());
+                request.higher_priority.iter().filter_map(|text| Selector::parse(text).ok()).collect();
+            let plan = configs.plan();
+            let mut sum = Coverage::default();
             server.agents().for_each(|agent| {
-                let (uid, data, attributes) = (agent.instance_uid(), agent.data(), attributes(agent));
+                let uid = agent.instance_uid();
+                let data = agent.data();
+                let attributes = attributes(agent);
                 let matches = |selector| plan.matches(selector, uid, &attributes);
                 let current = configs
-                    .slot_status(agent, survey.slot)
+                    .slot_status(agent, request.slot)
                     .and_then(|slot_status| slot_status.desired.revision());
-                let is_pinned = plan.desired(survey.slot, uid, None).revision().is_some();
-                let accepts =
-                    data.is_approved() && survey.slot.accepted_by(agent.read(|it| it.capabilities()));
-                if accepts
-                    && !is_pinned
-                    && current != Some(survey.revision)
-                    && matches(&selector)
-                    && !higher_priority.iter().any(matches)
-                {
+                let is_pinned = plan.desired(request.slot, uid, None).revision().is_some();
+                let accepts = data.is_approved()
+                    && request.slot.accepted_by(agent.read(|session| session.capabilities()));
+                if !accepts || is_pinned || current == Some(request.revision) {
+                    return;
+                }
+                if matches(&selector) && !higher_priority.iter().any(matches) {
                     let is_healthy = data.health() != Some(false);
                     sum = sum.plus(Coverage {
                         agents: 1,
                         health: (data.health() == Some(true)).into(),
                         components: (is_healthy && data.unhealthy_components().is_some()).into(),
-                        telemetry: (is_healthy && configs.delivery(agent, survey.effects).is_some()).into(),
+                        telemetry: (is_healthy && configs.delivery(agent, request.effects).is_some()).into(),
                         unjudged: 0,
                         validation: data.validates.load(Ordering::Relaxed).into(),
                     });

@@ -32,7 +32,7 @@ impl Configs {
             if matches!(assignment.state, AssignmentState::Rolling | AssignmentState::Paused)
                 && self
                     .slot_status(agent, assignment.slot)
-                    .is_some_and(|it| it.desired.assignment() == Some(assignment.id))
+                    .is_some_and(|status| status.desired.assignment() == Some(assignment.id))
             {
                 lock(&self.relay.departures).push((assignment.id, Uid(agent.instance_uid()), clock::now()));
             }
@@ -59,7 +59,9 @@ impl Rollouts {
             };
             let known =
                 self.departures.entry(id).or_insert_with(|| Departures { started, ..Default::default() });
-            if plan.grant(id, uid).is_some() || self.running.get(&id).is_some_and(|(_, it)| it.has(uid)) {
+            if plan.grant(id, uid).is_some()
+                || self.running.get(&id).is_some_and(|machine| machine.rollout.has(uid))
+            {
                 known.released.insert(uid, at);
                 self.configs.changes.mark(uid);
             } else {

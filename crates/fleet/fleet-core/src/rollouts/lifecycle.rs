@@ -4,15 +4,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use fleet_model::assignment::{ApplyStatus, Rollout};
-use fleet_model::{Assignment, AssignmentState, ConfigState, Grant};
+use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Grant};
 use fleet_plan::Plan;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use server_base::clock;
 use store::StoreError;
 
-use super::Rollouts;
 use super::sequence::{is_superseded, neighbours};
+use super::{Machine, Rollouts};
 use crate::configs::live::immediate_grant;
 use crate::preview::preview_query;
 
@@ -23,7 +23,8 @@ impl Rollouts {
         // finish unmonitored.
         let configs = self.configs.clone();
         let _changing = configs.change_lock.lock().await;
-        let (plan, synced) = (self.configs.plan(), configs.sync().await);
+        let plan = self.configs.plan();
+        let synced = configs.sync().await;
         let is_new_plan = self.synced.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &plan));
         self.synced = synced.is_complete.then(|| plan.clone());
         if synced.members_changed {
@@ -36,14 +37,12 @@ impl Rollouts {
             self.started = clock::now();
             self.running.clear();
         }
-        self.running.retain(|id, ((target, started), _)| {
-            plan.assignment(*id).is_some_and(|one| {
-                (one.state, one.target, one.rollout_started)
-                    == (AssignmentState::Rolling, Some(*target), *started)
-            })
+        self.running.retain(|id, machine| {
+            plan.assignment(*id).is_some_and(|assignment| machine.is_current(assignment))
         });
         self.former.retain(|id, _| !is_new_plan && self.running.contains_key(id));
-        self.validations.retain(|id, _| plan.assignment(*id).is_some_and(|one| one.target.is_some()));
+        self.validations
+            .retain(|id, _| plan.assignment(*id).is_some_and(|assignment| assignment.target.is_some()));
         self.record_departures(&plan, synced.departures);
         let mut result = Ok(());
         for assignment in plan.in_progress() {
@@ -52,7 +51,7 @@ impl Rollouts {
             }
         }
         for (uid, slot, update) in synced.updates {
-            self.apply_update(&plan, (uid, slot), &update);
+            self.apply_update(&plan, uid, slot, &update);
         }
         result
     }
@@ -70,20 +69,19 @@ impl Rollouts {
         let Some(assignment) = plan.assignment(id) else { return Ok(()) };
         // Without a new plan, only a former agent that returns can change the machine's agents.
         if let Some(known) = self.former.remove(&id)
-            && self.former_agents(plan, (assignment, target), known.iter().copied().collect()).await? == known
+            && self.former_agents(plan, assignment, target, known.iter().copied().collect()).await? == known
         {
             self.former.insert(id, known);
             return Ok(());
         }
         // A disconnected agent reports nothing, so the machine's own agents are checked whenever the plan changes.
-        let machine = self.running.get(&id).filter(|_| !is_new_plan);
-        let is_unchecked = |uid| machine.is_none_or(|(_, rollout)| !rollout.has(uid));
+        let is_unchecked = |uid| is_new_plan || self.rollout(id).is_none_or(|rollout| !rollout.has(uid));
         let unchecked = plan.grants(id).filter(|(uid, grant)| grant.is_for(target) && is_unchecked(*uid));
         let unchecked = unchecked.map(|(uid, _)| uid).collect();
-        let left = self.former_agents(plan, (assignment, target), unchecked).await?;
+        let left = self.former_agents(plan, assignment, target, unchecked).await?;
         let exists = self.running.contains_key(&id);
         let mut rollout = match self.running.remove(&id) {
-            Some((_, rollout)) => rollout,
+            Some(machine) => machine.rollout,
             None => Rollout::new(assignment.batch_size, self.absence_timeout),
         };
         if !exists {
@@ -98,67 +96,80 @@ impl Rollouts {
         }
         let granted = || plan.grants(id).filter(|(_, grant)| grant.is_for(target));
         for (uid, grant) in granted() {
-            match rollout.has(uid) {
-                _ if left.contains(&uid) => rollout.forget(uid),
-                false => fresh.push((uid, *grant)),
-                true if grant.forgiven => rollout.ignore_agent(uid),
-                true => {}
+            if left.contains(&uid) {
+                rollout.forget(uid);
+            } else if !rollout.has(uid) {
+                fresh.push((uid, *grant));
+            } else if grant.forgiven {
+                rollout.ignore_agent(uid);
             }
         }
-        let placements = match exists || assignment.has_implicit_grants() {
-            true => HashMap::new(),
-            false => {
-                self.store
-                    .slot_placements(assignment.slot, fresh.iter().map(|(uid, _)| *uid).collect())
-                    .await?
-            }
-        };
+        let mut placements = HashMap::new();
+        if !exists && !assignment.has_implicit_grants() {
+            let uids = fresh.iter().map(|(uid, _)| *uid).collect();
+            placements = self.store.slot_placements(assignment.slot, uids).await?;
+        }
         for (uid, grant) in fresh {
             rollout.release(uid, &Grant { at: grant.at.max(self.started).min(clock::now()), ..grant });
             if exists && grant.at < assignment.updated_at {
                 // It matches again, so it has only now been offered the revision.
                 rollout.record_progress(uid, clock::now());
             }
-            let placement = placements.get(&uid).filter(|placement| placement.revision == Some(target));
-            if placement.is_some_and(|placement| {
-                matches!(placement.state, ConfigState::InSync | ConfigState::Drifted)
-            }) {
-                rollout.update_status(uid, ApplyStatus::Applied, None);
-            }
-            if let Some(observed) = self.configs.observe(&self.server, assignment, uid, false)
-                && let Some(slot_status) = observed.slot_status
-                && let Some(apply_status) = slot_status.apply_status
-            {
-                rollout.update_status(uid, apply_status, observed.healthy);
-                rollout.set_assumed(uid, slot_status.placement.is_assumed(apply_status));
-            }
+            self.restore_status(&mut rollout, assignment, uid, placements.get(&uid));
         }
         let neighbours = neighbours(plan, assignment);
         let superseded = granted().filter(|(uid, grant)| is_superseded(plan, &neighbours, *uid, grant));
         superseded.for_each(|(uid, _)| rollout.supersede(uid));
-        self.running.insert(id, ((target, assignment.rollout_started), rollout));
+        self.running.insert(id, Machine { target, started: assignment.rollout_started, rollout });
         self.former.insert(id, left);
         Ok(())
+    }
+
+    /// Gives a state machine the status of an agent that is new to it: the live one, or else the stored one.
+    fn restore_status(
+        &self,
+        rollout: &mut Rollout,
+        assignment: &Assignment,
+        uid: InstanceUid,
+        stored: Option<&ConfigPlacement>,
+    ) {
+        if let Some(stored) = stored
+            && stored.revision == assignment.target
+            && matches!(stored.state, ConfigState::InSync | ConfigState::Drifted)
+        {
+            rollout.update_status(uid, ApplyStatus::Applied, None);
+        }
+        if let Some(observed) = self.configs.observe(&self.server, assignment, uid, false)
+            && let Some(slot_status) = observed.slot_status
+            && let Some(apply_status) = slot_status.apply_status
+        {
+            rollout.update_status(uid, apply_status, observed.healthy);
+            rollout.set_assumed(uid, slot_status.placement.is_assumed(apply_status));
+        }
     }
 
     /// Those of these agents that no longer match, that another assignment or a pin has taken, or that are offered nothing.
     async fn former_agents(
         &self,
         plan: &Plan,
-        (assignment, target): (&Assignment, RevisionId),
+        assignment: &Assignment,
+        target: RevisionId,
         uids: Vec<InstanceUid>,
     ) -> Result<HashSet<InstanceUid>, StoreError> {
         self.server.handler().counters.record_agent_checks(uids.len());
-        let (mut former, mut unseen) = (HashSet::new(), Vec::new());
+        let mut former = HashSet::new();
+        let mut unseen = Vec::new();
         for uid in uids {
             let Some(agent) =
-                self.configs.observe(&self.server, assignment, uid, false).filter(|it| it.is_described)
+                self.configs.observe(&self.server, assignment, uid, false).filter(|agent| agent.is_described)
             else {
                 unseen.push(uid);
                 continue;
             };
-            let own = agent.slot_status.filter(|it| it.desired.assignment() == Some(assignment.id));
-            former.extend(own.is_none_or(|it| it.placement.is_withheld()).then_some(uid));
+            let own = agent.slot_status.filter(|status| status.desired.assignment() == Some(assignment.id));
+            if own.is_none_or(|status| status.placement.is_withheld()) {
+                former.insert(uid);
+            }
         }
         if !unseen.is_empty() {
             former.extend(

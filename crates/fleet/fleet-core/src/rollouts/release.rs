@@ -16,9 +16,9 @@ use opamp_server::Server;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 
-use super::Rollouts;
 use super::comparison::Comparisons;
 use super::coverage::goal_effects;
+use super::{Candidate, Rollouts};
 use crate::configs::Configs;
 use crate::configs::baselines::BaselineCandidate;
 use crate::configs::offers::{attributes, installed_package};
@@ -27,9 +27,6 @@ use crate::peers::{Uid, route, wrap};
 
 /// Maximum number of distinct configuration hashes that one stage looks up.
 const MAX_LOOKUPS: usize = 256;
-
-/// An agent that can be released, and whether it is healthy.
-type Candidate = (InstanceUid, bool);
 
 /// Request for the rollback data of the listed agents that a server holds, sent before they are released.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,7 +44,8 @@ impl Rollouts {
     pub(super) async fn release(
         &self,
         plan: &Plan,
-        (assignment, target): (&Assignment, RevisionId),
+        assignment: &Assignment,
+        target: RevisionId,
         mut candidates: Vec<Candidate>,
         count: u64,
         now: RunningTime,
@@ -57,32 +55,37 @@ impl Rollouts {
             candidates.truncate(usize::try_from(count).unwrap_or(usize::MAX));
         }
         let is_busy = self.busy_predicate(plan, assignment, now);
-        if !is_canary && candidates.iter().any(|(uid, _)| is_busy(*uid)) {
+        if !is_canary && candidates.iter().any(|candidate| is_busy(candidate.uid)) {
             return Ok(None);
         }
-        let request =
-            Prepare { assignment: assignment.id, agents: wrap(candidates.iter().map(|(uid, _)| *uid)) };
+        let request = Prepare {
+            assignment: assignment.id,
+            agents: wrap(candidates.iter().map(|candidate| candidate.uid)),
+        };
         let Ok(remote) = self.configs.peers.call_all::<Vec<Prepared>>(route::PREPARE, &request).await else {
             return Ok(None);
         };
         let all = remote.into_iter().flatten().chain(self.configs.prepare(&self.server, &request).await?);
         let prepared: HashMap<_, _> =
             all.map(|(uid, previous, baseline)| (uid.0, (previous, baseline))).collect();
-        candidates.retain(|(uid, _)| !is_canary || prepared.contains_key(uid));
+        if is_canary {
+            // Only an agent's own server can match it against the canary selector.
+            candidates.retain(|candidate| prepared.contains_key(&candidate.uid));
+        }
         if candidates.is_empty() {
             return Ok(Some(AssignmentChange::of(assignment.paused_for_canary(now))));
         }
-        if candidates.iter().any(|(uid, _)| is_busy(*uid)) {
+        if candidates.iter().any(|candidate| is_busy(candidate.uid)) {
             return Ok(None);
         }
         let batch = assignment.batches + 1;
-        let grant = |(uid, was_healthy)| {
+        let grant = |Candidate { uid, is_healthy }| {
             let (previous, baseline) = prepared.get(&uid).copied().unwrap_or_else(|| {
                 let previous = plan.grant(assignment.id, uid).map_or(SlotContent::Unknown, Grant::content);
                 (previous, self.configs.telemetry.baseline(uid, now))
             });
             let at = self.carried_at(plan, assignment, uid).unwrap_or(now);
-            (uid, Grant { previous, baseline, ..Grant::new(target, batch, was_healthy, at) })
+            (uid, Grant { previous, baseline, ..Grant::new(target, batch, is_healthy, at) })
         };
         let grant = candidates.into_iter().map(grant).collect();
         let approval = ApprovalState::NotRequested;
@@ -100,16 +103,19 @@ impl Configs {
     ) -> Result<Vec<Prepared>, StoreError> {
         let plan = self.plan();
         let assignment = plan.assignment(request.assignment).ok_or(StoreError::Missing("the assignment"))?;
-        let (selector, mut by_hash, mut prepared) = (assignment.next_canary(), HashMap::new(), Vec::new());
-        let (mut baseline_candidates, local_only) =
-            (Vec::new(), restore::local_only().map(|files| files.hash()));
+        let selector = assignment.next_canary();
+        let mut by_hash = HashMap::new();
+        let mut prepared = Vec::new();
+        let mut baseline_candidates = Vec::new();
+        let local_only = restore::local_only().map(|files| files.hash());
         let effects = goal_effects(&plan, assignment);
         let mut comparisons = Comparisons::new(&plan, assignment);
         for &Uid(uid) in &request.agents {
             let Some(agent) = server.agents().get(uid) else { continue };
             if selector.as_ref().is_none_or(|selector| plan.matches(selector, uid, &attributes(&agent))) {
                 let unhealthy = agent.data().unhealthy_components().unwrap_or(0);
-                let delivery = self.delivery(&agent, effects).map(|it| comparisons.enlist(&agent, it));
+                let delivery =
+                    self.delivery(&agent, effects).map(|baseline| comparisons.enlist(&agent, baseline));
                 let baseline = Baseline::with_components(delivery, unhealthy);
                 let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
                 let previous = previous.unwrap_or_else(|| {
@@ -121,10 +127,11 @@ impl Configs {
             }
         }
         let saved = self.save_baselines(&plan, assignment.id, baseline_candidates).await?;
-        prepared
-            .iter_mut()
-            .filter(|(uid, ..)| saved.contains(&uid.0))
-            .for_each(|one| one.1 = SlotContent::Empty);
+        for (Uid(uid), previous, _) in &mut prepared {
+            if saved.contains(uid) {
+                *previous = SlotContent::Empty;
+            }
+        }
         Ok(prepared)
     }
 
@@ -136,51 +143,70 @@ impl Configs {
         agent: &LiveAgent,
         by_hash: &mut HashMap<Vec<u8>, Option<RevisionId>>,
     ) -> Result<Option<SlotContent>, StoreError> {
-        let (uid, slot) = (agent.instance_uid(), assignment.slot);
-        // After a restore, it may run a revision of the layer that the database has lost.
-        let is_held = || {
-            let base = self.recovery().lost_at.and_then(|_| self.slot_status(agent, Slot::Config));
-            base.is_some_and(|it| it.apply_status == Some(ApplyStatus::Held))
-                && self.ledger.lock().queues(uid).is_empty()
-        };
-        let is_known = !(slot.is_layer() && (agent.data().keeps_config() || is_held()));
-        let Some(slot_status) = self.slot_status(agent, slot).filter(|_| is_known) else {
+        let uid = agent.instance_uid();
+        let slot = assignment.slot;
+        if slot.is_layer() && self.may_run_lost_layer(agent) {
             return Ok(Some(SlotContent::Unknown));
-        };
+        }
+        let Some(slot_status) = self.slot_status(agent, slot) else { return Ok(Some(SlotContent::Unknown)) };
         if let Some(grant) =
             plan.grant(assignment.id, uid).filter(|grant| grant.previous != SlotContent::Unknown)
         {
-            let has_failed = (grant.failure.is_some() && !grant.forgiven)
+            let has_failed = grant.has_open_failure()
                 || slot_status.apply_status != Some(ApplyStatus::Applied)
                 || (grant.was_healthy && agent.data().health() == Some(false));
             if has_failed {
                 return Ok(Some(grant.previous));
             }
         }
-        let shadowed = match slot_status.desired {
+        match slot_status.desired {
             Desired::Revision(_, revision) => return Ok(Some(SlotContent::Revision(revision))),
             Desired::Clear(_) => return Ok(Some(SlotContent::Empty)),
-            Desired::Unmanaged | Desired::Waiting(_) => plan.shadowed(assignment, uid, &attributes(agent)),
-        };
+            Desired::Unmanaged | Desired::Waiting(_) => {}
+        }
         // This is the assignment's first rollout, and the agent runs what it got elsewhere.
-        let hash =
-            agent.read(|session| session.config_hash().filter(|hash| !hash.is_empty()).map(<[u8]>::to_vec));
-        Ok(Some(match (shadowed, slot, hash) {
-            (Some(revision), ..) => SlotContent::Revision(revision),
-            (None, Slot::Config, None) => return Ok(None),
-            (None, Slot::Telemetry | Slot::Layer(_), _) => SlotContent::Empty,
-            (None, Slot::Config, Some(hash)) if plan.is_empty_config(&hash) || is_baseless(&hash) => {
-                SlotContent::Empty
-            }
-            (None, Slot::Config, Some(hash)) => {
-                if !by_hash.contains_key(&hash) && by_hash.len() < MAX_LOOKUPS {
-                    by_hash.insert(hash.clone(), self.store.revision_with_hash(hash.clone()).await?);
-                }
-                return Ok(by_hash.get(&hash).copied().flatten().map(SlotContent::Revision));
-            }
-            (None, Slot::Package(_), _) => installed_package(agent, plan, assignment.id),
-            (None, Slot::Opamp | Slot::Other, _) => SlotContent::Unknown,
-        }))
+        if let Some(revision) = plan.shadowed(assignment, uid, &attributes(agent)) {
+            return Ok(Some(SlotContent::Revision(revision)));
+        }
+        Ok(match slot {
+            Slot::Config => self.reported_config(plan, agent, by_hash).await?,
+            Slot::Telemetry | Slot::Layer(_) => Some(SlotContent::Empty),
+            Slot::Package(_) => Some(installed_package(agent, plan, assignment.id)),
+            Slot::Opamp | Slot::Other => Some(SlotContent::Unknown),
+        })
+    }
+
+    /// After a restore, an agent may run a revision of a layer that the database has lost.
+    fn may_run_lost_layer(&self, agent: &LiveAgent) -> bool {
+        if agent.data().keeps_config() {
+            return true;
+        }
+        if self.recovery().lost_at.is_none() {
+            return false;
+        }
+        let base = self.slot_status(agent, Slot::Config);
+        let is_held = base.is_some_and(|status| status.apply_status == Some(ApplyStatus::Held));
+        is_held && self.ledger.lock().queues(agent.instance_uid()).is_empty()
+    }
+
+    /// Identifies an agent's configuration by the hash that it reports.
+    async fn reported_config(
+        &self,
+        plan: &Plan,
+        agent: &LiveAgent,
+        by_hash: &mut HashMap<Vec<u8>, Option<RevisionId>>,
+    ) -> Result<Option<SlotContent>, StoreError> {
+        let hash = agent.read(|session| session.config_hash().unwrap_or_default().to_vec());
+        if hash.is_empty() {
+            return Ok(None);
+        }
+        if plan.is_empty_config(&hash) || is_baseless(&hash) {
+            return Ok(Some(SlotContent::Empty));
+        }
+        if !by_hash.contains_key(&hash) && by_hash.len() < MAX_LOOKUPS {
+            by_hash.insert(hash.clone(), self.store.revision_with_hash(hash.clone()).await?);
+        }
+        Ok(by_hash.get(&hash).copied().flatten().map(SlotContent::Revision))
     }
 }
 

@@ -13,18 +13,25 @@ use store::StoreError;
 use super::Rollouts;
 use super::candidates::STAGED_RECONNECT_GRACE;
 
+pub(super) struct RollbackProgress {
+    /// Agents that are back on their previous revision.
+    pub(super) reverted: u64,
+    awaited: u64,
+}
+
 impl Rollouts {
-    /// How many agents are back on their previous revision, and how many are still awaited.
     pub(super) fn rollback_progress(
         &self,
         plan: &Plan,
         assignment: &Assignment,
         now: RunningTime,
-    ) -> (u64, u64) {
+    ) -> RollbackProgress {
         let just_restarted =
             assignment.updated_at < self.started && now.since(self.started) < STAGED_RECONNECT_GRACE;
-        let (mut reverted, mut awaited) = (0, 0);
+        let mut reverted = 0;
+        let mut awaited = 0;
         for (uid, grant) in plan.reverted(assignment) {
+            // It has nothing to return to.
             if grant.previous == SlotContent::Unknown && assignment.settled.is_none() {
                 continue;
             }
@@ -37,20 +44,22 @@ impl Rollouts {
                 None => awaited += u64::from(just_restarted),
             }
         }
-        (reverted, awaited)
+        RollbackProgress { reverted, awaited }
     }
 
     /// Ends a rollback once its connected agents have responded.
     pub(super) async fn finish_rollback(&self, id: AssignmentId) -> Result<(), StoreError> {
         let _changing = self.configs.change_lock.lock().await;
-        let (plan, now) = (self.configs.plan(), clock::now());
-        let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::RollingBack)
+        let plan = self.configs.plan();
+        let now = clock::now();
+        let Some(assignment) =
+            plan.assignment(id).filter(|assignment| assignment.state == AssignmentState::RollingBack)
         else {
             return Ok(());
         };
         let is_overdue = now.since(assignment.updated_at.max(self.started)) >= APPLY_TIMEOUT;
         if !is_overdue
-            && (!self.is_synced(assignment) || self.rollback_progress(&plan, assignment, now).1 > 0)
+            && (!self.is_synced(assignment) || self.rollback_progress(&plan, assignment, now).awaited > 0)
         {
             return Ok(());
         }

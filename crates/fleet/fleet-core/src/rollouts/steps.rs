@@ -1,8 +1,8 @@
 //! The changes made by rollout steps, and their audit entries and log messages.
 
 use fleet_model::assignment::delivery::bit;
-use fleet_model::assignment::rollout::{APPLY_TIMEOUT, RESTART_LOOP};
-use fleet_model::assignment::strategy::OnFailure;
+use fleet_model::assignment::rollout::{APPLY_TIMEOUT, RESTART_LOOP, Status};
+use fleet_model::assignment::strategy::{OnFailure, VolumeDrop};
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
 use fleet_model::health::unhealthy_components;
 use fleet_model::{Assignment, AssignmentState};
@@ -33,37 +33,15 @@ impl Rollouts {
         fault: Fault,
         now: RunningTime,
     ) -> Result<AssignmentChange, StoreError> {
-        let detail = match fault.kind {
-            _ if !fault.text.is_empty() => Some(fault.text.replace(char::is_control, " ")),
-            FaultKind::HealthLost => self.unhealthy_component(plan, assignment, fault.agent).await?,
-            FaultKind::Left => Some(self.describe_departures(assignment, now).await?),
-            _ => None,
+        let mut text = match self.fault_detail(plan, assignment, &fault, now).await? {
+            Some(detail) if !detail.is_empty() => detail,
+            _ => self.describe_fault(assignment.id, &fault),
         };
-        let live = |uid| {
-            Some(self.configs.observe(&self.server, assignment, uid, false)?.slot_status?.placement.reason)
-        };
-        let reported_reason = detail.or_else(|| {
-            let uid =
-                fault.agent.filter(|_| matches!(fault.kind, FaultKind::Failed | FaultKind::NoAnswer))?;
-            self.faults.get(&(uid, assignment.slot)).cloned().or_else(|| live(uid))
-        });
-        let rollout = self.running.get(&assignment.id).map(|(_, rollout)| rollout);
-        let mut text = reported_reason.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
-            FaultKind::HealthLost => "it was healthy and became unhealthy".to_owned(),
-            FaultKind::Failed => "it failed to apply the configuration and reported no reason".to_owned(),
-            FaultKind::RestartLoop => format!("it restarted {RESTART_LOOP} times after the update"),
-            FaultKind::Disconnected => "it disconnected after the update and has not come back".to_owned(),
-            FaultKind::Telemetry => {
-                let reason = rollout.zip(fault.agent).and_then(|(rollout, uid)| rollout.delivery_fault(uid));
-                sanitize_text(reason.as_deref().unwrap_or("it stopped delivering"))
-            }
-            _ => self.describe_timeout(assignment.id, fault.agent),
-        });
-        if let Some(status) = rollout
-            .map(|rollout| rollout.status(now))
-            .filter(|status| status.allowed > 0 && status.failed > 0)
+        let rollout = self.rollout(assignment.id);
+        if let Some(Status { failed, released, allowed, .. }) = rollout.map(|rollout| rollout.status(now))
+            && allowed > 0
+            && failed > 0
         {
-            let (failed, released, allowed) = (status.failed, status.released, status.allowed);
             text += &format!(
                 "; {failed} of {released} released agents failed, with a failure budget of {allowed}"
             );
@@ -72,12 +50,59 @@ impl Rollouts {
         let revert = assignment.rollout_strategy.on_failure == Some(OnFailure::Rollback)
             && assignment.settled != assignment.target;
         let state = if revert { AssignmentState::RollingBack } else { AssignmentState::Paused };
-        let measured = rollout.filter(|_| fault.kind == FaultKind::Telemetry);
+        let observed_drop = match rollout {
+            Some(rollout) if fault.kind == FaultKind::Telemetry => {
+                rollout.observed_drop().max(rollout.review().volume_drop())
+            }
+            _ => VolumeDrop::default(),
+        };
         let mut updated =
             Assignment { state, pause: Some(Fault { text, ..fault }), updated_at: now, ..assignment.clone() };
-        updated.record_mut().observed_drop =
-            measured.map(|it| it.observed_drop().max(it.review().volume_drop())).unwrap_or_default();
+        updated.record_mut().observed_drop = observed_drop;
         Ok(AssignmentChange { revert, event: event(plan, &updated), ..AssignmentChange::of(updated) })
+    }
+
+    /// What the gate or the agent has said about a fault.
+    async fn fault_detail(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        fault: &Fault,
+        now: RunningTime,
+    ) -> Result<Option<String>, StoreError> {
+        if !fault.text.is_empty() {
+            return Ok(Some(fault.text.replace(char::is_control, " ")));
+        }
+        Ok(match fault.kind {
+            FaultKind::HealthLost => self.unhealthy_component(plan, assignment, fault.agent).await?,
+            FaultKind::Left => Some(self.describe_departures(assignment, now).await?),
+            FaultKind::Failed | FaultKind::NoAnswer => {
+                fault.agent.and_then(|uid| self.reported_error(assignment, uid))
+            }
+            _ => None,
+        })
+    }
+
+    fn reported_error(&self, assignment: &Assignment, uid: InstanceUid) -> Option<String> {
+        if let Some(error) = self.faults.get(&(uid, assignment.slot)) {
+            return Some(error.clone());
+        }
+        let agent = self.configs.observe(&self.server, assignment, uid, false)?;
+        Some(agent.slot_status?.placement.reason)
+    }
+
+    fn describe_fault(&self, id: AssignmentId, fault: &Fault) -> String {
+        match fault.kind {
+            FaultKind::HealthLost => "it was healthy and became unhealthy".to_owned(),
+            FaultKind::Failed => "it failed to apply the configuration and reported no reason".to_owned(),
+            FaultKind::RestartLoop => format!("it restarted {RESTART_LOOP} times after the update"),
+            FaultKind::Disconnected => "it disconnected after the update and has not come back".to_owned(),
+            FaultKind::Telemetry => {
+                let reason = fault.agent.and_then(|uid| self.rollout(id)?.delivery_fault(uid));
+                sanitize_text(reason.as_deref().unwrap_or("it stopped delivering"))
+            }
+            _ => self.describe_timeout(id, fault.agent),
+        }
     }
 
     /// Names the component that became unhealthy, if the agent as a whole has not.
@@ -88,8 +113,10 @@ impl Rollouts {
         agent: Option<InstanceUid>,
     ) -> Result<Option<String>, StoreError> {
         let Some(uid) = agent else { return Ok(None) };
-        let before =
-            plan.grant(assignment.id, uid).and_then(|grant| grant.baseline).map_or(0, |it| it.unhealthy);
+        let before = plan
+            .grant(assignment.id, uid)
+            .and_then(|grant| grant.baseline)
+            .map_or(0, |baseline| baseline.unhealthy);
         let stored = self.store.get_agent(uid).await?;
         let health =
             stored.and_then(|agent| ComponentHealth::decode(agent.parts.get(Part::Health)?.clone()).ok());
@@ -104,37 +131,39 @@ impl Rollouts {
         assignment: &Assignment,
         now: RunningTime,
     ) -> Result<String, StoreError> {
-        let rollout = self.running.get(&assignment.id);
-        let (unanswered, early) = rollout
-            .map(|(_, it)| (it.timed_out_disconnects(now), it.departed_untested(now)))
-            .unwrap_or_default();
-        let (departed, summary) = match early.len() > unanswered.len() {
-            true => (early, "the revision may shut agents down; these left soon after the update".to_owned()),
-            false => {
-                let batch = assignment.batches;
-                (
-                    unanswered,
-                    format!(
-                        "no agent in batch {batch} applied the configuration; they disconnected before responding"
-                    ),
-                )
-            }
-        };
+        let rollout = self.rollout(assignment.id);
+        let unanswered = rollout.map(|rollout| rollout.timed_out_disconnects(now)).unwrap_or_default();
+        let early = rollout.map(|rollout| rollout.departed_untested(now)).unwrap_or_default();
+        if early.len() > unanswered.len() {
+            let names = self.name_agents(&early).await?;
+            return Ok(format!(
+                "the revision may shut agents down; these left soon after the update: {names}"
+            ));
+        }
+        let batch = assignment.batches;
+        let names = self.name_agents(&unanswered).await?;
+        Ok(format!(
+            "no agent in batch {batch} applied the configuration; they disconnected before responding: {names}"
+        ))
+    }
+
+    async fn name_agents(&self, agents: &[InstanceUid]) -> Result<String, StoreError> {
         let mut names = Vec::new();
-        for uid in departed.iter().take(MAX_NAMED_AGENTS) {
+        for uid in agents.iter().take(MAX_NAMED_AGENTS) {
             let facts = self.store.get_agent(*uid).await?.map(|agent| agent.summary.facts);
-            let name = facts.and_then(|facts| [facts.host, facts.name].into_iter().find(|it| !it.is_empty()));
+            let name =
+                facts.and_then(|facts| [facts.host, facts.name].into_iter().find(|name| !name.is_empty()));
             names.push(name.unwrap_or_else(|| uid.to_string()));
         }
-        let more = match departed.len().saturating_sub(names.len()) {
+        let more = match agents.len().saturating_sub(names.len()) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        Ok(format!("{summary}: {}{more}", names.join(", ")))
+        Ok(format!("{}{more}", names.join(", ")))
     }
 
     fn describe_timeout(&self, id: AssignmentId, agent: Option<InstanceUid>) -> String {
-        let rollout = self.running.get(&id).map(|(_, rollout)| rollout).zip(agent);
+        let rollout = self.rollout(id).zip(agent);
         let timeout = rollout.map_or(APPLY_TIMEOUT, |(rollout, agent)| rollout.response_timeout(agent));
         format!("it did not respond within {} minutes", timeout.as_secs() / 60)
     }
@@ -203,9 +232,12 @@ pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry 
 }
 
 pub(super) fn describe(plan: &Plan, change: &AssignmentChange) -> String {
-    let (assignment, released) = (&change.assignment, change.grant.len());
+    let assignment = &change.assignment;
+    let released = change.grant.len();
+    if is_reopened(plan, assignment) {
+        return "reopened for agents that have arrived".to_owned();
+    }
     match (assignment.state, &assignment.pause) {
-        _ if is_reopened(plan, assignment) => "reopened for agents that have arrived".to_owned(),
         (AssignmentState::Done, _) if !change.settle => {
             "done for the connected agents, but not proven".to_owned()
         }

@@ -18,9 +18,10 @@ const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Rollouts {
     pub(super) async fn publish(&mut self) {
-        let (plan, now) = (self.configs.plan(), clock::now());
+        let plan = self.configs.plan();
+        let now = clock::now();
         let statuses: HashMap<_, _> =
-            self.running.iter().map(|(id, (_, rollout))| (*id, rollout.status(now))).collect();
+            self.running.iter().map(|(id, machine)| (*id, machine.rollout.status(now))).collect();
         let before = std::mem::replace(&mut *lock(&self.configs.statuses), statuses.clone());
         let phase = |status: &Status| (status.phase.map(Phase::as_str), status.doubt);
         let changed = statuses.iter().filter(|(id, status)| before.get(id).map(phase) != Some(phase(status)));
@@ -28,8 +29,9 @@ impl Rollouts {
         if !changed.is_empty() {
             self.hub.assignments_changed(changed);
         }
-        self.sampled
-            .retain(|id, last| plan.assignment(*id).is_some_and(|one| one.rollout_started <= last.at));
+        self.sampled.retain(|id, last| {
+            plan.assignment(*id).is_some_and(|assignment| assignment.rollout_started <= last.at)
+        });
         for assignment in plan.assignments() {
             let Some(sample) = self.sample(&plan, assignment, statuses.get(&assignment.id), now) else {
                 continue;
@@ -49,12 +51,16 @@ impl Rollouts {
         status: Option<&Status>,
         now: RunningTime,
     ) -> Option<RolloutSample> {
-        let (state, stage, last) = (assignment.state, assignment.batches, self.sampled.get(&assignment.id));
+        let state = assignment.state;
+        let stage = assignment.batches;
+        let last = self.sampled.get(&assignment.id);
         let is_active = status.is_some() || state == AssignmentState::RollingBack;
         let period = MIN_SAMPLE_INTERVAL.max(now.since(assignment.rollout_started) / 100);
-        let is_due = last.map_or(is_active, |last| {
-            (last.state, last.stage) != (state, stage) || (is_active && now.since(last.at) >= period)
-        });
+        let is_due = match last {
+            None => is_active,
+            Some(last) if last.state != state || last.stage != stage => true,
+            Some(last) => is_active && now.since(last.at) >= period,
+        };
         if !is_due {
             return None;
         }
@@ -62,7 +68,12 @@ impl Rollouts {
             (AssignmentState::RollingBack | AssignmentState::RolledBack, ..) => {
                 let grants = || plan.reverted(assignment);
                 let failed = grants().filter(|(_, grant)| grant.failure.is_some()).count();
-                [grants().count() as u64, 0, failed as u64, self.rollback_progress(plan, assignment, now).0]
+                [
+                    grants().count() as u64,
+                    0,
+                    failed as u64,
+                    self.rollback_progress(plan, assignment, now).reverted,
+                ]
             }
             (_, Some(status), _) => [status.released, status.healthy, status.failed, 0],
             (_, None, last) => [last?.released, last?.healthy, last?.failed, 0],

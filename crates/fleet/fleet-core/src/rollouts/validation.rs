@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use server_base::http::problem::ApiError;
 use tokio::sync::oneshot;
 
-use super::{Rollouts, candidate};
+use super::{Candidate, Rollouts, render};
 use crate::configs::Configs;
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::{Endpoint, LiveAgent};
@@ -33,11 +33,11 @@ const REJECTION_QUORUM: usize = 3;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Validate {
     agents: Vec<Uid>,
-    candidate: Candidate,
+    candidate: Subject,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Candidate {
+enum Subject {
     Target(AssignmentId),
     /// A draft, and the name of its configuration.
     Files(Vec<NewFile>, Option<String>),
@@ -46,10 +46,27 @@ enum Candidate {
 /// The agent that was asked, and its verdict if it responded.
 pub(crate) type Validated = (Uid, Option<Result<(), String>>);
 
-/// Each rollout's validation, with the rollout's start time. Once it has ended, resuming the rollout overrides its
-/// result.
-pub(super) type Validations =
-    std::collections::HashMap<AssignmentId, (RunningTime, Option<oneshot::Receiver<Outcome>>)>;
+pub(super) type Validations = std::collections::HashMap<AssignmentId, ValidationRun>;
+
+#[derive(Debug)]
+pub(super) struct ValidationRun {
+    rollout_started: RunningTime,
+    receiver: Option<oneshot::Receiver<Outcome>>,
+}
+
+impl ValidationRun {
+    /// Returns the result only once, so that resuming the rollout overrides a rejection.
+    fn poll(&mut self) -> Outcome {
+        let Some(receiver) = &mut self.receiver else { return Outcome::Passed(0) };
+        let outcome = match receiver.try_recv() {
+            Ok(outcome) => outcome,
+            Err(oneshot::error::TryRecvError::Empty) => return Outcome::Pending,
+            Err(oneshot::error::TryRecvError::Closed) => Outcome::Passed(0),
+        };
+        self.receiver = None;
+        outcome
+    }
+}
 
 /// Status of a rollout's validation.
 #[derive(Debug)]
@@ -61,20 +78,21 @@ pub(super) enum Outcome {
 }
 
 fn check_files(plan: &Plan, files: &[NewFile]) -> Result<ConfigFiles, String> {
-    let files =
-        files.iter().map(|it| ConfigFile::new(it.name.as_str(), it.content_type.clone(), it.body.as_str()));
+    let files = files
+        .iter()
+        .map(|file| ConfigFile::new(file.name.as_str(), file.content_type.clone(), file.body.as_str()));
     let files = ConfigFiles::try_new(files).map_err(|error| error.to_string())?;
     plan.secrets.check(&files).map(|()| files).map_err(|problem| problem.message)
 }
 
-impl Candidate {
+impl Subject {
     /// What an agent would be offered.
     fn config(&self, plan: &Plan, agent: &LiveAgent) -> Result<wire::AgentConfigMap, String> {
         match self {
             Self::Files(files, name) => {
-                candidate::render_files(plan, agent, &check_files(plan, files)?, name.as_deref())
+                render::render_files(plan, agent, &check_files(plan, files)?, name.as_deref())
             }
-            Self::Target(id) => candidate::render_target(plan, agent, *id),
+            Self::Target(id) => render::render_target(plan, agent, *id),
         }
     }
 }
@@ -89,7 +107,8 @@ fn capable(server: &Server<Endpoint>, uid: Uid) -> Option<Arc<LiveAgent>> {
 impl Configs {
     /// Validates on a local agent. Returns `None` if no agent on this server can validate.
     pub(crate) async fn validate_locally(server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
-        let (endpoint, plan) = (server.handler(), server.handler().configs.plan());
+        let endpoint = server.handler();
+        let plan = server.handler().configs.plan();
         let agent = request.agents.iter().find_map(|uid| capable(server, *uid))?;
         let config = match request.candidate.config(&plan, &agent) {
             Ok(config) => config,
@@ -122,7 +141,7 @@ impl Configs {
     ) -> Result<Validation, ApiError> {
         check_files(&self.plan(), &files)
             .map_err(|reason| ApiError::unprocessable(Some("files".to_owned()), reason))?;
-        let request = Validate { agents: wrap(agents), candidate: Candidate::Files(files, name) };
+        let request = Validate { agents: wrap(agents), candidate: Subject::Files(files, name) };
         let no_validator = "no connected agent that matches the selector can validate; that takes `muster supervisor` with \
                       accepts_remote_config and a validation command";
         let (Uid(uid), verdict) =
@@ -155,39 +174,33 @@ impl Configs {
 
 impl Rollouts {
     /// Starts or polls the validation that precedes the first stage. It runs in a separate task.
-    pub(super) fn validation(
-        &mut self,
-        assignment: &Assignment,
-        candidates: &[(InstanceUid, bool)],
-    ) -> Outcome {
+    pub(super) fn validation(&mut self, assignment: &Assignment, candidates: &[Candidate]) -> Outcome {
         if assignment.batches > 0 || !assignment.slot.is_config() {
             return Outcome::Passed(0);
         }
-        let known =
-            self.validations.get_mut(&assignment.id).filter(|(at, _)| *at == assignment.rollout_started);
-        if let Some((_, running)) = known {
-            let outcome = match running.as_mut().map(oneshot::Receiver::try_recv) {
-                Some(Err(oneshot::error::TryRecvError::Empty)) => return Outcome::Pending,
-                Some(Ok(outcome)) => outcome,
-                _ => Outcome::Passed(0),
-            };
-            *running = None;
-            return outcome;
+        if let Some(run) = self.validations.get_mut(&assignment.id)
+            && run.rollout_started == assignment.rollout_started
+        {
+            return run.poll();
         }
-        let agents = wrap(candidates.iter().map(|(uid, _)| *uid));
-        let (server, configs) = (self.server.clone(), self.configs.clone());
+        let agents = wrap(candidates.iter().map(|candidate| candidate.uid));
+        let server = self.server.clone();
+        let configs = self.configs.clone();
         if configs.peers.cluster.peers().is_empty()
             && agents.iter().all(|uid| capable(&server, *uid).is_none())
         {
             return Outcome::Passed(0);
         }
-        let (request, (sender, outcome)) =
-            (Validate { agents, candidate: Candidate::Target(assignment.id) }, oneshot::channel());
+        let request = Validate { agents, candidate: Subject::Target(assignment.id) };
+        let (sender, receiver) = oneshot::channel();
         tokio::spawn(async move {
             let _ = sender.send(configs.validate_target(&server, request).await);
             configs.wake.notify_one();
         });
-        self.validations.insert(assignment.id, (assignment.rollout_started, Some(outcome)));
+        self.validations.insert(
+            assignment.id,
+            ValidationRun { rollout_started: assignment.rollout_started, receiver: Some(receiver) },
+        );
         Outcome::Pending
     }
 }

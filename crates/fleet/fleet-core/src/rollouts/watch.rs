@@ -13,8 +13,8 @@ use server_base::clock;
 use store::StoreError;
 use tokio::time::Instant;
 
-use super::Rollouts;
 use super::departures::Departures;
+use super::{Machine, Rollouts};
 use crate::configs::Configs;
 use crate::configs::observed::Observed;
 use crate::opamp::Endpoint;
@@ -23,11 +23,13 @@ impl Rollouts {
     /// Updates each state machine with its agents' connection state, poll intervals and own metrics.
     pub(super) fn poll_agents(&mut self) {
         self.last_presence_check = Instant::now();
-        let (now, configs, server) = (clock::now(), &self.configs, &self.server);
+        let now = clock::now();
+        let configs = &self.configs;
+        let server = &self.server;
         configs.telemetry.prune().into_iter().for_each(|uid| configs.changes.mark(uid));
         let Some(changed) = configs.take_changes(true) else { return };
         let plan = configs.plan();
-        for (id, (_, rollout)) in &mut self.running {
+        for (id, Machine { rollout, .. }) in &mut self.running {
             // It is dropped in the next iteration.
             let Some(assignment) = plan.assignment(*id) else { continue };
             let departures = self.departures.entry(*id).or_default();
@@ -46,15 +48,12 @@ impl Rollouts {
             if !rollout.is_resting(now) {
                 let uids = rollout.watched();
                 check(rollout, uids);
-                let unchanged = || {
-                    let [_, unchanged] = readings(configs, server, assignment);
-                    unchanged
-                };
-                rollout.judge_delivery(unchanged, now);
+                rollout.judge_delivery(|| readings(configs, server, assignment).unreleased, now);
                 rollout.mark_scanned();
             } else if cfg!(debug_assertions) {
                 // The full scan is the oracle: it must find nothing.
-                let (mut copy, mut departures) = (rollout.clone(), departures.clone());
+                let mut copy = rollout.clone();
+                let mut departures = departures.clone();
                 let missed = rollout.watched().into_iter().find(|uid| {
                     let agent = configs.observe(server, assignment, *uid, copy.is_measured(*uid));
                     feed(&mut copy, &mut departures, *uid, agent, now);
@@ -67,8 +66,9 @@ impl Rollouts {
 
     /// Stores the baselines that the telemetry gate has revised.
     pub(super) async fn store_baselines(&mut self) -> Result<(), StoreError> {
-        let revised = self.running.iter_mut().filter(|(_, (_, it))| !it.revised_baselines.is_empty());
-        for (id, (_, rollout)) in revised {
+        let revised =
+            self.running.iter_mut().filter(|(_, machine)| !machine.rollout.revised_baselines.is_empty());
+        for (id, Machine { rollout, .. }) in revised {
             let _changing = self.configs.change_lock.lock().await;
             let mut plan = super::Plan::clone(&self.configs.plan());
             let Some(mut change) = plan.assignment(*id).cloned().map(AssignmentChange::of) else { continue };
@@ -85,7 +85,8 @@ impl Rollouts {
 
     /// Returns the mean items sent per second per agent, for released and for unreleased agents.
     pub(super) fn rates(&self, assignment: &Assignment, now: RunningTime) -> [Option<f64>; 2] {
-        readings(&self.configs, &self.server, assignment).map(|mut readings| {
+        let Readings { released, unreleased } = readings(&self.configs, &self.server, assignment);
+        [released, unreleased].map(|mut readings| {
             readings.retain(|reading| now.since(reading.at()).as_secs() <= 180);
             let sum: f64 = readings.iter().map(Reading::sent_per_second).sum();
             (!readings.is_empty()).then(|| sum / readings.len() as f64)
@@ -110,21 +111,33 @@ fn feed(
     }
     rollout.check_components(uid, agent.components, now);
     rollout.observe(uid, agent.incarnation(), now);
-    if let Some(is_collected) = agent.is_collected.filter(|_| rollout.is_measured(uid)) {
+    if let Some(is_collected) = agent.is_collected
+        && rollout.is_measured(uid)
+    {
         rollout.measure(uid, is_collected, agent.reading.as_ref(), now);
     }
 }
 
-/// The latest own metrics of an assignment's released agents, and of its other connected agents.
-fn readings(configs: &Configs, server: &Server<Endpoint>, assignment: &Assignment) -> [Vec<Reading>; 2] {
-    let (plan, mut groups) = (configs.plan(), [Vec::new(), Vec::new()]);
+/// The latest own metrics of an assignment's connected agents.
+#[derive(Default)]
+struct Readings {
+    released: Vec<Reading>,
+    unreleased: Vec<Reading>,
+}
+
+fn readings(configs: &Configs, server: &Server<Endpoint>, assignment: &Assignment) -> Readings {
+    let plan = configs.plan();
+    let mut groups = Readings::default();
     let mut add = |uid, slot_status: Option<&SlotStatus>, reading| {
-        if let Some(desired) =
-            slot_status.map(|it| it.desired).filter(|it| it.assignment() == Some(assignment.id))
-        {
-            let granted = plan.grant(assignment.id, uid).map(|grant| grant.revision);
-            let is_released = [granted, desired.revision()].contains(&assignment.goal());
-            groups[usize::from(!is_released)].push(reading);
+        let Some(SlotStatus { desired, .. }) = slot_status else { return };
+        if desired.assignment() != Some(assignment.id) {
+            return;
+        }
+        let granted = plan.grant(assignment.id, uid).map(|grant| grant.revision);
+        if granted == assignment.goal() || desired.revision() == assignment.goal() {
+            groups.released.push(reading);
+        } else {
+            groups.unreleased.push(reading);
         }
     };
     for (uid, reading) in configs.telemetry.readings() {

@@ -8,7 +8,7 @@ use model::alert::Rule;
 use model::condition::Condition;
 
 use super::rollout::{Coverage, Doubt, Phase, Status};
-use super::strategy::RolloutRecord;
+use super::strategy::{RolloutRecord, VolumeDrop};
 use super::{ApprovalState, Assignment, AssignmentState, FaultKind};
 
 const SUCCEEDED: Rule = Rule::RolloutFailed;
@@ -82,10 +82,15 @@ pub struct Facts<'a> {
 
 /// Whether an assignment's conditions may depend on its [`Reach`], which takes a pass over all agents.
 pub fn needs_reach(assignment: &Assignment, status: Option<&Status>) -> bool {
-    let has_deadline =
-        matches!(status.and_then(|status| status.phase), Some(Phase::Applying(_) | Phase::Soaking(_)));
-    matches!(assignment.state, AssignmentState::Done | AssignmentState::RolledBack)
-        || (assignment.state == AssignmentState::Rolling && !has_deadline)
+    match assignment.state {
+        AssignmentState::Done | AssignmentState::RolledBack => true,
+        AssignmentState::Rolling => !has_deadline(status),
+        _ => false,
+    }
+}
+
+fn has_deadline(status: Option<&Status>) -> bool {
+    matches!(status.and_then(|status| status.phase), Some(Phase::Applying(_) | Phase::Soaking(_)))
 }
 
 /// Computes an assignment's conditions.
@@ -122,7 +127,36 @@ fn explained_by(condition: Condition, rule: Rule, subject: Option<&str>) -> Cond
     }
 }
 
-const fn cause(kind: FaultKind) -> &'static str {
+/// Why a rollout has stopped.
+#[derive(Clone, Copy)]
+enum StopCause {
+    Findings,
+    VolumeDrop(VolumeDrop),
+    Fault(FaultKind),
+}
+
+impl StopCause {
+    fn of(assignment: &Assignment) -> Self {
+        let kind = assignment.pause.as_ref().map_or(FaultKind::Operator, |fault| fault.kind);
+        if kind == FaultKind::Telemetry && assignment.rollout_strategy.stopping_review().is_some() {
+            return Self::Findings;
+        }
+        let drop = assignment.observed_drop();
+        if drop.is_none() { Self::Fault(kind) } else { Self::VolumeDrop(drop) }
+    }
+
+    fn describe(self) -> String {
+        match self {
+            Self::Findings => "it changes the data; accept that or roll back".to_owned(),
+            Self::VolumeDrop(drop) => {
+                format!("an agent's volume dropped ({drop}), which a retry can accept if it is intended")
+            }
+            Self::Fault(kind) => describe_fault(kind).to_owned(),
+        }
+    }
+}
+
+const fn describe_fault(kind: FaultKind) -> &'static str {
     match kind {
         FaultKind::Failed => "an agent could not apply it",
         FaultKind::HealthLost => "an agent became unhealthy",
@@ -161,85 +195,91 @@ impl Facts<'_> {
     }
 
     fn progressing(&self) -> Condition {
-        let Self { assignment, title, status, .. } = *self;
-        let (stage, strategy) = (assignment.batches, &assignment.rollout_strategy);
-        let (first, later) = strategy.soaks(assignment.rollout_percent);
-        let soak = if stage == 0 { Duration::ZERO } else { first.max(later) };
-        let stalls_at = assignment.updated_at.after(soak + STALL_TIMEOUT);
-        let waits = |what: &str| format!("The rollout of {title} waits for {what}.");
-        match (status.and_then(|status| status.phase), status.and_then(|status| status.doubt)) {
-            _ if self.is_frozen => self.held(PROGRESSING),
-            _ if assignment.approval == ApprovalState::Pending && strategy.needs_approval(stage) => {
-                let message = waits(&format!("approval of stage {}", stage + 1));
-                let condition = Condition::unmet(PROGRESSING, "awaiting_approval", message);
-                condition.since(assignment.updated_at).next_step(self.command("approve"))
-            }
-            (_, Some(Doubt::Outage)) => {
-                let message = waits("the end of a backend outage, which could hide a fault of the revision");
-                let way_out =
-                    format!("To go on without the gate: {} --telemetry-gate off", self.command("set"));
-                let condition = Condition::unmet(PROGRESSING, "backend_outage", message).detail(way_out);
-                explained_by(condition, Rule::AgentsNotDelivering, self.released_subject)
-                    .next_step("muster status")
-            }
-            (Some(Phase::Applying(_) | Phase::Soaking(_)), _) => Condition::met(PROGRESSING),
-            (_, Some(Doubt::Traffic)) => {
-                let message = waits("a scrape or batch of each pipeline");
-                let condition = Condition::unknown(PROGRESSING, "awaiting_traffic", message);
-                condition.expected().next_step(self.command("show"))
-            }
-            _ if self.reach.held > 0 => self.held(PROGRESSING),
-            _ if self.now < stalls_at => Condition::met(PROGRESSING),
-            _ => {
-                let message = waits(
-                    "agents that are disconnected, in doubt, draining a queue or busy with another rollout",
-                );
-                Condition::unmet(PROGRESSING, "no_progress", message)
-                    .since(stalls_at)
-                    .next_step(self.command("agents"))
-            }
+        if self.is_frozen {
+            return self.held(PROGRESSING);
         }
+        let Self { assignment, title, .. } = *self;
+        let stage = assignment.batches;
+        let waits = |what: &str| format!("The rollout of {title} waits for {what}.");
+        if assignment.approval == ApprovalState::Pending && assignment.rollout_strategy.needs_approval(stage)
+        {
+            let message = waits(&format!("approval of stage {}", stage + 1));
+            let condition = Condition::unmet(PROGRESSING, "awaiting_approval", message);
+            return condition.since(assignment.updated_at).next_step(self.command("approve"));
+        }
+        let doubt = self.status.and_then(|status| status.doubt);
+        if doubt == Some(Doubt::Outage) {
+            let message = waits("the end of a backend outage, which could hide a fault of the revision");
+            let way_out = format!("To go on without the gate: {} --telemetry-gate off", self.command("set"));
+            let condition = Condition::unmet(PROGRESSING, "backend_outage", message).detail(way_out);
+            return explained_by(condition, Rule::AgentsNotDelivering, self.released_subject)
+                .next_step("muster status");
+        }
+        if has_deadline(self.status) {
+            return Condition::met(PROGRESSING);
+        }
+        if doubt == Some(Doubt::Traffic) {
+            let message = waits("a scrape or batch of each pipeline");
+            let condition = Condition::unknown(PROGRESSING, "awaiting_traffic", message);
+            return condition.expected().next_step(self.command("show"));
+        }
+        if self.reach.held > 0 {
+            return self.held(PROGRESSING);
+        }
+        let soak = if stage == 0 { Duration::ZERO } else { assignment.soaks().longest() };
+        let stalls_at = assignment.updated_at.after(soak + STALL_TIMEOUT);
+        if self.now < stalls_at {
+            return Condition::met(PROGRESSING);
+        }
+        let message =
+            waits("agents that are disconnected, in doubt, draining a queue or busy with another rollout");
+        Condition::unmet(PROGRESSING, "no_progress", message)
+            .since(stalls_at)
+            .next_step(self.command("agents"))
     }
 
     /// `Succeeded` of a rollout that was paused, aborted or rolled back.
     fn stopped(&self) -> Condition {
-        let Self { assignment, title, .. } = *self;
-        let kind = assignment.pause.as_ref().map_or(FaultKind::Operator, |fault| fault.kind);
-        let is_held = assignment.state == AssignmentState::RolledBack && self.reach.held > 0;
-        let (reason, verb, is_expected) = match assignment.state {
-            AssignmentState::Paused => ("paused", "is paused", kind == FaultKind::Operator),
-            AssignmentState::Aborted => ("aborted", "was aborted", true),
-            AssignmentState::RollingBack => ("rolling_back", "is being rolled back", false),
-            _ if is_held => ("rollback_held", "was rolled back except on held agents", false),
-            _ => ("rolled_back", "was rolled back", !self.is_recent()),
+        let cause = StopCause::of(self.assignment);
+        let unmet = |reason, verb: &str| {
+            let message = format!("The rollout of {} {verb}, because {}.", self.title, cause.describe());
+            Condition::unmet(SUCCEEDED, reason, message).next_step(self.step_after_stop(cause))
         };
-        let drop = Some(assignment.observed_drop()).filter(|drop| !drop.is_none());
-        let has_findings =
-            kind == FaultKind::Telemetry && assignment.rollout_strategy.stopping_review().is_some();
-        let cause = match drop {
-            _ if has_findings => "it changes the data; accept that or roll back".to_owned(),
-            Some(drop) => {
-                format!("an agent's volume dropped ({drop}), which a retry can accept if it is intended")
+        match self.assignment.state {
+            AssignmentState::Paused => {
+                let is_expected = matches!(cause, StopCause::Fault(FaultKind::Operator));
+                Condition { is_expected, ..unmet("paused", "is paused") }
             }
-            None => cause(kind).to_owned(),
-        };
-        let next_step = match (assignment.state, kind, drop) {
-            _ if is_held => "muster holds".to_owned(),
-            _ if has_findings => self.command("show"),
-            (.., Some(drop)) => format!("{} --accept-drop {drop}", self.command("retry")),
-            (AssignmentState::Paused, FaultKind::Operator | FaultKind::NoCanary, _) => self.command("resume"),
-            (AssignmentState::Paused, ..) => self.command("agents"),
-            (AssignmentState::Aborted, FaultKind::Operator, _) => self.command("retry"),
-            // A retry would send the revision that has just failed.
-            _ if assignment.settled.is_some() => self.command("rollback"),
-            _ if assignment.state == AssignmentState::RolledBack => self.command("rm"),
-            _ => self.command("show"),
-        };
-        let mut message = format!("The rollout of {title} {verb}, because {cause}.");
-        if assignment.state == AssignmentState::RolledBack && !is_held && !has_findings && drop.is_none() {
-            message += " Roll out an edited revision, or dismiss this one.";
+            AssignmentState::Aborted => unmet("aborted", "was aborted").expected(),
+            AssignmentState::RollingBack => unmet("rolling_back", "is being rolled back"),
+            AssignmentState::RolledBack if self.reach.held > 0 => {
+                unmet("rollback_held", "was rolled back except on held agents").next_step("muster holds")
+            }
+            _ => {
+                let mut condition = unmet("rolled_back", "was rolled back");
+                if matches!(cause, StopCause::Fault(_)) {
+                    condition.message += " Roll out an edited revision, or dismiss this one.";
+                }
+                Condition { is_expected: !self.is_recent(), ..condition }
+            }
         }
-        Condition { is_expected, ..Condition::unmet(SUCCEEDED, reason, message).next_step(next_step) }
+    }
+
+    fn step_after_stop(&self, cause: StopCause) -> String {
+        let kind = match cause {
+            StopCause::Findings => return self.command("show"),
+            StopCause::VolumeDrop(drop) => return format!("{} --accept-drop {drop}", self.command("retry")),
+            StopCause::Fault(kind) => kind,
+        };
+        self.command(match (self.assignment.state, kind) {
+            (AssignmentState::Paused, FaultKind::Operator | FaultKind::NoCanary) => "resume",
+            (AssignmentState::Paused, _) => "agents",
+            (AssignmentState::Aborted, FaultKind::Operator) => "retry",
+            // A retry would send the revision that has just failed.
+            _ if self.assignment.settled.is_some() => "rollback",
+            (AssignmentState::RolledBack, _) => "rm",
+            _ => "show",
+        })
     }
 
     /// The worst problem of the connected agents of an assignment that is done.
@@ -247,33 +287,38 @@ impl Facts<'_> {
         let Reach { applied, applying, unreported, held, incapable, unsuitable, failed, unhealthy, .. } =
             self.reach;
         let is_reached = applied + applying + unreported + held > 0;
+        let not_configured = |affected: &Affected, reason, problem: &str, state: &str| {
+            let condition = self.unmet_on(affected, Rule::AgentsNotConfigured, reason, problem);
+            Some(condition.next_step(format!("{} --state {state}", self.command("agents"))))
+        };
+        if failed.agents > 0 && !is_reached {
+            return not_configured(failed, "failed", "failed on", "failed");
+        }
+        if unsuitable.agents > 0 {
+            return not_configured(unsuitable, "not_offered", "cannot be offered to", "not-configurable");
+        }
+        if failed.agents > 0 {
+            return not_configured(failed, PARTLY_FAILED, "failed on", "failed");
+        }
+        if incapable.agents > 0 {
+            let reason = if is_reached { PARTLY_SUPPORTED } else { "not_supported" };
+            return not_configured(incapable, reason, "is not accepted by", "not-configurable");
+        }
         // A package or connection profile is not the likely cause of an unhealthy agent.
-        let judges_health = self.assignment.slot.is_config();
-        let (affected, reason, problem) = if failed.agents > 0 && !is_reached {
-            (failed, "failed", "failed on")
-        } else if unsuitable.agents > 0 {
-            (unsuitable, "not_offered", "cannot be offered to")
-        } else if failed.agents > 0 {
-            (failed, PARTLY_FAILED, "failed on")
-        } else if incapable.agents > 0 {
-            (incapable, if is_reached { PARTLY_SUPPORTED } else { "not_supported" }, "is not accepted by")
-        } else if unhealthy.agents > 0 && judges_health {
-            (unhealthy, AGENTS_UNHEALTHY, "is unhealthy on")
-        } else {
-            return None;
-        };
-        let (title, matched) = (self.title, self.reach.matched.max(affected.agents));
-        let message = format!("{title} {problem} {} of {}.", affected.agents, agents(matched));
-        let (rule, next_step) = match reason {
-            AGENTS_UNHEALTHY => (Rule::AgentsUnhealthy, "muster status".to_owned()),
-            "failed" | PARTLY_FAILED => {
-                (Rule::AgentsNotConfigured, self.command("agents") + " --state failed")
-            }
-            _ => (Rule::AgentsNotConfigured, self.command("agents") + " --state not-configurable"),
-        };
-        let condition =
-            Condition::unmet(SUCCEEDED, reason, message).detail(&affected.reason).next_step(next_step);
-        Some(explained_by(condition, rule, affected.subject.as_deref()))
+        if unhealthy.agents > 0 && self.assignment.slot.is_config() {
+            let condition =
+                self.unmet_on(unhealthy, Rule::AgentsUnhealthy, AGENTS_UNHEALTHY, "is unhealthy on");
+            return Some(condition.next_step("muster status"));
+        }
+        None
+    }
+
+    /// A false `Succeeded`, for agents whose own alert has the rule `cause`.
+    fn unmet_on(&self, affected: &Affected, cause: Rule, reason: &'static str, problem: &str) -> Condition {
+        let matched = self.reach.matched.max(affected.agents);
+        let message = format!("{} {problem} {} of {}.", self.title, affected.agents, agents(matched));
+        let condition = Condition::unmet(SUCCEEDED, reason, message).detail(&affected.reason);
+        explained_by(condition, cause, affected.subject.as_deref())
     }
 
     /// `Succeeded` of an assignment that is done, and none of whose connected agents has a problem.

@@ -65,8 +65,10 @@ pub fn desired<'a>(
             None => Desired::Unmanaged,
         };
     }
+    if granted == Some(SlotContent::Empty) {
+        return Desired::Clear(first.id);
+    }
     match granted.and_then(SlotContent::revision).or(first.settled) {
-        _ if granted == Some(SlotContent::Empty) => Desired::Clear(first.id),
         Some(revision) => Desired::Revision(DesiredSource::Assignment(first.id), revision),
         None => Desired::Waiting(first.id),
     }

@@ -142,7 +142,7 @@ impl Recovery {
     /// Whether an agent with this grant follows the assignment, whatever it runs.
     pub fn releases(self, assignment: &Assignment, grant: Option<&Grant>) -> bool {
         match self.answer(assignment) {
-            Some(Answer::Staged) => grant.is_some_and(|it| it.at >= assignment.rollout_started),
+            Some(Answer::Staged) => grant.is_some_and(|grant| grant.at >= assignment.rollout_started),
             Some(Answer::AtOnce) => true,
             Some(Answer::Keep) | None => false,
         }
@@ -165,12 +165,13 @@ impl Recovery {
 
     /// Whether a connected agent of an assignment that is done waits for a stage.
     pub fn awaits_stage(self, assignment: &Assignment, placement: &ConfigPlacement) -> bool {
-        self.may_reopen(assignment)
-            && placement.state != ConfigState::NotConfigurable
-            && match placement.is_kept() {
-                true => self.answer(assignment) == Some(Answer::Staged),
-                false => assignment.target.is_some_and(|target| placement.revision != Some(target)),
-            }
+        if !self.may_reopen(assignment) || placement.state == ConfigState::NotConfigurable {
+            return false;
+        }
+        if placement.is_kept() {
+            return self.answer(assignment) == Some(Answer::Staged);
+        }
+        assignment.target.is_some_and(|target| placement.revision != Some(target))
     }
 }
 

@@ -29,6 +29,11 @@ pub struct SlotStatus {
 }
 
 impl ConfigPlacement {
+    /// Whether this assignment gives the agent this revision.
+    pub fn is_for(&self, assignment: model::AssignmentId, revision: model::RevisionId) -> bool {
+        self.assignment == Some(assignment) && self.revision == Some(revision)
+    }
+
     /// Whether the agent counts as having applied its revision only because it reports no status.
     pub fn is_assumed(&self, apply_status: ApplyStatus) -> bool {
         apply_status == ApplyStatus::Applied && self.state == ConfigState::Offered

@@ -45,6 +45,19 @@ pub struct Strategy {
     pub record: Option<RolloutRecord>,
 }
 
+/// How long a stage's agents run the revision before the next stage begins.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Soaks {
+    pub first: Duration,
+    pub later: Duration,
+}
+
+impl Soaks {
+    pub fn longest(self) -> Duration {
+        self.first.max(self.later)
+    }
+}
+
 /// Persisted state of a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -187,17 +200,18 @@ impl Strategy {
     }
 
     /// The soak times of the first stage and of later ones, for a batch size of `percent`.
-    pub fn soaks(&self, percent: u8) -> (Duration, Duration) {
+    pub fn soaks(&self, percent: u8) -> Soaks {
         let default = if self.is_single_batch(percent) { Duration::ZERO } else { DEFAULT_SOAK };
         let first = self.soak_seconds.map_or(default, Duration::from_secs);
-        (first, Duration::from_secs(self.later_soak_seconds.unwrap_or(first.as_secs() / 4)))
+        let later = Duration::from_secs(self.later_soak_seconds.unwrap_or(first.as_secs() / 4));
+        Soaks { first, later }
     }
 
     /// Whether the target can be settled at the start: no agent is held back, soaked or rolled back, so no grants are
     /// needed.
     pub fn is_immediate(&self, percent: u8) -> bool {
         self.is_single_batch(percent)
-            && self.soaks(percent).0.is_zero()
+            && self.soaks(percent).first.is_zero()
             && self.on_failure != Some(OnFailure::Rollback)
     }
 
@@ -215,9 +229,11 @@ impl Strategy {
         if self.stages().is_empty() {
             return candidates.min(batch.max(1));
         }
-        let totals = self.stages().iter().map(|percent| batch_size(fleet, *percent));
-        let next = totals.into_iter().find(|total| *total > released).filter(|total| *total < fleet);
-        next.map_or(candidates, |total| candidates.min(total - released))
+        let mut totals = self.stages().iter().map(|percent| batch_size(fleet, *percent));
+        match totals.find(|total| *total > released) {
+            Some(total) if total < fleet => candidates.min(total - released),
+            _ => candidates,
+        }
     }
 
     /// The size of each stage for `agents`, of which `canaries` match the canary selector. Only a canary stage
@@ -255,7 +271,7 @@ mod tests {
     #[test]
     fn only_a_single_batch_has_no_soak_by_default() {
         let seconds = |strategy: &Strategy, percent| {
-            let (first, later) = strategy.soaks(percent);
+            let Soaks { first, later } = strategy.soaks(percent);
             (first.as_secs(), later.as_secs(), strategy.is_immediate(percent))
         };
         let default = Strategy::default();

@@ -103,7 +103,7 @@ pub(super) fn stage(plan: &Plan, assignment: &Assignment, status: Option<&Status
     {
         let is_stuck = grant.previous == SlotContent::Unknown && assignment.settled.is_none();
         released += 1;
-        stage.failures += u64::from(grant.failure.is_some() && !grant.forgiven);
+        stage.failures += u64::from(grant.has_open_failure());
         stage.reverted += u64::from(grant.reverted && !is_stuck);
         stage.not_reverted += u64::from(grant.reverted && is_stuck);
     }
@@ -131,8 +131,7 @@ pub(super) fn stage(plan: &Plan, assignment: &Assignment, status: Option<&Status
 
 /// Restricts the possible coverage to the gates that this strategy enables.
 pub(super) fn gates(possible: Coverage, slot: Slot, strategy: &Strategy, percent: u8) -> GateCoverage {
-    let (first, later) = strategy.soaks(percent);
-    let soaks = !first.max(later).is_zero();
+    let soaks = !strategy.soaks(percent).longest().is_zero();
     let measures = soaks && strategy.telemetry_gate != Some(false) && slot != Slot::Telemetry;
     let validates = slot.is_config() && !strategy.is_immediate(percent);
     GateCoverage {

@@ -10,6 +10,7 @@ use fleet_model::assignment::{Desired, FaultKind, SlotContent};
 use fleet_model::remote_config::{DRAIN_CAPABILITY, awaited_exporters};
 use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_store::outlines::Confirmed;
+use model::RevisionId;
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{
@@ -19,7 +20,8 @@ use opamp_server::Server;
 use store::StoreError;
 use tokio::time::Instant;
 
-use super::{Withheld, runs_nothing_remote};
+use super::withheld::Unconfirmed;
+use super::{Withheld, runs_nothing_remote, was_sent};
 use crate::configs::ledger::{State, fingerprint};
 use crate::configs::{ConfigTracker, Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
@@ -28,8 +30,6 @@ use crate::peers::Uid;
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a reconnected agent keeps waiting for its queue without metrics. Two samples take up to two minutes.
 const METRICS_GRACE: Duration = Duration::from_secs(150);
-/// Maximum number of effects in a reason. Its hold lists them all.
-const MAX_LISTED: usize = 20;
 /// Maximum number of effective configurations held in memory at once.
 const CHUNK_SIZE: usize = 500;
 
@@ -60,7 +60,8 @@ fn is_undone(plan: &Plan, uid: InstanceUid, effect: &Effect) -> bool {
 
 /// Whether the agent is being rolled back because it stopped delivering, so that the revision is what blocks its queue.
 fn is_reverted_for_delivery(plan: &Plan, uid: InstanceUid) -> bool {
-    let reverting = plan.assignments().iter().filter(|it| it.state == AssignmentState::RollingBack);
+    let reverting =
+        plan.assignments().iter().filter(|assignment| assignment.state == AssignmentState::RollingBack);
     reverting
         .filter_map(|assignment| plan.grant(assignment.id, uid))
         .any(|grant| grant.reverted && grant.failure == Some(FaultKind::Telemetry))
@@ -70,38 +71,40 @@ fn is_reverted_for_delivery(plan: &Plan, uid: InstanceUid) -> bool {
 fn is_confirmed(
     state: &State,
     plan: &Plan,
-    (uid, tracker): (InstanceUid, &ConfigTracker),
+    uid: InstanceUid,
+    tracker: &ConfigTracker,
     effect: &Effect,
 ) -> bool {
-    let covers = |assignment: &Assignment, revision: Option<_>| {
-        let Some(revision) = revision.or(assignment.goal()) else { return false };
-        let subject = Confirmed::Rollout(assignment.id, revision);
-        let is_changing =
-            assignment.target == Some(revision) || assignment.state == AssignmentState::Clearing;
-        match effect {
-            Effect::InvalidMerge(_) => false,
-            // A person has rolled out what it is to run instead.
-            Effect::UnknownConfig => is_changing,
-            // A later outage is another loss.
-            Effect::LostQueue(_) => is_changing && state.is_confirmed(subject, Some(effect)),
-            _ => {
-                state.is_confirmed(subject, Some(effect))
-                    || (is_changing && state.is_confirmed(subject, None))
-            }
-        }
+    if state.is_confirmed(Confirmed::Agent(uid), Some(effect)) {
+        return true;
+    }
+    let covers = |desired: Desired, revision| {
+        let assignment = desired.assignment().and_then(|id| plan.assignment(id));
+        assignment.is_some_and(|assignment| is_confirmed_by_rollout(state, assignment, revision, effect))
     };
-    let stacked =
-        tracker.stack.iter().flat_map(|stack| &stack.parts).map(|part| (part.desired, part.revision));
-    let plain = tracker.stack.is_none().then(|| (tracker.desired, tracker.desired.revision()));
-    state.is_confirmed(Confirmed::Agent(uid), Some(effect))
-        || stacked.chain(plain).any(|(desired, revision)| {
-            desired.assignment().and_then(|id| plan.assignment(id)).is_some_and(|it| covers(it, revision))
-        })
+    match &tracker.stack {
+        Some(stack) => stack.parts.iter().any(|part| covers(part.desired, part.revision)),
+        None => covers(tracker.desired, tracker.desired.revision()),
+    }
 }
 
-fn held(effects: &[Effect]) -> Withheld {
-    let lines: Vec<_> = effects.iter().take(MAX_LISTED).map(Effect::to_string).collect();
-    Withheld::Held(format!("held: {}", lines.join("; ")))
+fn is_confirmed_by_rollout(
+    state: &State,
+    assignment: &Assignment,
+    revision: Option<RevisionId>,
+    effect: &Effect,
+) -> bool {
+    let Some(revision) = revision.or(assignment.goal()) else { return false };
+    let subject = Confirmed::Rollout(assignment.id, revision);
+    let is_changing = assignment.target == Some(revision) || assignment.state == AssignmentState::Clearing;
+    match effect {
+        Effect::InvalidMerge(_) => false,
+        // A person has rolled out what it is to run instead.
+        Effect::UnknownConfig => is_changing,
+        // A later outage is another loss.
+        Effect::LostQueue(_) => is_changing && state.is_confirmed(subject, Some(effect)),
+        _ => state.is_confirmed(subject, Some(effect)) || (is_changing && state.is_confirmed(subject, None)),
+    }
 }
 
 impl Configs {
@@ -115,7 +118,10 @@ impl Configs {
             tracker.recorded = None;
             self.ledger.lock().record(agent.instance_uid(), outline);
         }
-        let Some(offer) = tracker.offer.as_ref().filter(|_| tracker.bridge.is_none()) else { return };
+        if tracker.bridge.is_some() {
+            return;
+        }
+        let Some(offer) = &tracker.offer else { return };
         let fingerprint = fingerprint(offer.hash());
         if tracker.recorded != fingerprint
             && tracker.has_applied(offer.hash())
@@ -135,9 +141,11 @@ impl Configs {
 
     /// An agent that disconnects without an answer may return with its offer, so what that adds is protected too.
     pub(crate) fn record_unanswered(&self, agent: &LiveAgent) {
-        let unanswered = agent.data().config_tracker().as_ref().and_then(|it| it.unanswered.clone());
+        let unanswered =
+            agent.data().config_tracker().as_ref().and_then(|tracker| tracker.unanswered.clone());
         let Some((_, offered)) = unanswered else { return };
-        let (uid, mut state) = (agent.instance_uid(), self.ledger.lock());
+        let uid = agent.instance_uid();
+        let mut state = self.ledger.lock();
         let adds =
             |old: Arc<Outline>| effects(&old, &offered).is_empty() && !effects(&offered, &old).is_empty();
         if state.queues(uid).is_empty() && state.outline(uid).is_some_and(adds) {
@@ -153,11 +161,8 @@ impl Configs {
         tracker: &ConfigTracker,
         offer: &ConfigOffer,
     ) -> Result<(), Withheld> {
-        let (is_sent, has_no_hash, capabilities) = agent.read(|session| {
-            let is_sent = session.config_hash() == Some(&offer.hash()[..])
-                || session.offered().is_some_and(|(offered, _)| offered.hash() == offer.hash());
-            (is_sent, runs_nothing_remote(session), session.capabilities())
-        });
+        let (is_sent, has_no_hash, capabilities) = agent
+            .read(|session| (was_sent(session, offer), runs_nothing_remote(session), session.capabilities()));
         if is_sent {
             return self.check_deferral(agent, plan, tracker, offer);
         }
@@ -173,12 +178,14 @@ impl Configs {
         };
         let may_run = has_no_hash && self.may_run_remote(agent);
         // After a known loss, `recovery` compares the agents.
-        let has_other = !has_no_hash
+        let has_other_config = !has_no_hash
             && self.recovery().frozen_since.is_none()
             && agent.read(|session| session.config_hash().is_some_and(|hash| tracker.has_applied(hash)));
         let mut state = self.ledger.lock();
-        let may_run = may_run && state.effective.get(&uid).is_none_or(|it| it.has_pipelines());
-        let current = state.outline(uid).filter(|_| !has_no_hash || may_run).unwrap_or_default();
+        let has_no_pipelines = state.effective.get(&uid).is_some_and(|effective| !effective.has_pipelines());
+        let has_nothing_to_lose = has_no_hash && (!may_run || has_no_pipelines);
+        let current =
+            if has_nothing_to_lose { Arc::default() } else { state.outline(uid).unwrap_or_default() };
         let mut open = state.effects(&current, &next);
         open.extend(match backlogs {
             Some(backlogs) => lost_queues(&current, &next, &backlogs),
@@ -186,15 +193,16 @@ impl Configs {
             None => Vec::new(),
         });
         let should_have_offer =
-            state.hashes_at_start.get(&uid).is_some_and(|it| Some(*it) == fingerprint(offer.hash()));
-        if has_other && (should_have_offer || state.open(uid).contains(&Effect::UnknownConfig)) {
+            state.hashes_at_start.get(&uid).is_some_and(|stored| Some(*stored) == fingerprint(offer.hash()));
+        if has_other_config && (should_have_offer || state.open(uid).contains(&Effect::UnknownConfig)) {
             open.push(Effect::UnknownConfig);
         }
         open.dedup();
         open.retain(|effect| {
-            let is_prevented = state.effective.get(&uid).is_some_and(|it| effect.is_prevented(&current, it));
+            let is_prevented =
+                state.effective.get(&uid).is_some_and(|effective| effect.is_prevented(&current, effective));
             !is_prevented
-                && !is_confirmed(&state, plan, (uid, tracker), effect)
+                && !is_confirmed(&state, plan, uid, tracker, effect)
                 && !is_undone(plan, uid, effect)
         });
         state.set_open(uid, open.clone());
@@ -204,8 +212,10 @@ impl Configs {
             }
             return Ok(());
         }
-        state.held.insert(uid, has_no_hash || open.iter().any(|it| it.depends_on_local_files(&current)));
-        Err(held(&open))
+        let needs_effective_config =
+            has_no_hash || open.iter().any(|effect| effect.depends_on_local_files(&current));
+        state.held.insert(uid, needs_effective_config);
+        Err(Withheld::Held(Unconfirmed(open)))
     }
 
     /// Muster's supervisor checks the queues again just before it restarts. An offer that it defers is held like one that
@@ -217,22 +227,29 @@ impl Configs {
         tracker: &ConfigTracker,
         offer: &ConfigOffer,
     ) -> Result<(), Withheld> {
-        let (uid, hash) = (agent.instance_uid(), offer.hash());
-        let Some(status) = agent.data().deferral().filter(|_| !tracker.has_applied(hash)) else {
+        let uid = agent.instance_uid();
+        let hash = offer.hash();
+        let Some(status) = agent.data().deferral() else { return Ok(()) };
+        if tracker.has_applied(hash) {
             return Ok(());
-        };
+        }
         if agent.read(|session| session.config_hash() != Some(&hash[..]) || session.config_failed()) {
             return Ok(());
         }
         let mut state = self.ledger.lock();
-        let is_repair = is_reverted_for_delivery(plan, uid);
-        let effects =
-            awaited_exporters(&status).filter(|_| !is_repair).map(|id| Effect::LostQueue(id.to_owned()));
-        let open: Vec<_> = effects.filter(|it| !is_confirmed(&state, plan, (uid, tracker), it)).collect();
+        let mut open = Vec::new();
+        if !is_reverted_for_delivery(plan, uid) {
+            for exporter in awaited_exporters(&status) {
+                let effect = Effect::LostQueue(exporter.to_owned());
+                if !is_confirmed(&state, plan, uid, tracker, &effect) {
+                    open.push(effect);
+                }
+            }
+        }
         state.set_open(uid, open.clone());
         if !open.is_empty() {
             state.held.insert(uid, false);
-            return Err(held(&open));
+            return Err(Withheld::Held(Unconfirmed(open)));
         }
         drop(state);
         let skip =

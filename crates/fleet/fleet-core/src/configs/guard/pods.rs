@@ -10,12 +10,9 @@ use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{self, Message as _};
 use opamp_server::StatusReport;
 
-use super::{AWAITING_REPORT, GuardResult, Withheld};
+use super::{GuardResult, Pending, Unsuitable, Withheld};
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
-
-const CANNOT_CLEAR: &str =
-    "a standalone Bridge cannot empty a ConfigMap, so the workload keeps its configuration";
 
 /// Pod state for a connected Bridge in either mode.
 #[derive(Debug, Default)]
@@ -38,7 +35,7 @@ impl Pods {
             self.unready = unready.map(|(name, _)| name).chain(own).collect();
             self.before.get_or_insert_with(|| self.unready.clone());
         }
-        if let Some(before) = self.before.as_mut().filter(|_| !is_sent) {
+        if !is_sent && let Some(before) = &mut self.before {
             before.clone_from(&self.unready);
         }
     }
@@ -74,16 +71,19 @@ impl Pods {
             return Ok(offered.or(Some(desired)));
         }
         let Some(files) = &self.files else {
-            if !std::mem::replace(&mut self.is_config_requested, true) {
+            if !self.is_config_requested {
+                self.is_config_requested = true;
                 agent.request_effective_config();
             }
-            return Err(Withheld::Pending(AWAITING_REPORT.to_owned()));
+            return Err(Withheld::Pending(Pending::AwaitingReport));
         };
         let offer = wire::AgentRemoteConfig::decode(desired.encode()).unwrap_or_default();
         let fitted = standalone::offer(offer.config.unwrap_or_default().config_map, files);
-        let config_map = fitted
-            .and_then(|files| files.ok_or_else(|| CANNOT_CLEAR.to_owned()))
-            .map_err(|reason| Withheld::Unsuitable(sanitize_text(&reason)))?;
+        let config_map = match fitted {
+            Ok(Some(files)) => files,
+            Ok(None) => return Err(Withheld::Unsuitable(Unsuitable::CannotClear)),
+            Err(reason) => return Err(Withheld::Unsuitable(Unsuitable::Contents(sanitize_text(&reason)))),
+        };
         Ok(Some(ConfigOffer::with_hash(wire::AgentConfigMap { config_map }, desired.hash().clone())))
     }
 }

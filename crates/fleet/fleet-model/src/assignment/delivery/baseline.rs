@@ -30,6 +30,33 @@ pub(super) enum Past {
     Idle,
 }
 
+impl Past {
+    fn of(stream: &Stream, reading: &Reading, period: Option<Duration>) -> Self {
+        if let Some(streak) = stream.failure {
+            if streak.is_confirmed() {
+                return Self::Failing;
+            }
+            if stream.role == Role::Exporter {
+                return Self::Faltering;
+            }
+        }
+        if period.is_some() {
+            let is_established = stream.history >> ESTABLISHED_REPORTS != 0;
+            return if is_established { Self::Regular } else { Self::Recent };
+        }
+        let quiet_for = match stream.success {
+            Some(success) => reading.at().since(success.to),
+            None if stream.history == 0 => Duration::MAX,
+            None => reading.interval * stream.history.trailing_zeros(),
+        };
+        if quiet_for <= WAIT_LIMIT * 2 { Self::Irregular } else { Self::Idle }
+    }
+
+    pub(super) const fn was_failing(self) -> bool {
+        matches!(self, Self::Failing | Self::Faltering)
+    }
+}
+
 /// A receiver or exporter of one signal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KnownStream {
@@ -48,26 +75,15 @@ pub(super) struct KnownStream {
 
 impl KnownStream {
     fn of(stream: &Stream, reading: &Reading) -> Self {
-        let period = stream.period().map(|reports| reading.interval * reports).filter(|it| *it <= WAIT_LIMIT);
-        let quiet_for = match stream.success {
-            Some(success) => reading.at().since(success.to),
-            None if stream.history == 0 => Duration::MAX,
-            None => reading.interval * stream.history.trailing_zeros(),
-        };
-        let past = match stream.failure {
-            Some(streak) if streak.is_confirmed() => Past::Failing,
-            Some(_) if stream.role == Role::Exporter => Past::Faltering,
-            _ if period.is_some() && stream.history >> ESTABLISHED_REPORTS != 0 => Past::Regular,
-            _ if period.is_some() => Past::Recent,
-            _ if quiet_for <= WAIT_LIMIT * 2 => Past::Irregular,
-            _ => Past::Idle,
-        };
+        let period =
+            stream.period().map(|reports| reading.interval * reports).filter(|period| *period <= WAIT_LIMIT);
+        let past = Past::of(stream, reading, period);
         Self {
             key: stream.key,
             role: stream.role,
             signal: stream.signal,
             past,
-            period_seconds: period.filter(|_| past >= Past::Regular).map_or(0, |it| it.as_secs() as u16),
+            period_seconds: if past.was_failing() { 0 } else { period.unwrap_or_default().as_secs() as u16 },
             has_queue: stream.total.queued.is_some(),
             rate: (stream.rate.usual, stream.rate.deviation),
         }
@@ -155,7 +171,8 @@ impl Baseline {
         let watched = reading.streams.iter().filter(|stream| stream.is_present && stream.is_watched());
         let mut known: Vec<_> = watched.map(|stream| KnownStream::of(stream, reading)).collect();
         known.sort_by_key(|stream| stream.past);
-        let (lifetime, (recent, _)) = (reading.flows(|stream| &stream.total), window.recent());
+        let lifetime = reading.flows(|stream| &stream.total);
+        let (recent, _) = window.recent();
         Some(Self {
             taken: now,
             interval_seconds: reading.interval.as_secs() as u16,
@@ -178,15 +195,17 @@ impl Baseline {
 
     /// Adds the unhealthy components to a delivery baseline. Returns `None` if there is nothing to store.
     pub fn with_components(delivery: Option<Self>, unhealthy: u64) -> Option<Self> {
-        Some(Self { unhealthy, ..delivery.unwrap_or_default() }).filter(|it| *it != Self::default())
+        let baseline = Self { unhealthy, ..delivery.unwrap_or_default() };
+        (baseline != Self::default()).then_some(baseline)
     }
 
     /// Takes a reading from before the update, which may wait for the end of an outage. An exporter that delivers again
     /// has no fault of its own that could excuse the revision.
     pub(crate) fn note_recoveries(&mut self, reading: &Reading) -> bool {
         let taken = self.taken;
-        let works = |it: &&Stream| it.failure.is_none() && it.success.is_some_and(|span| span.to > taken);
-        self.clear_faults(|known| reading.streams.iter().filter(works).any(|it| it.key == known.key))
+        let works =
+            |stream: &&Stream| stream.failure.is_none() && stream.success.is_some_and(|span| span.to > taken);
+        self.clear_faults(|known| reading.streams.iter().filter(works).any(|stream| stream.key == known.key))
     }
 
     /// Records that these exporters had failed in an outage, and not by themselves. Returns whether that is new.
@@ -225,7 +244,9 @@ impl Baseline {
 
     /// The set of its streams whose traffic is sporadic, for which the gate waits longest.
     pub(crate) fn sporadic(&self) -> u64 {
-        self.streams().filter(|it| it.past == Past::Irregular).fold(0, |set, it| set | (1 << (it.key % 64)))
+        self.streams()
+            .filter(|known| known.past == Past::Irregular)
+            .fold(0, |set, known| set | (1 << (known.key % 64)))
     }
 
     pub(super) fn stream(&self, key: u16) -> Option<&KnownStream> {

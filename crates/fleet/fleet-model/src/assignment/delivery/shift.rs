@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::baseline::{KnownStream, Past};
+use super::baseline::KnownStream;
 use super::stream::Stream;
 use super::{Baseline, Reading, Role, Signal, Update};
 use crate::data_diff::noun;
@@ -61,7 +61,11 @@ impl Period<'_> {
 
     fn items(self, key: u16) -> f64 {
         let total = |reading: &Reading| {
-            reading.streams.iter().find(|it| it.key == key).map_or(0, |it| it.handled(&it.total))
+            reading
+                .streams
+                .iter()
+                .find(|stream| stream.key == key)
+                .map_or(0, |stream| stream.handled(&stream.total))
         };
         total(self.to).saturating_sub(self.from.map_or(0, total)) as f64
     }
@@ -81,7 +85,7 @@ impl Shifts {
         is_sound: impl Fn(Signal) -> bool,
     ) {
         let hold = update.expectations.hold + Duration::from_secs(1);
-        let flushed = self.readings.iter().rfind(|it| reading.at().since(it.at()) >= hold);
+        let flushed = self.readings.iter().rfind(|earlier| reading.at().since(earlier.at()) >= hold);
         let is_nearly_flushed = self.readings.is_empty() && hold * 4 < reading.interval;
         let check = Check {
             baseline,
@@ -92,8 +96,12 @@ impl Shifts {
             flushed: flushed.or(is_nearly_flushed.then_some(reading)).map(|to| Period { from: None, to }),
             reports: self.readings.len() as u32,
         };
-        let known = baseline.streams().filter(|it| it.past >= Past::Regular && it.rate() > 0.0);
-        self.found = known.filter(|it| is_sound(it.signal)).filter_map(|it| check.stream(it)).collect();
+        self.found.clear();
+        for known in baseline.streams() {
+            if !known.past.was_failing() && known.rate() > 0.0 && is_sound(known.signal) {
+                self.found.extend(check.stream(known));
+            }
+        }
         self.are_confirmed = !self.readings.is_empty()
             && reading.at().since(reading.started) + reading.interval / 2 >= update.confirm;
         if self.readings.len() == MAX_READINGS {
@@ -116,6 +124,27 @@ struct Check<'c> {
     reports: u32,
 }
 
+/// An end of the range of an exporter's expected output.
+#[derive(Clone, Copy)]
+enum Bound {
+    Least,
+    Greatest,
+}
+
+/// An exporter's expected items.
+struct Output {
+    /// What its receivers give it.
+    fed: f64,
+    /// What no receiver accounts for, such as a connector's output.
+    generated: f64,
+}
+
+/// One receiver's traffic in a period.
+struct Input {
+    usual_rate: f64,
+    items: f64,
+}
+
 fn shift(stream: &Stream, change: Change, before: f64, after: f64) -> Shift {
     let is_input = stream.role == Role::Receiver;
     let what =
@@ -134,7 +163,7 @@ fn shift(stream: &Stream, change: Change, before: f64, after: f64) -> Shift {
 impl Check<'_> {
     fn stream(&self, known: &KnownStream) -> Option<Shift> {
         let edit = &self.update.expectations.edit;
-        let stream = self.whole.to.streams.iter().find(|it| it.key == known.key && it.is_present);
+        let stream = self.whole.to.streams.iter().find(|stream| stream.key == known.key && stream.is_present);
         match known.role {
             Role::Receiver if !edit.keeps_receivers && self.baseline.history_seconds > 0 => {
                 self.input(known, stream?)
@@ -149,22 +178,28 @@ impl Check<'_> {
 
     /// The streams that the baseline lacks.
     fn added(&self, role: Role, signal: Signal) -> impl Iterator<Item = &Stream> {
-        let all = self.whole.to.streams.iter().filter(move |it| (it.role, it.signal) == (role, signal));
-        all.filter(|it| it.is_present && it.is_watched() && self.baseline.stream(it.key).is_none())
+        let all =
+            self.whole.to.streams.iter().filter(move |stream| (stream.role, stream.signal) == (role, signal));
+        all.filter(|stream| {
+            stream.is_present && stream.is_watched() && self.baseline.stream(stream.key).is_none()
+        })
     }
 
     fn added_items(&self, role: Role, signal: Signal, period: Period<'_>) -> f64 {
-        self.added(role, signal).map(|it| period.items(it.key)).sum()
+        self.added(role, signal).map(|stream| period.items(stream.key)).sum()
     }
 
     /// A burst is no shift, so the new rate must hold in every report.
     fn input(&self, known: &KnownStream, stream: &Stream) -> Option<Shift> {
-        if stream.history.trailing_ones() < self.reports.max(1)
-            || (known.signal != Signal::Metrics && !self.baseline.knows_variation())
-        {
+        if stream.history.trailing_ones() < self.reports.max(1) {
             return None;
         }
-        let (usual, variation, rate) = (known.rate(), known.variation(), self.settled.rate(known.key));
+        if known.signal != Signal::Metrics && !self.baseline.knows_variation() {
+            return None;
+        }
+        let usual = known.rate();
+        let variation = known.variation();
+        let rate = self.settled.rate(known.key);
         let periods = [self.settled, self.latest];
         let while_busy = usual * (1.0 + variation * variation);
         let ceiling = (usual * GROWTH).max(while_busy * 2.0);
@@ -172,7 +207,7 @@ impl Check<'_> {
         let is_predictable = known.signal == Signal::Metrics || variation < 1.0;
         if is_predictable
             && self.settled.items(known.key) >= MIN_ITEMS
-            && periods.iter().all(|it| it.rate(known.key) > ceiling)
+            && periods.iter().all(|period| period.rate(known.key) > ceiling)
         {
             return Some(shift(stream, Change::InputGrew, usual, rate));
         }
@@ -180,38 +215,44 @@ impl Check<'_> {
         let expected = usual * self.settled.seconds();
         let floor = usual * (1.0 - INPUT_FALL.max(DEVIATIONS * variation.max(expected.sqrt().recip())));
         // A new receiver may have taken over some of its sources.
-        let is_low = |it: &Period<'_>| {
-            it.items(known.key) + self.added_items(Role::Receiver, known.signal, *it) < floor * it.seconds()
+        let is_low = |period: &Period<'_>| {
+            period.items(known.key) + self.added_items(Role::Receiver, known.signal, *period)
+                < floor * period.seconds()
         };
         let is_slowed = known.signal == Signal::Metrics && self.update.expectations.edit.changes_scrapes;
         (!is_slowed && periods.iter().all(is_low)).then(|| shift(stream, Change::InputFell, usual, rate))
     }
 
-    /// The least or the greatest output that a period's input would have given an exporter with this rate, and the
-    /// output that no receiver accounts for, such as a connector's.
-    fn expected(&self, signal: Signal, mut rate: f64, period: Period<'_>, is_greatest: bool) -> (f64, f64) {
-        let receivers = self.baseline.streams().filter(|it| (it.role, it.signal) == (Role::Receiver, signal));
-        let mut inputs: Vec<_> = receivers.map(|it| (it.rate().max(0.001), period.items(it.key))).collect();
-        inputs.sort_by(|a, b| (a.1 / a.0).total_cmp(&(b.1 / b.0)));
-        if is_greatest {
+    /// The output that a period's input would have given an exporter with this rate.
+    fn expected(&self, signal: Signal, mut rate: f64, period: Period<'_>, bound: Bound) -> Output {
+        let mut inputs = Vec::new();
+        for known in self.baseline.streams() {
+            if known.role == Role::Receiver && known.signal == signal {
+                inputs.push(Input { usual_rate: known.rate().max(0.001), items: period.items(known.key) });
+            }
+        }
+        let growth = |input: &Input| input.items / input.usual_rate;
+        inputs.sort_by(|a, b| growth(a).total_cmp(&growth(b)));
+        if matches!(bound, Bound::Greatest) {
             inputs.reverse();
         }
-        let mut total = 0.0;
-        for (usual, items) in inputs {
-            let share = usual.min(rate);
-            total += items * share / usual;
+        let mut fed = 0.0;
+        for input in inputs {
+            let share = input.usual_rate.min(rate);
+            fed += input.items * share / input.usual_rate;
             rate -= share;
         }
-        (total, rate * period.seconds())
+        Output { fed, generated: rate * period.seconds() }
     }
 
     fn dropped(&self, known: &KnownStream, stream: &Stream) -> Option<Shift> {
-        let (signal, whole) = (known.signal, self.whole);
+        let signal = known.signal;
+        let whole = self.whole;
         // A new exporter may have taken over some of its data.
         let sent = whole.items(known.key) + self.added_items(Role::Exporter, signal, whole);
-        let (fed, generated) = self.expected(signal, known.rate(), whole, false);
-        let (filtered, was_filtering) =
-            (whole.to.filtered(signal) as f64, self.baseline.filters[signal as usize]);
+        let Output { fed, generated } = self.expected(signal, known.rate(), whole, Bound::Least);
+        let filtered = whole.to.filtered(signal) as f64;
+        let was_filtering = self.baseline.filters[signal as usize];
         let unbatched = 1.0 - self.update.expectations.hold.as_secs_f64() / whole.seconds();
         let missing = filtered.min((fed + generated) * unbatched - sent);
         let found =
@@ -219,7 +260,7 @@ impl Check<'_> {
         if !was_filtering && fed + generated >= MIN_ITEMS && missing > (fed + generated) * COUNTED_DROP {
             return Some(Shift { witness: None, ..found(sent + missing) });
         }
-        let (least, _) = self.expected(signal, known.rate(), self.flushed?, false);
+        let least = self.expected(signal, known.rate(), self.flushed?, Bound::Least).fed;
         let tolerated = if was_filtering { FURTHER_DROP } else { UNCOUNTED_DROP };
         // Metrics may come from a connector, and a long queue may hold what is missing.
         let is_explained = filtered == 0.0 && (signal == Signal::Metrics || stream.total.queued > Some(10));
@@ -229,15 +270,16 @@ impl Check<'_> {
     fn multiplied(&self, known: &KnownStream, stream: &Stream) -> Option<Shift> {
         let signal = known.signal;
         let greatest = |rate: f64, period: Period<'_>| {
-            let (fed, generated) = self.expected(signal, rate, period, true);
+            let Output { fed, generated } = self.expected(signal, rate, period, Bound::Greatest);
             // A pipeline that already sent its records twice does so with any growth of its input too.
             let usual = rate * period.seconds();
             let growth = if generated < usual { (fed / (usual - generated)).max(1.0) } else { 1.0 };
             fed + generated * growth + self.added_items(Role::Receiver, signal, period)
         };
         let is_high = |period: Period<'_>| {
-            let (sent, expected) = (period.items(stream.key), greatest(known.rate(), period));
-            let input = self.expected(signal, f64::MAX, period, true).0;
+            let sent = period.items(stream.key);
+            let expected = greatest(known.rate(), period);
+            let input = self.expected(signal, f64::MAX, period, Bound::Greatest).fed;
             let limit = match signal {
                 Signal::Metrics if self.baseline.history_seconds < METRICS_HISTORY_SECONDS => f64::MAX,
                 Signal::Metrics => (expected * GROWTH).max(input),

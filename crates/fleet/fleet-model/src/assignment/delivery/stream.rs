@@ -79,7 +79,8 @@ impl Rate {
     pub(super) fn record(&mut self, items: u64, length: Duration, uptime: Duration) {
         let seconds = length.as_secs_f64().max(0.1);
         let weight = |memory: f64| seconds / uptime.as_secs_f64().min(memory).max(seconds);
-        let (rate, slow) = (1000.0 * items as f64 / seconds, weight(300.0));
+        let rate = 1000.0 * items as f64 / seconds;
+        let slow = weight(300.0);
         let step = rate - f64::from(self.usual);
         let variance = (1.0 - slow) * (f64::from(self.deviation).powi(2) + slow * step * step);
         self.deviation = variance.sqrt() as u32;

@@ -100,7 +100,7 @@ impl Suspicion {
     /// Takes over the timers of the same suspicion from the previous report.
     pub(super) fn continue_from(&mut self, earlier: &[Self]) {
         if let Some(same) =
-            earlier.iter().find(|it| it.group == self.group && it.is_quiet() == self.is_quiet())
+            earlier.iter().find(|old| old.group == self.group && old.is_quiet() == self.is_quiet())
         {
             self.outage_at = same.outage_at;
             self.unexcused_since = same.unexcused_since;
@@ -122,8 +122,10 @@ impl Suspicion {
     }
 
     pub(super) fn judge(&mut self, witnesses: &Witnesses, update: &Update, now: RunningTime) -> Verdict {
+        if self.symptom == Symptom::Removed {
+            return Verdict::Failing;
+        }
         match self.group {
-            _ if self.symptom == Symptom::Removed => Verdict::Failing,
             Group::Stream(key) if self.is_quiet() => self.judge_quiet(key, witnesses),
             _ => self.judge_failure(witnesses, update, now),
         }
@@ -146,9 +148,10 @@ impl Suspicion {
     /// The revision is blamed only for a failure that happens while the backend is known to work, or that nobody else
     /// could have seen.
     fn judge_failure(&mut self, witnesses: &Witnesses, update: &Update, now: RunningTime) -> Verdict {
-        let Evidence { first, last, is_retrying, has_worked, may_predate, is_chronic } = self.evidence;
+        let Evidence { first, last, has_worked, may_predate, is_chronic, .. } = self.evidence;
         let groups = [self.group, Group::Signal(self.signal), Group::Exporters];
-        let (waiting_since, limit) = (self.outage_at.unwrap_or(first.to), update.wait_limit());
+        let waiting_since = self.outage_at.unwrap_or(first.to);
+        let limit = update.wait_limit();
         let testimony = witnesses.testimony(&groups, first.to);
         let is_outage = match testimony {
             Testimony::Outage => true,
@@ -164,29 +167,12 @@ impl Suspicion {
             self.unexcused_since = None;
             return Verdict::Outage;
         }
-        let unexcused = *self.unexcused_since.get_or_insert(if testimony == Testimony::Working {
-            now
-        } else {
-            waiting_since
-        });
-        let backoff = match self.outage_at {
-            _ if !is_retrying => Duration::ZERO,
-            Some(_) => MAX_RETRY_DELAY,
-            None => MAX_RETRY_DELAY.min(update.confirm),
-        };
-        let hold = if matches!(self.symptom, Symptom::Rejected | Symptom::Loss) {
-            Duration::ZERO
-        } else {
-            update.expectations.hold
-        };
-        let has_lasted = last.to > first.to && last.to.since(first.from) >= update.confirm + hold;
-        if has_lasted && last.from >= unexcused.after(backoff) {
+        let excuse_end = if testimony == Testimony::Working { now } else { waiting_since };
+        let unexcused = *self.unexcused_since.get_or_insert(excuse_end);
+        if self.has_lasted(update) && last.from >= unexcused.after(self.retry_delay(update)) {
             // An exporter that failed while the others worked has a fault of its own, which hides any of the revision.
-            return if is_chronic && self.outage_at.is_none() {
-                Verdict::NotJudged
-            } else {
-                Verdict::Failing
-            };
+            let has_own_fault = is_chronic && self.outage_at.is_none();
+            return if has_own_fault { Verdict::NotJudged } else { Verdict::Failing };
         }
         if now.since(last.to.max(unexcused)) < limit {
             let is_current = now.since(last.to) <= last.length() * 2;
@@ -196,5 +182,24 @@ impl Suspicion {
         let is_excused =
             has_worked || may_predate || self.outage_at.is_some() || testimony != Testimony::Working;
         if is_excused { Verdict::NotJudged } else { Verdict::Failing }
+    }
+
+    /// Whether the symptom spans several reports and the confirmation time.
+    fn has_lasted(&self, update: &Update) -> bool {
+        let Evidence { first, last, .. } = self.evidence;
+        // Buffering can explain late data, but not an error.
+        let hold = match self.symptom {
+            Symptom::Rejected | Symptom::Loss => Duration::ZERO,
+            _ => update.expectations.hold,
+        };
+        last.to > first.to && last.to.since(first.from) >= update.confirm + hold
+    }
+
+    /// How long the exporter may take to try a backend that works again.
+    fn retry_delay(&self, update: &Update) -> Duration {
+        if !self.evidence.is_retrying {
+            return Duration::ZERO;
+        }
+        if self.outage_at.is_some() { MAX_RETRY_DELAY } else { MAX_RETRY_DELAY.min(update.confirm) }
     }
 }

@@ -90,7 +90,8 @@ impl Reading {
             failures.retain(|failure| failure.cause != Cause::Refused);
         }
         failures.sort_by_key(|failure| failure.since);
-        let is_sending = |it: &Stream| it.role == Role::Exporter && it.has_succeeded && it.history != 0;
+        let is_sending =
+            |stream: &Stream| stream.role == Role::Exporter && stream.has_succeeded && stream.history != 0;
         if !failures.is_empty() {
             Delivery::Failing(failures)
         } else if self.streams.iter().any(is_sending) {
@@ -106,11 +107,13 @@ impl Reading {
 
     /// The last error that a component has logged for a signal.
     pub fn error(&self, role: Role, id: &str, signal: Signal) -> Option<&ComponentError> {
-        self.errors().find(|it| it.role == role && it.id == id && it.signal.is_none_or(|own| own == signal))
+        self.errors().find(|error| {
+            error.role == role && error.id == id && error.signal.is_none_or(|own| own == signal)
+        })
     }
 
     fn stream(&self, role: Role, id: &str, signal: Signal) -> Option<&Stream> {
-        self.streams.iter().find(|it| (it.role, &*it.id, it.signal) == (role, id, signal))
+        self.streams.iter().find(|stream| (stream.role, &*stream.id, stream.signal) == (role, id, signal))
     }
 
     fn failure(&self, stream: &Stream) -> Option<Failure> {
@@ -121,14 +124,17 @@ impl Reading {
             signal: stream.signal,
             cause: streak.cause,
             since: streak.first.from,
-            error: logged.map(|it| it.message.clone()).unwrap_or_default(),
+            error: logged.map(|error| error.message.clone()).unwrap_or_default(),
         })
     }
 
     /// A loss that only the log shows, once it has lasted. An unreadable file beside readable ones is ordinary.
     fn logged_loss(&self, error: &ComponentError) -> Option<Failure> {
         let has_lasted = error.first_age.saturating_sub(error.last_age) > self.interval * 2;
-        let signal = error.signal.filter(|_| error.is_loss && has_lasted && error.is_recent())?;
+        if !error.is_loss || !has_lasted || !error.is_recent() {
+            return None;
+        }
+        let signal = error.signal?;
         let since = self.at().before(error.first_age);
         let success = self.stream(error.role, &error.id, signal).and_then(|stream| stream.success);
         let cause = match error.role {
@@ -141,10 +147,13 @@ impl Reading {
 
     /// The items of a signal that processors have dropped since the Collector started.
     pub(super) fn filtered(&self, signal: Signal) -> u64 {
-        let all = self.streams.iter().filter(|it| (it.role, it.signal) == (Role::Processor, signal));
+        let all =
+            self.streams.iter().filter(|stream| (stream.role, stream.signal) == (Role::Processor, signal));
         // What the memory limiter refuses, the sender tries again.
-        let filters = all.filter(|it| !it.id.starts_with("memory_limiter"));
-        filters.map(|it| it.total.accepted.saturating_sub(it.total.sent)).fold(0, u64::saturating_add)
+        let filters = all.filter(|stream| !stream.id.starts_with("memory_limiter"));
+        filters
+            .map(|stream| stream.total.accepted.saturating_sub(stream.total.sent))
+            .fold(0, u64::saturating_add)
     }
 
     /// For each signal, the sum of `counts` over its receivers and exporters.
@@ -258,9 +267,13 @@ impl Window {
     pub(super) fn recent(&self) -> ([Flow; 4], Duration) {
         let latest = self.last_report_at().unwrap_or_default();
         let samples = self.samples.iter().filter(|(span, _)| latest.since(span.to) < AVERAGING_WINDOW);
-        samples.fold(Default::default(), |(sum, time): ([Flow; 4], Duration), (span, flows)| {
-            (std::array::from_fn(|index| sum[index].plus(flows[index])), time + span.length())
-        })
+        let mut sum = [Flow::default(); 4];
+        let mut time = Duration::ZERO;
+        for (span, flows) in samples {
+            sum = std::array::from_fn(|index| sum[index].plus(flows[index]));
+            time += span.length();
+        }
+        (sum, time)
     }
 
     /// Spans, metric points and log records sent, and items lost, per second; `None` if it has stopped reporting.
@@ -290,7 +303,8 @@ impl Window {
 /// Counts a report in streams that are sorted like it. A stream that is gone is kept for a while, so that its
 /// period survives a restart and the gate can name it.
 fn merge(streams: &mut Vec<Stream>, series: BTreeMap<(Role, Box<str>, Signal), Counts>, is_delta: bool) {
-    let (mut series, mut added) = (series.into_iter().peekable(), Vec::new());
+    let mut series = series.into_iter().peekable();
+    let mut added = Vec::new();
     for stream in streams.iter_mut() {
         let name = (stream.role, &stream.id, stream.signal);
         while let Some(new) = series.next_if(|((role, id, signal), _)| (*role, id, *signal) < name) {

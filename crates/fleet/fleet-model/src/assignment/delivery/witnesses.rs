@@ -56,15 +56,22 @@ impl Tally {
     }
 }
 
+#[derive(Debug, Default)]
+struct RateSums {
+    usual: f64,
+    recent: f64,
+}
+
 /// The evidence of an assignment's agents.
 #[derive(Debug, Default)]
 pub(crate) struct Witnesses {
-    /// Of the agents that were not updated, and then of updated ones, for what they have delivered on the revision.
-    tiers: [HashMap<Group, Tally>; 2],
+    unchanged_votes: HashMap<Group, Tally>,
+    /// Updated agents vote only on what they have delivered on the revision.
+    updated_votes: HashMap<Group, Tally>,
     unchanged: usize,
     silent: usize,
     /// For each stream, the sums of the unchanged agents' usual and recent rates.
-    rates: HashMap<u16, (f64, f64)>,
+    rates: HashMap<u16, RateSums>,
 }
 
 impl Witnesses {
@@ -78,9 +85,9 @@ impl Witnesses {
             if reading.is_silent(now) {
                 witnesses.silent += 1;
             } else {
-                add(&mut witnesses.tiers[0], reading, now, |_, _| true);
+                add_votes(&mut witnesses.unchanged_votes, reading, now, |_, _| true);
                 for stream in reading.streams.iter() {
-                    let (usual, recent) = witnesses.rates.entry(stream.key).or_default();
+                    let RateSums { usual, recent } = witnesses.rates.entry(stream.key).or_default();
                     *usual += f64::from(stream.rate.usual);
                     *recent += f64::from(stream.rate.recent);
                 }
@@ -88,16 +95,18 @@ impl Witnesses {
         }
         for trial in updated {
             if let Some(reading) = trial.reading().filter(|reading| !reading.is_silent(now)) {
-                add(&mut witnesses.tiers[1], reading, now, |group, stream| trial.vouches_for(group, stream));
+                add_votes(&mut witnesses.updated_votes, reading, now, |group, stream| {
+                    trial.vouches_for(group, stream)
+                });
             }
         }
-        let tallies = witnesses.tiers.iter_mut().flat_map(HashMap::values_mut);
+        let tallies = witnesses.unchanged_votes.values_mut().chain(witnesses.updated_votes.values_mut());
         tallies.for_each(|tally| tally.successes.sort_unstable());
         witnesses
     }
 
     fn tallies(&self, group: Group) -> impl Iterator<Item = &Tally> {
-        self.tiers.iter().filter_map(move |tier| tier.get(&group))
+        self.unchanged_votes.get(&group).into_iter().chain(self.updated_votes.get(&group))
     }
 
     /// Whether a backend has worked for others since a time. The first of `groups` that has witnesses decides.
@@ -122,7 +131,7 @@ impl Witnesses {
 
     /// Whether an exporter of any updated agent has had a success on the revision.
     pub(super) fn has_revision_delivered(&self) -> bool {
-        self.tiers[1].contains_key(&Group::Exporters)
+        self.updated_votes.contains_key(&Group::Exporters)
     }
 
     /// Whether a stream has had no traffic since a time on at least half of the agents that had any.
@@ -133,10 +142,12 @@ impl Witnesses {
 
     /// Whether a stream's rate on the unchanged agents has gone at least half of the way to `factor` times the usual.
     pub(super) fn share_shift(&self, key: u16, factor: f64) -> bool {
-        self.rates.get(&key).is_some_and(|(usual, recent)| match factor < 1.0 {
-            true => *recent < usual * f64::midpoint(1.0, factor),
-            false => *recent > usual * factor.sqrt(),
-        })
+        let Some(rates) = self.rates.get(&key) else { return false };
+        if factor < 1.0 {
+            rates.recent < rates.usual * f64::midpoint(1.0, factor)
+        } else {
+            rates.recent > rates.usual * factor.sqrt()
+        }
     }
 
     /// Whether at least half of the unchanged agents have stopped reporting.
@@ -146,8 +157,8 @@ impl Witnesses {
 }
 
 /// Adds an agent's vote to each group in which it has a stream that `counts`.
-fn add(
-    tier: &mut HashMap<Group, Tally>,
+fn add_votes(
+    tallies: &mut HashMap<Group, Tally>,
     reading: &Reading,
     now: RunningTime,
     counts: impl Fn(Group, &Stream) -> bool,
@@ -171,11 +182,12 @@ fn add(
         }
     }
     for (group, vote) in votes {
-        match vote.success {
-            _ if vote.is_failing => tier.entry(group).or_default().failing += 1,
-            Some(success) => tier.entry(group).or_default().successes.push(success),
-            None if vote.has_traffic => tier.entry(group).or_default().undated += 1,
-            None => {}
+        if vote.is_failing {
+            tallies.entry(group).or_default().failing += 1;
+        } else if let Some(success) = vote.success {
+            tallies.entry(group).or_default().successes.push(success);
+        } else if vote.has_traffic {
+            tallies.entry(group).or_default().undated += 1;
         }
     }
 }

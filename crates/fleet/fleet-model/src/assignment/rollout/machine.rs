@@ -1,7 +1,10 @@
-//! The state machine of one rollout.
+//! The state of one rollout, and the inputs that change it. `status` derives what its stage waits for, and `step` what
+//! happens next.
 
 mod pace;
 mod review;
+mod status;
+mod step;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -11,14 +14,11 @@ use opamp_proto::InstanceUid;
 use pace::Pace;
 
 use super::released::{Gates, Incarnation, Released};
-use super::{APPLY_TIMEOUT, Coverage, Doubt, Fault, FaultKind, Phase, Status, Step, batch_size};
+use super::{APPLY_TIMEOUT, FaultKind, batch_size};
 use crate::assignment::delivery::{Baseline, Expectations, Reading, Update, Verdict, Witnesses};
-use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord, VolumeDrop};
+use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord, Soaks, VolumeDrop};
 use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
 use crate::finding::Finding;
-
-/// Minimum number of graceful disconnects that can implicate a revision.
-const MIN_SUSPICIOUS_DEPARTURES: u64 = 3;
 
 /// A rollout in progress.
 #[derive(Debug, Clone, Default)]
@@ -29,8 +29,7 @@ pub struct Rollout {
     /// How long to wait for disconnected agents. `None` waits indefinitely if the whole batch disconnected.
     absence_timeout: Option<Duration>,
     strategy: Strategy,
-    /// The soak times of the first stage and of later ones.
-    soaks: (Duration, Duration),
+    soaks: Soaks,
     /// The last stage that was released.
     stage: u32,
     approval: ApprovalState,
@@ -115,10 +114,15 @@ impl Rollout {
             if agent.failure.is_some() {
                 return;
             }
-            let new = unhealthy.unwrap_or(0) & !agent.baseline.map_or(0, |baseline| baseline.unhealthy);
+            let newly_unhealthy =
+                unhealthy.unwrap_or(0) & !agent.baseline.map_or(0, |baseline| baseline.unhealthy);
             let is_checked = soaks && agent.was_healthy && agent.apply_status == ApplyStatus::Applied;
             agent.has_components = unhealthy.is_some() && is_checked;
-            agent.degraded_since = agent.degraded_since.or(Some(now)).filter(|_| is_checked && new != 0);
+            if is_checked && newly_unhealthy != 0 {
+                agent.degraded_since.get_or_insert(now);
+            } else {
+                agent.degraded_since = None;
+            }
         });
     }
 
@@ -137,28 +141,9 @@ impl Rollout {
         if self.percent == 0 { self.batch_size } else { self.batch_size.max(batch_size(fleet, self.percent)) }
     }
 
-    /// Whether the target may be settled, which gives it to all other agents at once: an agent has passed a stage, and
-    /// no stage would be skipped. `unreleased` counts the known agents that lack the target, and `absent` those that
-    /// recently disconnected without a goodbye, even before the rollout began.
-    pub fn is_proven(&self, now: RunningTime, unreleased: u64, absent: u64) -> bool {
-        let has_passed = |agent: &Released| {
-            agent.apply_status == ApplyStatus::Applied
-                && agent.healthy != Some(false)
-                && agent.failure.or_else(|| agent.fault(self.gates(), now)).is_none()
-                && !agent.departed_within(self.soaks.0)
-        };
-        let (fleet, released) = (self.record.fleet, self.released.len() as u64);
-        let missing = fleet.saturating_sub(released).min(unreleased);
-        // A few agents that never return must not keep the revision from new ones.
-        let is_remainder = missing * 4 <= released
-            && self.strategy.next_stage(self.batch(fleet), fleet, released, missing) == missing
-            && !self.strategy.needs_approval(self.stage);
-        (missing == 0 || is_remainder) && absent <= released && self.released.values().any(has_passed)
-    }
-
     pub(super) fn gates(&self) -> Gates {
         Gates {
-            soaks: self.stage > 0 && !self.soaks.0.max(self.soaks.1).is_zero(),
+            soaks: self.stage > 0 && !self.soaks.longest().is_zero(),
             telemetry: self.strategy.telemetry_gate != Some(false),
             waits_indefinitely: self.absence_timeout.is_none(),
         }
@@ -168,7 +153,8 @@ impl Rollout {
     pub fn release(&mut self, uid: InstanceUid, grant: &Grant) {
         let mut agent = Released::new(grant, self.absence_timeout.unwrap_or(APPLY_TIMEOUT));
         agent.forgiven |= (1..=self.record.closed_stage).contains(&grant.batch);
-        *self.sporadic.entry(grant.batch).or_default() |= grant.baseline.map_or(0, |it| it.sporadic());
+        *self.sporadic.entry(grant.batch).or_default() |=
+            grant.baseline.map_or(0, |baseline| baseline.sporadic());
         self.released.insert(uid, agent);
         self.pace = Pace::Changed;
     }
@@ -204,10 +190,10 @@ impl Rollout {
         let absence_timeout = self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
         self.update(uid, |released| {
             released.was_connected |= is_connected;
-            match (is_connected, released.disconnected_at) {
-                (true, Some(_)) => (released.since, released.disconnected_at) = (now, None),
-                (false, None) => released.disconnected_at = Some(now),
-                _ => {}
+            if !is_connected {
+                released.disconnected_at.get_or_insert(now);
+            } else if released.disconnected_at.take().is_some() {
+                released.since = now;
             }
             if let Some(poll_interval) = poll_interval {
                 released.response_timeout = APPLY_TIMEOUT.max(poll_interval * 3);
@@ -218,7 +204,7 @@ impl Rollout {
 
     /// Records a connected agent's incarnation, to detect restarts.
     pub fn observe(&mut self, uid: InstanceUid, incarnation: Incarnation, now: RunningTime) {
-        let soak = self.soaks.0;
+        let soak = self.soaks.first;
         self.update(uid, |released| released.observe(incarnation, soak, now));
     }
 
@@ -238,7 +224,9 @@ impl Rollout {
     ) {
         let gates = self.gates();
         let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
-        if let (Some(baseline), Some(reading), None) = (&mut agent.baseline, reading, agent.applied_at)
+        if agent.applied_at.is_none()
+            && let Some(baseline) = &mut agent.baseline
+            && let Some(reading) = reading
             && baseline.note_recoveries(reading)
         {
             self.revised_baselines.insert(uid, *baseline);
@@ -247,7 +235,7 @@ impl Rollout {
         let update = Update {
             released: agent.granted,
             applied: applied.max(agent.since),
-            confirm: self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK),
+            confirm: self.soaks.longest().min(DEFAULT_SOAK),
             expectations: self.expectations,
             accepted_drop: self.strategy.accepted_drop.unwrap_or_default(),
             is_compared: baseline.is_compared && agent.batch == self.stage,
@@ -318,7 +306,8 @@ impl Rollout {
 
     /// Starts the soak time of agents that have applied the revision. Returns the failures that are not recorded yet.
     pub fn evaluate(&mut self, now: RunningTime) -> Vec<(InstanceUid, FaultKind)> {
-        let (gates, mut new) = (self.gates(), Vec::new());
+        let gates = self.gates();
+        let mut failures = Vec::new();
         for (uid, agent) in &mut self.released {
             if agent.apply_status == ApplyStatus::Applied && agent.applied_at.is_none() {
                 agent.applied_at = Some(now);
@@ -329,16 +318,23 @@ impl Rollout {
             if agent.is_held() {
                 agent.since = now;
             }
-            agent.unhealthy_since =
-                agent.unhealthy_since.or(Some(now)).filter(|_| agent.healthy == Some(false));
-            new.extend(agent.fault(gates, now).filter(|_| agent.failure.is_none()).map(|kind| (*uid, kind)));
+            if agent.healthy == Some(false) {
+                agent.unhealthy_since.get_or_insert(now);
+            } else {
+                agent.unhealthy_since = None;
+            }
+            if agent.failure.is_none()
+                && let Some(kind) = agent.fault(gates, now)
+            {
+                failures.push((*uid, kind));
+            }
         }
         // A later rollback must not take the revision for one that worked on them.
-        if self.finding_fault().is_some() && new.is_empty() {
+        if self.finding_fault().is_some() && failures.is_empty() {
             let unmarked = self.compared().filter(|(_, agent)| agent.failure.is_none());
-            new.extend(unmarked.map(|(uid, _)| (*uid, FaultKind::Telemetry)));
+            failures.extend(unmarked.map(|(uid, _)| (*uid, FaultKind::Telemetry)));
         }
-        new
+        failures
     }
 
     /// Marks a failure as persisted. It counts against the budget even if the agent recovers.
@@ -362,13 +358,20 @@ impl Rollout {
     /// Leaves an agent to the gates of a rollout that has released it since. One that is not known to have tested
     /// this revision, because of a hold, an outage or a restart of the server, must still pass its stage.
     pub fn supersede(&mut self, uid: InstanceUid) {
-        let (stage, gates, is_open) =
-            (self.stage, self.gates(), self.approval == ApprovalState::NotRequested);
+        let stage = self.stage;
+        let gates = self.gates();
+        let is_open = self.approval == ApprovalState::NotRequested;
         self.update(uid, |agent| {
-            let is_in_doubt = agent.is_measured(gates) && agent.verdict.is_open();
-            agent.is_shared |=
-                (agent.applied_at.is_none() && (is_open || agent.is_held())) || (is_open && is_in_doubt);
-            agent.forgiven |= !agent.is_shared || agent.batch < stage;
+            let has_not_applied = agent.applied_at.is_none();
+            if has_not_applied && agent.is_held() {
+                agent.is_shared = true;
+            }
+            if is_open && (has_not_applied || agent.is_in_doubt(gates)) {
+                agent.is_shared = true;
+            }
+            if !agent.is_shared || agent.batch < stage {
+                agent.forgiven = true;
+            }
         });
     }
 
@@ -416,186 +419,5 @@ impl Rollout {
     pub fn awaits_outage(&self, uid: InstanceUid) -> bool {
         let awaits = |agent: &Released| agent.is_measured(self.gates()) && agent.verdict == Verdict::Outage;
         self.released.get(&uid).is_some_and(awaits)
-    }
-
-    /// The counts, and what the current stage waits for.
-    pub fn status(&self, now: RunningTime) -> Status {
-        if let Some(status) = self.resting_status(now) {
-            return status;
-        }
-        let (gates, released) = (self.gates(), self.released.len() as u64);
-        let allowed = self.strategy.budget().allows(released);
-        let mut status = Status { released, allowed, phase: self.phase(now), ..Status::default() };
-        for agent in self.released.values() {
-            let is_failed = agent.fault(gates, now).is_some();
-            status.failed += u64::from(is_failed);
-            status.healthy += u64::from(!is_failed && !agent.forgiven && agent.is_settled());
-            status.measured += u64::from(agent.is_measured(gates));
-            status.coverage.health += u64::from(agent.was_healthy && agent.healthy.is_some());
-            status.coverage.components += u64::from(agent.has_components);
-            let verdict = Some(agent.verdict).filter(|_| agent.is_measured(gates) && !is_failed);
-            let is_unjudged = verdict == Some(Verdict::NotJudged);
-            status.coverage.telemetry += u64::from(agent.has_metrics && !is_unjudged);
-            status.coverage.unjudged += u64::from(is_unjudged);
-            status.doubt = match verdict.filter(|_| status.phase == Some(Phase::Verifying)) {
-                Some(Verdict::Outage) => Some(Doubt::Outage),
-                Some(Verdict::AwaitingTraffic) => status.doubt.or(Some(Doubt::Traffic)),
-                _ => status.doubt,
-            };
-        }
-        status.coverage =
-            Coverage { agents: released, validation: self.record.coverage.validation, ..status.coverage };
-        status
-    }
-
-    /// Returns the next action. `candidates` is the number of eligible agents not yet released.
-    ///
-    /// An agent that disconnects before responding is skipped after a timeout, and is offered the revision when it
-    /// reconnects. If no agent of the last batch applied the revision, the rollout stops, because the revision may have
-    /// terminated them.
-    pub fn step(&self, now: RunningTime, candidates: u64) -> Step {
-        let (gates, status) = (self.gates(), self.status(now));
-        let stop = |(uid, kind)| Step::Stop(Fault { kind, agent: Some(uid), text: String::new() });
-        // The budget does not apply if every released agent failed.
-        if status.failed > status.allowed || (status.failed > 0 && status.failed == status.released) {
-            let faults =
-                self.released.iter().filter_map(|(uid, agent)| Some((agent, *uid, agent.fault(gates, now)?)));
-            // Name the agent that exceeded the budget, breaking ties deterministically.
-            if let Some((_, uid, kind)) = faults.min_by_key(|(agent, uid, _)| (agent.failure.is_some(), *uid))
-            {
-                return stop((uid, kind));
-            }
-        }
-        if let Some(fault) = self.finding_fault() {
-            return Step::Stop(fault);
-        }
-        if let Some(Phase::Applying(due)) = status.phase {
-            return Step::Wait(Some(due));
-        }
-        let left = self.timed_out_disconnects(now);
-        let may_return = |agent: &Released| {
-            agent
-                .disconnected_at
-                .is_some_and(|disconnected_at| now < disconnected_at.after(agent.absence_timeout))
-        };
-        match left.first().filter(|_| !self.last_batch_applied()) {
-            Some(_) if self.absence_timeout.is_none() => return Step::Wait(None),
-            Some(_) if left.iter().filter_map(|uid| self.released.get(uid)).any(may_return) => {
-                return Step::Wait(None);
-            }
-            Some(uid) => return stop((*uid, FaultKind::Left)),
-            None => {}
-        }
-        match status.phase {
-            Some(Phase::Soaking(until)) => return Step::Wait(Some(until)),
-            Some(_) => return Step::Wait(None),
-            None => {}
-        }
-        let early = self.departed_untested(now);
-        let all_departed = !early.is_empty() && early.len() as u64 == status.released;
-        if let Some(uid) = early
-            .first()
-            .filter(|_| self.is_mass_departure(early.len() as u64) || all_departed && candidates == 0)
-        {
-            return stop((*uid, FaultKind::Left));
-        }
-        // Agents that replace departed ones are new candidates after every soak, but do not count as fleet growth.
-        let joined = candidates.saturating_sub(self.departed());
-        let held = || self.released.values().filter(|agent| agent.is_held());
-        let has_held = held().any(|agent| agent.disconnected_at.is_none() || now < agent.due());
-        // A stage in which no agent was sent the revision has tested nothing.
-        let is_untried = held().any(|agent| agent.batch == self.stage) && !self.last_batch_applied();
-        let is_last = gates.soaks && self.drained && !all_departed && joined * 10 <= status.released;
-        let fleet = self.fleet_size(candidates);
-        if has_held && (candidates == 0 || is_untried) {
-            Step::Wait(None)
-        } else if candidates == 0 || (is_last && !has_held && self.is_proven(now, u64::MAX, 0)) {
-            Step::Finish
-        } else if self.approval == ApprovalState::NotRequested && self.strategy.needs_approval(self.stage) {
-            Step::AskApproval
-        } else if all_departed || is_untried {
-            Step::Release(1)
-        } else if self.strategy.stages().is_empty() && joined <= self.batch(fleet) {
-            Step::Release(candidates)
-        } else {
-            Step::Release(self.strategy.next_stage(self.batch(fleet), fleet, status.released, candidates))
-        }
-    }
-
-    /// Whether an agent of an earlier stage, to which the gates apply, has run the revision for the long soak.
-    fn is_tested(&self, now: RunningTime) -> bool {
-        let has_passed = |agent: &Released| !agent.forgiven && agent.fault(self.gates(), now).is_none();
-        self.released.values().any(|agent| {
-            agent.batch < self.stage
-                && agent.was_healthy
-                && agent.is_settled()
-                && has_passed(agent)
-                && !agent.departed_within(self.soaks.0)
-        })
-    }
-
-    /// Returns the agents that disconnected gracefully during their soak while the revision was untested, sorted.
-    pub fn departed_untested(&self, now: RunningTime) -> Vec<InstanceUid> {
-        if !self.gates().soaks || self.is_tested(now) {
-            return Vec::new();
-        }
-        let mut early = self.matching(|agent| agent.departed_within(self.soaks.0));
-        early.sort_unstable();
-        early
-    }
-
-    /// Whether departures far exceed the background churn, which suggests that the revision shuts agents down.
-    fn is_mass_departure(&self, departed: u64) -> bool {
-        let released = self.released.len() as u64;
-        let background_rate =
-            self.others_departed as f64 / self.record.fleet.saturating_sub(released).max(1) as f64;
-        departed >= MIN_SUSPICIOUS_DEPARTURES
-            && departed as f64 / released as f64 > 0.25 + 2.0 * background_rate
-    }
-
-    /// What the current stage waits for; `None` once it has passed.
-    fn phase(&self, now: RunningTime) -> Option<Phase> {
-        let gates = self.gates();
-        let open =
-            || self.released.values().filter(|agent| !agent.forgiven && agent.fault(gates, now).is_none());
-        let awaited =
-            open().filter(|agent| !agent.is_settled() && !agent.is_held() && !agent.has_left(gates, now));
-        let recovering = open().filter(|agent| !agent.departed).filter_map(|agent| agent.recovers_by(now));
-        if let Some(due) = awaited.map(Released::due).chain(recovering).min() {
-            return Some(Phase::Applying(due));
-        }
-        match self.approval {
-            ApprovalState::Pending if self.strategy.needs_approval(self.stage) => {
-                return Some(Phase::AwaitingApproval);
-            }
-            ApprovalState::NotRequested if gates.soaks => {}
-            _ => return None,
-        }
-        // Until a stage had an agent that the gates apply to, the revision is untested.
-        let soak = if self.is_tested(now) { self.soaks.1 } else { self.soaks.0 };
-        let stage = open().filter(|agent| agent.batch == self.stage && agent.is_settled());
-        let until = stage.map(|agent| agent.stable_since.unwrap_or(now).after(soak)).max()?;
-        if now < until {
-            return Some(Phase::Soaking(until));
-        }
-        // Only problems that began during the soak block the stage: a large fleet always has a newer one.
-        let is_unverified = |agent: &Released| match agent.disconnected_at {
-            Some(disconnected_at) => disconnected_at <= until && !(agent.departed && now >= agent.due()),
-            None if agent.degraded_since.is_some_and(|since| since <= until) => true,
-            None => {
-                agent.is_measured(gates)
-                    && agent.verdict.is_open()
-                    && agent.pending_since.is_none_or(|since| since <= until)
-            }
-        };
-        open()
-            .any(|agent| agent.was_healthy && agent.is_settled() && is_unverified(agent))
-            .then_some(Phase::Verifying)
-    }
-
-    /// Whether an agent of the last batch has applied the revision or is exempt.
-    fn last_batch_applied(&self) -> bool {
-        let last = self.released.values().map(|released| released.batch).max();
-        self.released.values().any(|released| Some(released.batch) == last && released.is_settled())
     }
 }

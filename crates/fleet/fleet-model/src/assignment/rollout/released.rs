@@ -120,34 +120,91 @@ impl Released {
 
     /// The gate that it has failed, now or earlier.
     pub(super) fn fault(&self, gates: Gates, now: RunningTime) -> Option<FaultKind> {
-        if self.forgiven || self.failure.is_some() {
-            return self.failure.filter(|_| !self.forgiven);
+        if self.forgiven {
+            return None;
         }
-        let watched = gates.soaks && self.was_healthy;
-        let is_lost = watched && self.disconnected_at.is_some() && !self.departed && now >= self.due();
+        if self.failure.is_some() {
+            return self.failure;
+        }
         match self.apply_status {
             ApplyStatus::Held => None,
             ApplyStatus::Failed => Some(FaultKind::Failed),
-            ApplyStatus::Applied if self.has_lost_health() => {
-                self.recovers_by(now).is_none_or(|due| now >= due).then_some(FaultKind::HealthLost)
-            }
-            ApplyStatus::Applied if watched && self.component_recovers_by().is_some_and(|due| now >= due) => {
-                Some(FaultKind::HealthLost)
-            }
-            ApplyStatus::Applied if is_lost => Some(FaultKind::Disconnected),
-            _ if watched && self.restarts >= RESTART_LOOP => Some(FaultKind::RestartLoop),
-            ApplyStatus::Applied => {
-                let is_failing = self.is_measured(gates) && self.verdict == Verdict::Failing;
-                is_failing.then_some(FaultKind::Telemetry)
-            }
-            _ if self.disconnected_at.is_some() => {
-                (is_lost && !gates.waits_indefinitely).then_some(FaultKind::Disconnected)
-            }
-            ApplyStatus::Unanswered => Some(FaultKind::NoAnswer),
-            ApplyStatus::Applying | ApplyStatus::Waiting => {
-                (now >= self.due()).then_some(FaultKind::NoAnswer)
+            ApplyStatus::Applied => self.fault_after_applying(gates, now),
+            ApplyStatus::Unanswered | ApplyStatus::Applying | ApplyStatus::Waiting => {
+                self.fault_before_applying(gates, now)
             }
         }
+    }
+
+    fn fault_before_applying(&self, gates: Gates, now: RunningTime) -> Option<FaultKind> {
+        let has_soak_gates = gates.soaks && self.was_healthy;
+        if has_soak_gates && self.restarts >= RESTART_LOOP {
+            return Some(FaultKind::RestartLoop);
+        }
+        if self.disconnected_at.is_some() {
+            let is_fault = has_soak_gates && !gates.waits_indefinitely && self.is_lost(now);
+            return is_fault.then_some(FaultKind::Disconnected);
+        }
+        let is_overdue = self.apply_status == ApplyStatus::Unanswered || now >= self.due();
+        is_overdue.then_some(FaultKind::NoAnswer)
+    }
+
+    fn fault_after_applying(&self, gates: Gates, now: RunningTime) -> Option<FaultKind> {
+        if self.has_lost_health() {
+            let may_recover = self.recovers_by(now).is_some_and(|due| now < due);
+            return (!may_recover).then_some(FaultKind::HealthLost);
+        }
+        // The other gates need time, and cannot blame the revision for an agent that was unhealthy before.
+        if !gates.soaks || !self.was_healthy {
+            return None;
+        }
+        if self.component_recovers_by().is_some_and(|due| now >= due) {
+            return Some(FaultKind::HealthLost);
+        }
+        if self.is_lost(now) {
+            return Some(FaultKind::Disconnected);
+        }
+        if self.restarts >= RESTART_LOOP {
+            return Some(FaultKind::RestartLoop);
+        }
+        let is_failing = self.is_measured(gates) && self.verdict == Verdict::Failing;
+        is_failing.then_some(FaultKind::Telemetry)
+    }
+
+    /// Whether it disconnected without a goodbye, and has not returned in time.
+    fn is_lost(&self, now: RunningTime) -> bool {
+        self.disconnected_at.is_some() && !self.departed && now >= self.due()
+    }
+
+    /// Whether it is disconnected, and within its absence timeout.
+    pub(super) fn may_return(&self, now: RunningTime) -> bool {
+        self.disconnected_at.is_some_and(|at| now < at.after(self.absence_timeout))
+    }
+
+    /// Whether the gates apply to it, and it has failed none.
+    pub(super) fn is_passing(&self, gates: Gates, now: RunningTime) -> bool {
+        !self.forgiven && self.fault(gates, now).is_none()
+    }
+
+    /// Whether it holds its stage after the soak. Only problems that began by `soak_end` do, because a large fleet always
+    /// has a newer one.
+    pub(super) fn is_unverified(&self, gates: Gates, soak_end: RunningTime, now: RunningTime) -> bool {
+        if !self.was_healthy || !self.is_settled() {
+            return false;
+        }
+        if let Some(disconnected_at) = self.disconnected_at {
+            let has_shut_down = self.departed && now >= self.due();
+            return disconnected_at <= soak_end && !has_shut_down;
+        }
+        if self.degraded_since.is_some_and(|since| since <= soak_end) {
+            return true;
+        }
+        self.is_in_doubt(gates) && self.pending_since.is_none_or(|since| since <= soak_end)
+    }
+
+    /// Whether the telemetry gate has yet to decide about it.
+    pub(super) fn is_in_doubt(&self, gates: Gates) -> bool {
+        self.is_measured(gates) && self.verdict.is_open()
     }
 
     pub(super) fn has_lost_health(&self) -> bool {
@@ -162,9 +219,10 @@ impl Released {
 
     /// Returns the recovery deadline, if a component is unhealthy.
     pub(super) fn component_recovers_by(&self) -> Option<RunningTime> {
-        self.degraded_since
-            .filter(|_| self.disconnected_at.is_none())
-            .map(|since| since.after(COMPONENT_GRACE))
+        if self.disconnected_at.is_some() {
+            return None;
+        }
+        Some(self.degraded_since?.after(COMPONENT_GRACE))
     }
 
     /// Whether it disconnected gracefully before running the revision for `soak`, and so proves nothing.
@@ -213,20 +271,20 @@ impl Released {
 
     /// Returns the deadline for waiting on this agent.
     pub(super) fn due(&self) -> RunningTime {
-        match self.disconnected_at {
-            // It may only be restarting.
-            Some(disconnected_at) if self.departed => {
-                disconnected_at.after(self.absence_timeout.min(DISCONNECT_GRACE))
-            }
-            // After a server restart, agents need their reconnect backoff.
-            Some(disconnected_at)
-                if self.is_settled() && self.was_connected && self.response_timeout == APPLY_TIMEOUT =>
-            {
-                disconnected_at.after(self.absence_timeout.min(DISCONNECT_GRACE))
-            }
-            Some(disconnected_at) => disconnected_at.after(self.absence_timeout),
-            None => self.since.after(self.response_timeout),
+        let Some(disconnected_at) = self.disconnected_at else {
+            return self.since.after(self.response_timeout);
+        };
+        let grace_end = disconnected_at.after(self.absence_timeout.min(DISCONNECT_GRACE));
+        // It may only be restarting.
+        if self.departed {
+            return grace_end;
         }
+        // After a server restart, agents need their reconnect backoff, and a slow poller needs its next poll.
+        let needs_longer = !self.was_connected || self.response_timeout != APPLY_TIMEOUT;
+        if self.is_settled() && !needs_longer {
+            return grace_end;
+        }
+        disconnected_at.after(self.absence_timeout)
     }
 
     /// Every time at which a gate may judge it differently without a report, apart from its verdict and its soak.
@@ -241,11 +299,14 @@ impl Released {
 
     /// Whether it disconnected before responding and timed out.
     pub(super) fn has_left(&self, gates: Gates, now: RunningTime) -> bool {
-        self.fault(gates, now).is_none()
-            && !self.is_settled()
-            && !self.is_held()
+        self.owes_response()
             && self.disconnected_at.is_some()
             && now >= self.due()
+            && self.fault(gates, now).is_none()
+    }
+
+    pub(super) const fn owes_response(&self) -> bool {
+        !self.is_settled() && !self.is_held()
     }
 
     /// Counts a restart if the incarnation changed. A restart during `soak` restarts the soak.

@@ -21,8 +21,11 @@ impl VolumeDrop {
     pub fn parse_entry(text: &str) -> Result<(String, u32), InvalidDrop> {
         let (signal, percent) = text.split_once('=').ok_or(InvalidDrop)?;
         let signal = signal.trim().to_ascii_lowercase();
-        let percent =
-            percent.trim().strip_suffix('%').and_then(|it| it.trim().parse().ok()).ok_or(InvalidDrop)?;
+        let percent = percent
+            .trim()
+            .strip_suffix('%')
+            .and_then(|digits| digits.trim().parse().ok())
+            .ok_or(InvalidDrop)?;
         Self::default().with(&signal, percent).map(|_| (signal, percent))
     }
 

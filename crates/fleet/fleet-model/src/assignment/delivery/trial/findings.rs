@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::time::RunningTime;
 
 use super::super::shift::Shift;
-use super::super::{Baseline, Reading, Role, Signal, Witnesses, stream_key};
+use super::super::{Baseline, Comparison, Reading, Role, Signal, Witnesses, stream_key};
 use super::{Run, Trial, Update};
 use crate::data_diff::noun;
 use crate::finding::{Change, Finding};
@@ -33,7 +33,7 @@ pub struct Edit {
 impl Edit {
     /// Expects the end of a stream, which the plan named.
     pub fn retire(&mut self, role: Role, id: &str, signal: Signal) {
-        if let Some(free) = self.retired.iter_mut().find(|it| it.is_none()) {
+        if let Some(free) = self.retired.iter_mut().find(|slot| slot.is_none()) {
             *free = Some(stream_key(role, id, signal));
         }
     }
@@ -62,7 +62,7 @@ impl Run {
         } else if update.is_compared && self.is_restarted && !is_over {
             let is_sound = |signal: Signal| {
                 self.signals[signal as usize].blocked_at == RunningTime::default()
-                    && self.suspicions.iter().all(|it| it.signal != signal)
+                    && self.suspicions.iter().all(|suspicion| suspicion.signal != signal)
             };
             self.shifts.advance(baseline, &self.reading, update, is_sound);
         }
@@ -71,7 +71,8 @@ impl Run {
     pub(super) fn take_comparison(&mut self, baseline: &Baseline, reading: &Reading, update: &Update) {
         if self.comparison.is_none() {
             let reported = reading.notes.as_ref().and_then(|notes| notes.comparison.as_ref());
-            self.comparison = reported.filter(|it| Some(it.id) == baseline.comparison).cloned();
+            self.comparison =
+                reported.filter(|comparison| Some(comparison.id) == baseline.comparison).cloned();
         }
         self.awaits_comparison = baseline.comparison.is_some()
             && self.comparison.is_none()
@@ -81,7 +82,7 @@ impl Run {
     pub(super) fn may_have_findings(&self) -> bool {
         self.awaits_comparison
             || !self.shifts.found.is_empty()
-            || self.comparison.as_ref().is_some_and(|it| !it.findings.is_empty())
+            || self.comparison.as_ref().is_some_and(|comparison| !comparison.findings.is_empty())
     }
 
     /// The shifts that the unchanged agents do not share.
@@ -106,23 +107,26 @@ impl Trial {
 
     pub(crate) fn content_findings(&self) -> impl Iterator<Item = Finding> {
         let comparison = self.run.iter().flat_map(|run| &run.comparison);
-        comparison.flat_map(|it| &it.findings).map(|it| self.update.expectations.edit.judge(it))
+        comparison
+            .flat_map(|comparison| &comparison.findings)
+            .map(|finding| self.update.expectations.edit.judge(finding))
     }
 
     pub(crate) fn counter_findings(&self, witnesses: &Witnesses) -> Vec<Finding> {
         let shifts =
             self.run.iter().filter(|run| run.shifts.are_confirmed).flat_map(|run| run.own_shifts(witnesses));
-        shifts.map(|it| self.update.expectations.edit.judge(it)).collect()
+        shifts.map(|finding| self.update.expectations.edit.judge(finding)).collect()
     }
 
     /// Says what was compared on this agent, and what was not.
     pub(crate) fn notes(&self, baseline: &Baseline) -> Vec<String> {
         let Some(run) = &self.run else { return Vec::new() };
-        let quiet =
-            run.reading.streams.iter().filter(|it| run.quiet.contains(&it.key) && run.suspicions.is_empty());
-        let mut gaps: Vec<_> = quiet
-            .map(|it| format!("{} had no {} after the update", it.id, noun(it.signal.as_str())))
-            .collect();
+        let mut gaps = Vec::new();
+        if run.suspicions.is_empty() {
+            for stream in run.reading.streams.iter().filter(|stream| run.quiet.contains(&stream.key)) {
+                gaps.push(format!("{} had no {} after the update", stream.id, noun(stream.signal.as_str())));
+            }
+        }
         if baseline.is_compared
             && !baseline.knows_variation()
             && !self.update.expectations.edit.keeps_receivers
@@ -136,12 +140,13 @@ impl Trial {
             }
             None => {}
         }
-        let compared = run.comparison.iter().filter(|it| it.records > 0);
-        compared
-            .map(|it| {
-                format!("Compared {} live records on an agent; {} have other values.", it.records, it.changed)
-            })
-            .chain(gaps.into_iter().map(|gap| format!("Not compared: {gap}.")))
-            .collect()
+        let mut notes = Vec::new();
+        if let Some(Comparison { records, changed, .. }) = &run.comparison
+            && *records > 0
+        {
+            notes.push(format!("Compared {records} live records on an agent; {changed} have other values."));
+        }
+        notes.extend(gaps.into_iter().map(|gap| format!("Not compared: {gap}.")));
+        notes
     }
 }

@@ -19,7 +19,7 @@ impl Rollout {
         self.released.iter().filter(|(_, agent)| {
             agent.batch == self.stage
                 && agent.is_measured(self.gates())
-                && agent.baseline.is_some_and(|it| it.is_compared)
+                && agent.baseline.is_some_and(|baseline| baseline.is_compared)
         })
     }
 
@@ -52,7 +52,10 @@ impl Rollout {
     }
 
     pub(super) fn finding_fault(&self) -> Option<Fault> {
-        let review = Some(self.with_findings()).filter(|review| review.stops() && self.gates().telemetry)?;
+        let review = self.with_findings();
+        if !review.stops() || !self.gates().telemetry {
+            return None;
+        }
         let worst = review.open().next()?.id();
         let agent = self.findings.iter().find(|(finding, _)| finding.id() == worst).map(|(_, uid)| *uid);
         Some(Fault { kind: FaultKind::Telemetry, agent, text: review.summary() })
@@ -60,12 +63,16 @@ impl Rollout {
 
     /// The stored review, with what has been seen since.
     pub fn review(&self) -> Review {
-        let agents =
-            self.released.values().filter_map(|agent| Some(agent.trial.notes(agent.baseline.as_ref()?)));
-        let mut notes: Vec<_> = agents.flatten().collect();
-        let is_asked =
-            self.compared().map(|(_, agent)| agent.baseline.is_some_and(|it| it.comparison.is_some())).max();
-        if is_asked == Some(false) {
+        let mut notes = Vec::new();
+        for agent in self.released.values() {
+            if let Some(baseline) = &agent.baseline {
+                notes.extend(agent.trial.notes(baseline));
+            }
+        }
+        let mut baselines = self.compared().filter_map(|(_, agent)| agent.baseline.as_ref()).peekable();
+        let compares_only_counters =
+            baselines.peek().is_some() && baselines.all(|baseline| baseline.comparison.is_none());
+        if compares_only_counters {
             notes.push(
                 "Not compared: the content, which takes a configuration and `muster supervisor`.".to_owned(),
             );

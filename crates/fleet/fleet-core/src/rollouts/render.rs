@@ -19,13 +19,15 @@ pub(super) fn render_target(
     agent: &LiveAgent,
     id: AssignmentId,
 ) -> Result<AgentConfigMap, String> {
-    let found = plan.assignment(id).and_then(|one| Some((one.slot, one.target?)));
-    let ((slot, target), uid) = (found.ok_or("the rollout has ended")?, agent.instance_uid());
-    let (attributes, tracker) = (attributes(agent), agent.data().config_tracker());
+    let found = plan.assignment(id).and_then(|assignment| Some((assignment.slot, assignment.target?)));
+    let (slot, target) = found.ok_or("the rollout has ended")?;
+    let uid = agent.instance_uid();
+    let attributes = attributes(agent);
+    let tracker = agent.data().config_tracker();
     let plain = Stack::plain(Desired::Revision(DesiredSource::Assignment(id), target));
     let stack = tracker.as_ref().and_then(|tracker| tracker.stack.as_deref());
     let stack = stack.or((slot == Slot::Config).then_some(&plain)).ok_or("it no longer has the layer")?;
-    Ok(stack.render(plan, (uid, &attributes), Some((slot, target))).map_err(|it| it.text)?.to_wire())
+    Ok(stack.render(plan, (uid, &attributes), Some((slot, target))).map_err(|reason| reason.text)?.to_wire())
 }
 
 /// Renders what the agent would get from a draft of the configuration `name`.
@@ -40,11 +42,12 @@ pub(super) fn render_files(
         None => Vec::from_iter(tracker.placement().revision),
     });
     let loaded = revisions.into_iter().flatten().filter_map(|id| plan.revision(id));
-    let parts: Vec<_> = loaded.filter_map(|it| Some((it.config.as_str(), it.files.as_ref()?))).collect();
+    let parts: Vec<_> =
+        loaded.filter_map(|revision| Some((revision.config.as_str(), revision.files.as_ref()?))).collect();
     let parts = agent_config::layers::with_draft(&parts, name, files);
     let composition = std::sync::Arc::new(Composition::of(plan, &parts, true, Vec::new())?);
     Ok(composition
         .render(&plan.secrets, plan.labels(agent.instance_uid()), &attributes(agent))
-        .map_err(|it| it.text)?
+        .map_err(|reason| reason.text)?
         .to_wire())
 }
