@@ -144,6 +144,8 @@ export const serviceCases = [
     await page.getByRole('button', { name: 'Abort' }).click();
     await page.getByRole('list', { name: 'Plan' }).getByText('worker', { exact: true }).waitFor();
     await page.getByRole('button', { name: 'Abort and roll back 1 service' }).click();
+    // The dialog closes once the server has accepted the abort. Its plan has the same words as the result.
+    await page.getByRole('dialog').waitFor({ state: 'hidden' });
     await page.getByText(/abort.*admin|admin.*abort/).first().waitFor();
     for (const host of server.hosts) host.update({ stalled: false });
     await summary(page, /^Deployment 7 of shop failed and was rolled back/);

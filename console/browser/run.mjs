@@ -1,6 +1,7 @@
 // The browser test runner: run.mjs [--lab] [PATTERN]. By default it tests MUSTER_BIN: the `muster dev` cases in order on one
 // server, and all others concurrently, each in its own sandbox. With MUSTER_URL, MUSTER_USER and MUSTER_PASSWORD it runs
 // a subset against that server, or with --lab the cases for tests/lab. PATTERN selects cases by name.
+import { setTimeout as delay } from 'node:timers/promises';
 import { startProxy } from '../sandbox/proxy.mjs';
 import { addWorkers } from '../sandbox/sample-fleet.mjs';
 import { Sandbox } from '../sandbox/sandbox.mjs';
@@ -51,6 +52,8 @@ const SANDBOX_CASES = [
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 /** Playwright limits each wait, but not page.evaluate() or a case's own requests and loops. */
 const CASE_TIMEOUT_MS = Number(process.env.BROWSER_CASE_TIMEOUT_MS ?? (FULL ? 60 : 15) * 60_000);
+/** Exposes a page or a case that goes on before the server has seen its request. */
+const API_DELAY_MS = Number(process.env.BROWSER_API_DELAY_MS ?? 0);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');
 const select = (cases) => cases.filter(([name]) => pattern.test(name));
 const results = [];
@@ -77,6 +80,7 @@ function withTimeout(promise, ms) {
 async function runCase(browser, [name, body, options = {}], server) {
   const started = Date.now();
   const page = await openPage(browser, options);
+  if (API_DELAY_MS > 0) await page.route('**/api/v1/**', (route) => delay(API_DELAY_MS).then(() => route.continue()));
   const errors = collectErrors(page, options.refusals);
   await withTimeout(body(page, server), CASE_TIMEOUT_MS).catch((error) => errors.unshift(error.stack));
   results.push(errors.length === 0);
@@ -107,7 +111,7 @@ async function startDevServer(flags) {
 }
 
 async function runOnDevServer(browser) {
-  // `make test` runs realCases separately, with an agent on opamp-go.
+  // `make e2e` runs realCases separately, with an agent on opamp-go.
   await runInOrder(browser, [...demoCases, ...demoHostCases, ...(FULL ? realCases : []), ...realPeopleCases], await startDevServer(['--no-demo-fleet']));
 }
 

@@ -19,6 +19,7 @@
     if (!open || why) return;
     let timer: ReturnType<typeof setTimeout> | undefined;
     let ended = false;
+    items = null;
     const ask = async (): Promise<void> => {
       try {
         // A hidden tab watches nobody.
@@ -40,7 +41,12 @@
   {#if why}<p class="muted small">{why}</p>
   {:else if open}
     <Fault what="Could not load messages" {error} />
-    <p class="muted small" role="status">{items && items.length > 0 ? 'Up to 20 messages, newest first. Secrets are masked.' : 'Waiting for the next message. Messages are captured only while someone is watching.'}</p>
+    <p class="muted small" role="status">
+      <!-- The capture starts with the first request that reaches the server. -->
+      {#if items === null}{error ? '' : 'Starting the capture…'}
+      {:else if items.length === 0}Waiting for the next message. Messages are captured only while someone is watching.
+      {:else}Up to 20 messages, newest first. Secrets are masked.{/if}
+    </p>
     <ol>
       {#each items ?? [] as message, at (key(message, at, items ?? []))}
         <li>

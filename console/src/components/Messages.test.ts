@@ -30,6 +30,18 @@ test('asking begins when it is opened', async () => {
   expect(asked).toHaveBeenCalledWith('u');
 });
 
+test('it says that it is waiting only once the server captures', async () => {
+  session.user = { name: 'olga', role: 'operator' };
+  let answer = (): void => {};
+  vi.spyOn(history, 'messages').mockReturnValue(new Promise((resolve) => (answer = () => resolve({ kept_until: '2026-11-30T03:01:00.000Z', items: [] }))));
+  const { container, findByText, queryByText } = render(Messages, { uid: 'u' });
+  await opened(container);
+  await findByText('Starting the capture…');
+  expect(queryByText(/Waiting for the next message/)).toBeNull();
+  answer();
+  await findByText(/Waiting for the next message/);
+});
+
 test('a viewer is told that it takes an operator', async () => {
   session.user = { name: 'vera', role: 'viewer' };
   const asked = vi.spyOn(history, 'messages');
