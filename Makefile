@@ -1,4 +1,4 @@
-# `make` lists the targets. CI runs only `make test`.
+# `make` lists the targets. CI runs `make test` and `make e2e`.
 # The longer targets are implemented in tools/, interop/ and tests/lab/.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -22,7 +22,7 @@ SIM_SECONDS ?= 300
 REFRESH_CONSOLE = [[ ! -e console/dist ]] || $(MAKE) --no-print-directory console/dist/index.html
 LINTS := fmt ruff mypy shell go clippy deny tidy
 
-.PHONY: help run check test test-full dist bench lint console pictures interop lab fmt fuzz sim clean
+.PHONY: help run check test e2e test-full dist bench lint console pictures interop lab fmt fuzz sim clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -44,10 +44,15 @@ export CARGO_INCREMENTAL ?= 0
 export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= $(shell echo $$((($$(nproc) + 1) / 2)))
 endif
 # Thousands of short processes seed from the kernel instead of measuring CPU jitter for about 50 ms each.
-check lint test test-full lab interop pictures sim: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
-test: ## Run everything that CI runs
+check lint test e2e test-full lab interop pictures sim: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
+test: ## Run the Rust and console tests that need no root, Docker or PostgreSQL
 	@tools/bootstrap test
-	@tools/test
+	@tools/test console build unit docs
+
+e2e: ## Run the linters, and the tests with PostgreSQL, third-party agents, Docker and a browser; needs root
+	@tools/bootstrap e2e
+	@$(MAKE) --no-print-directory console/dist/index.html
+	@tools/test peers fmt ruff mypy shell deny portable build tidy external start_lints interop lab browser await_lints
 
 test-full: ## Run the long tests too; ARGS=PART runs one part, and ARGS=--list names them
 	@tools/test-full $(ARGS)
@@ -85,7 +90,7 @@ pictures: ## Screenshot every page (three widths, two themes) into var/pictures,
 	@cd console && MUSTER_BIN=$(abspath $(TARGET))/debug/muster npm run --silent pictures -- ../var/pictures $(ARGS)
 
 interop: ## Test against third-party agents and servers (ARGS=word selects tests by name)
-	@tools/bootstrap test
+	@tools/bootstrap e2e
 	@interop/build
 	@$(MAKE) --no-print-directory console/dist/index.html
 	@tools/test binaries

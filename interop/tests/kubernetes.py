@@ -22,7 +22,7 @@ COLLECTORS = "/apis/opentelemetry.io/v1beta1/namespaces/default/opentelemetrycol
 
 
 def unready() -> str | None:
-    return "kube-apiserver or Helm is missing; run MUSTER_TEST_FULL=1 tools/bootstrap test" if FULL and not (TOOLS / "helm").exists() else None
+    return "kube-apiserver or Helm is missing; run MUSTER_TEST_FULL=1 tools/bootstrap e2e" if FULL and not (TOOLS / "helm").exists() else None
 
 
 def resource(name: str, image: str, label: str = MANAGED) -> Json:

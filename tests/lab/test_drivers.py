@@ -24,7 +24,7 @@ def test_drivers_do_as_they_say_on_a_real_engine(world, engine):
     inside = "/usr/local/bin/engine-tests"
     host.run("install", "-D", program(), inside)
     where = {"MUSTER_TEST_DOCKER": "/run/docker.sock", "RUST_BACKTRACE": "1"}
-    code, said = host.run(inside, "--test-threads=2", check=False, seconds=300, env=where)
+    code, said = host.run(inside, "--include-ignored", "--test-threads=2", check=False, seconds=300, env=where)
     check(code == 0, said[-4000:])
     passed = re.search(r"test result: ok\. (\d+) passed; 0 failed; 0 ignored", said)
     check(passed and int(passed[1]) >= 10, f"all of them were run: {said[-500:]}")

@@ -40,6 +40,15 @@ const BANS: &[Ban] = &[
     Ban { text: "\"resolved\": \"http", match_mode: MatchMode::Anywhere, remedy: REGISTRY_REMEDY },
 ];
 
+/// The only ways to skip a test. `make e2e` or `make test-full` runs each such test.
+const SKIPS: &[&str] = &[
+    r#"#[ignore = "needs Docker"]"#,
+    r#"#[ignore = "needs Docker Compose"]"#,
+    r#"#[ignore = "needs PostgreSQL"]"#,
+    r#"#[ignore = "needs root"]"#,
+    r#"#[ignore = "runs in make test-full"]"#,
+];
+
 /// Exceptions, as file, text and reason.
 const ALLOWED: &[(&str, &str, &str)] = &[];
 
@@ -52,6 +61,9 @@ fn check_file(file: &SourceFile) -> Vec<Finding> {
     let present: Vec<&Ban> = BANS.iter().filter(|ban| file.text.contains(ban.text)).collect();
     let mut findings = Vec::new();
     for (number, line) in file.lines() {
+        if SKIPS.iter().any(|skip| line.contains(skip)) {
+            continue;
+        }
         for ban in present.iter().filter(|ban| ban.found_in(line)) {
             let allowed = |(path, text, _): &&(&str, &str, &str)| *path == file.path && *text == ban.text;
             if !ALLOWED.iter().any(|entry| allowed(&entry)) {
@@ -90,6 +102,7 @@ mod tests {
         assert_eq!(findings_for("\n    todo!()\n").len(), 1);
         assert_eq!(findings_for("mktemp a.XXXXXX; TODOS\n"), Vec::<String>::new());
         assert_eq!(findings_for("#[ignore = \"slow\"]\n").len(), 1);
+        assert_eq!(findings_for("#[ignore = \"needs root\"]\n").len(), 0);
     }
 
     #[test]

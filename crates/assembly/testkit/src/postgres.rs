@@ -123,7 +123,7 @@ impl Postgres {
             std::thread::sleep(std::time::Duration::from_millis(20));
             std::net::TcpStream::connect((host.as_str(), pooler_port)).is_ok()
         };
-        assert!((0..1500).any(is_listening), "PgBouncer did not start; run `tools/bootstrap test`");
+        assert!((0..1500).any(is_listening), "PgBouncer did not start; run `tools/bootstrap e2e`");
         format!("postgres://muster@{host}:{pooler_port}")
     }
 
@@ -176,7 +176,7 @@ fn program(name: &str) -> PathBuf {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let found =
         versions.map(|version| version.path().join("bin").join(name)).filter(|path| path.exists()).max();
-    found.expect("PostgreSQL is not installed; run `tools/bootstrap test`")
+    found.expect("PostgreSQL is not installed; run `tools/bootstrap e2e`")
 }
 
 /// Runs SQL on a database and returns its rows, with `|` between columns.

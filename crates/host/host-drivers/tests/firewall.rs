@@ -1,11 +1,9 @@
-//! Tests the firewall table in the kernel with real packets, using network namespaces as host and containers. Requires
-//! root, as in CI; skipped otherwise.
+//! Tests the firewall table in the kernel with real packets, using network namespaces as host and containers.
 //!
 //! Topology: a host with networks 1 (egress allowed), 2 (egress denied) and 9 (unknown to the table), two containers on
 //! the first and one on each of the others, and a neighbour beyond the host's uplink.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
-#![allow(clippy::print_stderr, reason = "says why there is nothing to see")]
 
 #[path = "firewall/netns.rs"]
 mod netns;
@@ -101,8 +99,9 @@ const FLOWS: [(&str, &str); 15] = [
 ];
 
 #[test]
+#[ignore = "needs root"]
 fn only_traffic_allowed_by_desired_state_passes() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     assert_eq!(
         topology.connect("c1", addr("10.208.2.2:80")),
         ConnectOutcome::Open,
@@ -132,8 +131,9 @@ fn only_traffic_allowed_by_desired_state_passes() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn unknown_network_is_closed_by_default() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     apply(&topology, &deny_all(range()));
     let forwarded_flows: Vec<_> = FLOWS[1..14].to_vec();
     let open: Vec<_> = probe_all(&topology, &forwarded_flows)
@@ -145,8 +145,9 @@ fn unknown_network_is_closed_by_default() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn custom_rules_allow_only_matching_traffic() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     let mut state = state();
     let net = |n: u8| AddressMatch::Network(format!("net_{n}").parse().unwrap());
     state.firewall = vec![
@@ -167,8 +168,9 @@ fn custom_rules_allow_only_matching_traffic() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn drifted_table_is_restored_and_foreign_tables_are_untouched() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     let ruleset = compile(&state(), range()).ruleset;
     let outcomes = topology.in_namespace("host", move || {
         let nft = |args: &str| {
@@ -203,8 +205,9 @@ fn drifted_table_is_restored_and_foreign_tables_are_untouched() {
 
 /// R48: a response to a host connection that was opened just before the table was applied must still arrive.
 #[test]
+#[ignore = "needs root"]
 fn r48_host_connection_opened_before_table_survives() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     let listener = topology.in_namespace("c1", || TcpListener::bind("0.0.0.0:81").unwrap());
     let mut client = topology.in_namespace("host", || TcpStream::connect("10.208.1.2:81").unwrap());
     let (mut server, _) = listener.accept().unwrap();
@@ -217,8 +220,9 @@ fn r48_host_connection_opened_before_table_survives() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn stray_tcp_segment_does_not_open_host_access() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     apply(&topology, &compile(&state(), range()).ruleset);
     for flags in
         [Segment::ACK, Segment::ACK | Segment::PUSH, Segment::ACK | Segment::FIN, Segment::SYN | Segment::ACK]
@@ -237,8 +241,9 @@ fn stray_tcp_segment_does_not_open_host_access() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn failed_batch_reports_error_and_changes_nothing() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     let (error, outcome) = on_host(&topology, async |mut nft| {
         nft.ensure(&deny_all(range())).await.unwrap();
         // A shell command stands in for a failing nft.
@@ -256,8 +261,9 @@ fn failed_batch_reports_error_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn traffic_must_pass_docker_rules_too_and_their_loss_is_reported() {
-    let Some(topology) = Topology::new() else { return };
+    let topology = Topology::new();
     // The rules that Docker 20.10 writes for one bridge, as nft prints them.
     let docker_rules = "table ip filter { chain DOCKER-USER { return; }; chain FORWARD {
         type filter hook forward priority 0; policy drop;

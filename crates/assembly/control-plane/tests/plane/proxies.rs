@@ -103,6 +103,7 @@ mod full {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "runs in make test-full"]
     async fn the_console_port_keeps_an_idle_connection_for_longer_than_a_minute() {
         let dir = tempfile::tempdir().unwrap();
         let server = TestServer::start(dir.path()).await;

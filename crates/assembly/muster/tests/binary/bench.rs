@@ -45,6 +45,7 @@ mod full {
 
     /// The benchmark fails unless each host has received all others as peers.
     #[test]
+    #[ignore = "runs in make test-full"]
     fn the_host_benchmark_forms_a_mesh() {
         let args = ["bench", "hosts", "--mesh", "--hosts", "3", "--projects", "2", "--seconds", "1"];
         let output = Sandbox::new().command(&args).output().unwrap();
@@ -55,6 +56,7 @@ mod full {
 
     /// Each row fails unless the server carries out its change.
     #[test]
+    #[ignore = "runs in make test-full"]
     fn the_growth_benchmark_measures_every_row() {
         let output = Sandbox::new().command(&["bench", "growth", "--quick"]).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -1,4 +1,4 @@
-//! Differential tests of the Compose loader against `docker-compose config`, which `tools/bootstrap test` installs.
+//! Differential tests of the Compose loader against `docker-compose config`, which `tools/bootstrap e2e` installs.
 //! `COMPOSE_BIN` names another binary, and `COMPOSE_SEEDS` sets the number of generated projects.
 
 mod generate;
@@ -33,7 +33,7 @@ fn config(directory: &Path, args: &[&str], env: &[(&str, &str)]) -> Result<Value
     let mut command = Command::new(std::env::var_os("COMPOSE_BIN").unwrap_or_else(|| installed.into()));
     command.current_dir(directory).env_clear().envs(env.iter().copied()).stdin(Stdio::null());
     let output = command.args(args).args(["config", "--format", "json"]).output();
-    let output = output.expect("cannot run Docker Compose; run `tools/bootstrap test` or set COMPOSE_BIN");
+    let output = output.expect("cannot run Docker Compose; run `tools/bootstrap e2e` or set COMPOSE_BIN");
     let text = String::from_utf8_lossy(&output.stdout)
         .replace(directory.canonicalize().unwrap().to_str().unwrap(), ".");
     serde_json::from_str(&text).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
@@ -95,6 +95,7 @@ fn assert_same_values(spec: &ServiceSpec, canonical: &Value, context: &str) {
 }
 
 #[test]
+#[ignore = "needs Docker Compose"]
 fn generated_projects_load_as_in_docker_compose() {
     for seed in 0..std::env::var("COMPOSE_SEEDS").map_or(30, |count| count.parse().unwrap()) {
         let files = generate::project(seed);
@@ -123,6 +124,7 @@ fn generated_projects_load_as_in_docker_compose() {
 }
 
 #[test]
+#[ignore = "needs Docker Compose"]
 fn a_scalar_is_kept_as_typed_and_warned_about_exactly_when_docker_compose_rewrites_it() {
     let scalars = "1.10 1.1 1.0 010 09 10 -5 +1 0x1f 0o7 1_000 1e3 .5 0.00001 1000000.5 12345678901234567890123 \
                    true True FALSE yes off 22:22 1.2.3 2024-01-01 2024-01-01T10:00:00Z 2024-13-01";
@@ -139,6 +141,7 @@ fn a_scalar_is_kept_as_typed_and_warned_about_exactly_when_docker_compose_rewrit
 }
 
 #[test]
+#[ignore = "needs Docker Compose"]
 fn files_that_docker_compose_rejects_get_one_error_with_file_and_line() {
     for line in [
         "command: [a, b",

@@ -16,6 +16,8 @@ mod deployments;
 mod dev;
 mod first_start;
 mod flags;
+#[cfg(target_os = "linux")]
+mod host_protocol;
 mod hosting;
 mod init;
 mod operations;

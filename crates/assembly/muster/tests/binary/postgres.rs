@@ -103,6 +103,7 @@ fn blobs(sandbox: &Sandbox, store: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn servers_that_start_together_share_one_ca_admin_and_token() {
     let (postgres, shared) = (Postgres::start(), Sandbox::new());
     let url = create_database(&postgres, "muster");
@@ -142,6 +143,7 @@ fn servers_that_start_together_share_one_ca_admin_and_token() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_server_with_the_wrong_key_or_blob_store_refuses_to_join() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
     let url = create_database(&postgres, "muster");
@@ -166,6 +168,7 @@ fn a_server_with_the_wrong_key_or_blob_store_refuses_to_join() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_migration_copies_everything_and_guards_both_directions() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
     let (url, password) = (create_database(&postgres, "muster"), sqlite_installation(&sandbox));
@@ -200,6 +203,7 @@ fn a_migration_copies_everything_and_guards_both_directions() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
     let (url, password) = (create_database(&postgres, "muster"), sqlite_installation(&sandbox));
@@ -237,6 +241,7 @@ fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_failover_that_loses_a_revocation_is_reported_and_the_token_is_revoked_again() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
     succeeds(&sandbox, "admin generate-key key");
@@ -266,6 +271,7 @@ fn a_failover_that_loses_a_revocation_is_reported_and_the_token_is_revoked_again
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_failover_to_a_replica_that_lagged_restarts_every_server_and_opens_a_hold() {
     let (postgres, sandbox, other) = (Postgres::start(), Sandbox::new(), Sandbox::new());
     let url = create_database(&postgres, "muster");
@@ -312,6 +318,7 @@ fn a_failover_to_a_replica_that_lagged_restarts_every_server_and_opens_a_hold() 
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn old_audit_entries_are_deleted_only_with_a_retention_period() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
     succeeds(&sandbox, "admin generate-key key");

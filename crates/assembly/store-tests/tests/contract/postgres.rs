@@ -26,6 +26,7 @@ fn error_chain(error: &dyn std::error::Error) -> String {
 
 /// Uses one server with a schema per test; nextest would start one server per test.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn every_other_contract_test_passes_on_postgresql() {
     let postgres = Postgres::start();
     let output = Command::new(std::env::current_exe().unwrap())

@@ -18,6 +18,7 @@ fn on_postgres(directory: &Path, url: &str) -> Store {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn every_released_schema_is_imported_and_its_backup_opens_as_sqlite() {
     let postgres = Postgres::start();
     for (version, dump) in RELEASED {
@@ -51,6 +52,7 @@ async fn every_released_schema_is_imported_and_its_backup_opens_as_sqlite() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_import_is_all_or_nothing_and_ids_of_deleted_rows_stay_unused() {
     let (postgres, source) = (Postgres::start(), tempfile::tempdir().unwrap());
     let (file, url) = (source.path().join("muster.db"), postgres.url());

@@ -125,14 +125,9 @@ fn prepare_does_not_remove_temp_files_of_concurrent_writes() {
     });
 }
 
-/// Requires root, as in CI, because other users cannot mount.
 #[test]
-#[allow(clippy::print_stderr, reason = "says why there is nothing to see")]
+#[ignore = "needs root"]
 fn concurrent_callers_mount_only_one_tmpfs() {
-    if !nix::unistd::geteuid().is_root() {
-        eprintln!("skipped: only root mounts file systems");
-        return;
-    }
     for _ in 0..20 {
         let dir = tempfile::tempdir_in("/var/tmp").unwrap();
         let mounts = || {

@@ -15,6 +15,7 @@ fn is_running(container: &Container) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn fully_configured_replica_starts_as_specified_and_is_removed_cleanly() {
     let mut host = TestHost::new(11).await;
     host.add_network("2", 12);
@@ -76,6 +77,7 @@ async fn fully_configured_replica_starts_as_specified_and_is_removed_cleanly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn removed_or_stopped_container_is_restored() {
     let mut host = TestHost::new(13).await;
     host.add_replica(1, "exec sleep 1000", json!({}));
@@ -96,6 +98,7 @@ async fn removed_or_stopped_container_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn state_8_foreign_name_conflicts_are_refused_and_foreign_objects_survive() {
     let (mut other, mut host) = (TestHost::new(14).await, TestHost::new(15).await);
     other.add_replica(1, "exec sleep 1000", json!({}));
@@ -126,6 +129,7 @@ async fn state_8_foreign_name_conflicts_are_refused_and_foreign_objects_survive(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn failed_container_reports_exit_code_restarts_and_last_log_lines() {
     let mut host = TestHost::new(16).await;
     host.add_replica(1, "for i in $(seq 1 20); do echo line $i; done; exit 3", json!({}));
@@ -145,6 +149,7 @@ async fn failed_container_reports_exit_code_restarts_and_last_log_lines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn start_failure_reports_engine_error() {
     let mut host = TestHost::new(17).await;
     host.add_replica(1, "", json!({"command": ["/no/such/program"], "init": false}));
@@ -157,6 +162,7 @@ async fn start_failure_reports_engine_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn unhealthy_container_reports_health_check_output() {
     let mut host = TestHost::new(18).await;
     let check = json!({"check": "exec", "command": ["CMD-SHELL", "echo not yet; exit 1"],
@@ -169,6 +175,7 @@ async fn unhealthy_container_reports_health_check_output() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn r30_container_ignoring_sigterm_is_killed_after_grace_period() {
     let mut host = TestHost::new(19).await;
     host.add_replica(1, "trap '' TERM; while true; do sleep 1; done", json!({"init": false}));
@@ -180,6 +187,7 @@ async fn r30_container_ignoring_sigterm_is_killed_after_grace_period() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn r37_container_exit_emits_hint_immediately() {
     let mut host = TestHost::new(20).await;
     let (hints, mut hint_rx) = tokio::sync::mpsc::channel(8);

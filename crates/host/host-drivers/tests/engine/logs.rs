@@ -23,6 +23,7 @@ pub(crate) fn query(limit: u32) -> LogsQuery {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn req_3_logs_are_filtered_by_limit_time_stream_and_text() {
     let mut host = TestHost::new(31).await;
     let script = "for i in $(seq 1 30); do echo out $i; done; echo oops >&2; printf '\\377\\376\\n'; \
@@ -67,6 +68,7 @@ async fn req_3_logs_are_filtered_by_limit_time_stream_and_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Docker"]
 async fn req_3_log_follow_survives_restarts_without_duplicates_and_ends_with_container() {
     let mut host = TestHost::new(32).await;
     host.add_replica(1, "echo begin; sleep 1; echo end", json!({}));

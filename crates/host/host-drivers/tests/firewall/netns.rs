@@ -67,12 +67,8 @@ const NODES: [&str; 6] = ["host", "c1", "c2", "d1", "x1", "world"];
 const CONTAINERS: [(&str, u8, u8); 4] = [("c1", 1, 2), ("c2", 1, 3), ("d1", 2, 2), ("x1", 9, 2)];
 
 impl Topology {
-    /// Creates the topology. Returns `None` if the user is not root.
-    pub(crate) fn new() -> Option<Self> {
-        if !nix::unistd::geteuid().is_root() {
-            eprintln!("skipped: network namespaces need root");
-            return None;
-        }
+    pub(crate) fn new() -> Self {
+        assert!(nix::unistd::geteuid().is_root(), "network namespaces need root");
         let number = NEXT_TOPOLOGY.fetch_add(1, Ordering::Relaxed);
         let prefix = format!("mt{}-{number}", std::process::id());
         let mut topology = Self { prefix, _listeners: Vec::new() };
@@ -84,7 +80,7 @@ impl Topology {
         topology.wire_neighbour();
         topology.sysctl("net.ipv4.ip_forward=1");
         topology._listeners = topology.listeners();
-        Some(topology)
+        topology
     }
 
     fn name(&self, node: &str) -> String {

@@ -124,6 +124,7 @@ async fn cluster_member(dir: &tempfile::TempDir, name: &str, postgres: &Postgres
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn a_follower_reads_only_the_new_stage_and_reports_only_changes() {
     let (dir, postgres) = (tempfile::tempdir().unwrap(), Postgres::start());
     let leader = cluster_member(&dir, "leader", &postgres).await;
@@ -176,6 +177,7 @@ async fn an_agent_that_returns_with_other_attributes_loses_only_its_former_layer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn former_layers_are_also_deleted_on_postgres() {
     let (dir, postgres) = (tempfile::tempdir().unwrap(), Postgres::start());
     return_with_other_attributes(cluster_member(&dir, "only", &postgres).await).await;

@@ -24,6 +24,7 @@ const FILES: [(&str, &str); 12] = [
 ];
 
 #[test]
+#[ignore = "needs Docker Compose"]
 fn predefined_variables_work_as_in_docker_compose() {
     let (sandbox, root) = (
         Sandbox::new(),

@@ -26,6 +26,7 @@ async fn owner(fixture: &Fixture) -> Option<u64> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_evicted_server_can_neither_write_nor_renew_and_its_agents_are_disconnected() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);
@@ -55,6 +56,7 @@ async fn an_evicted_server_can_neither_write_nor_renew_and_its_agents_are_discon
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_stuck_writer_stops_no_lease_and_loses_the_lock_when_it_is_evicted() {
     let postgres = Postgres::start();
     let (_one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);
@@ -76,6 +78,7 @@ async fn a_stuck_writer_stops_no_lease_and_loses_the_lock_when_it_is_evicted() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);
@@ -112,6 +115,7 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn servers_share_the_attribute_index_and_survive_each_others_sweeps() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);
@@ -132,6 +136,7 @@ async fn servers_share_the_attribute_index_and_survive_each_others_sweeps() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn notices_arrive_in_order_and_a_lagging_reader_detects_the_gap() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);

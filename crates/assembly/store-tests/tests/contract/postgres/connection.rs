@@ -10,6 +10,7 @@ use super::{error_chain, try_open};
 use crate::fixture::{entry, join};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn calls_fail_while_the_database_is_down_and_nothing_acknowledged_is_lost() {
     let postgres = Postgres::start();
     let store = join(&postgres.url()).await.store;
@@ -36,6 +37,7 @@ async fn calls_fail_while_the_database_is_down_and_nothing_acknowledged_is_lost(
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn sockets_host_lists_and_passwords_work() {
     let postgres = Postgres::start();
     postgres.psql("CREATE USER app PASSWORD 'p@ss/word'; CREATE DATABASE app OWNER app");
@@ -56,6 +58,7 @@ fn sockets_host_lists_and_passwords_work() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_sslmode_checks_what_libpq_checks() {
     let postgres = Postgres::start();
     let tls = |parameters: &str| {
@@ -86,6 +89,7 @@ fn each_sslmode_checks_what_libpq_checks() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn pgsslmode_and_pgsslrootcert_apply_when_the_url_has_neither() {
     if let Ok(url) = std::env::var("INSPECT_URL") {
         return assert!(store::inspect(&url).map_err(|error| error_chain(&error)).unwrap().tls);
@@ -107,6 +111,7 @@ fn pgsslmode_and_pgsslrootcert_apply_when_the_url_has_neither() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn version_1_certificates_with_only_a_common_name_work_as_in_libpq() {
     let (postgres, directory) = (Postgres::start(), tempfile::tempdir().unwrap());
     let script = r#"set -e
@@ -142,6 +147,7 @@ fn version_1_certificates_with_only_a_common_name_work_as_in_libpq() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn pgbouncer_works_in_session_mode_and_is_refused_unharmed_in_the_others() {
     let mut postgres = Postgres::start();
     let pooler = postgres.pgbouncer();

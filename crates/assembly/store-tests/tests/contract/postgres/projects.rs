@@ -7,6 +7,7 @@ use crate::fixture::join;
 use crate::projects::{deploy, service};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_server_reads_what_another_server_or_psql_wrote_to_a_cached_project() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);

@@ -10,6 +10,7 @@ use testkit::postgres::{psql, schema_url};
 use super::try_open;
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn concurrent_first_starts_get_distinct_epochs_and_unfit_databases_are_refused() {
     let postgres = Postgres::start();
     let url = postgres.url();
@@ -39,6 +40,7 @@ fn concurrent_first_starts_get_distinct_epochs_and_unfit_databases_are_refused()
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn both_databases_have_the_same_columns_and_postgresql_accepts_every_constant_statement() {
     let postgres = Postgres::start();
     let directory = tempfile::tempdir().unwrap();
