@@ -19,7 +19,7 @@ mod map;
 mod metadata;
 mod products;
 mod restricted_paths;
-mod size_limits;
+mod sizes;
 mod tests_index;
 mod tree;
 mod words;
@@ -41,7 +41,7 @@ pub(crate) fn run(root: &Path, depth: Depth) -> Result<ExitCode> {
     let tree = Tree::read(root)?;
     let graph = metadata::Graph::read(root)?;
     let tests = tests_index::TestIndex::build(&tree);
-    let sizes = size_limits::measure(&tree);
+    let sizes = sizes::measure(&tree);
 
     let mut findings = Vec::new();
     findings.extend(layers::check(&graph));
@@ -50,8 +50,6 @@ pub(crate) fn run(root: &Path, depth: Depth) -> Result<ExitCode> {
     findings.extend(dependencies::check(&graph));
     findings.extend(restricted_paths::check(&tree));
     findings.extend(headers::check(&tree));
-    findings.extend(sizes.findings());
-    findings.extend(size_limits::check_crates(&tree));
     findings.extend(words::check(&tree));
     findings.extend(map::check(&tree, &graph));
     findings.extend(doc_references::check(&tree));

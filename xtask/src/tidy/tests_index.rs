@@ -1,7 +1,7 @@
 //! An index of the repository's tests by name, in all languages. Built by scanning the source, without running
 //! anything.
 
-use super::size_limits::function_name;
+use super::sizes::function_name;
 use super::tree::{Kind, SourceFile, Tree};
 
 /// One test.

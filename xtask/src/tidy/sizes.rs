@@ -1,43 +1,31 @@
-//! Length limits for crates, files and functions. Exceptions are listed with a reason.
+//! Measures crates, files and functions. The sizes are only printed, because a limit on lines rewards dense code.
 
 use std::collections::BTreeMap;
 
-use super::finding::Finding;
 use super::tree::{Kind, SourceFile, Tree};
 
-/// A crate is the unit of recompilation.
-const MAX_CRATE_LINES: usize = 15_000;
-const MAX_FILE_LINES: usize = 800;
-const MAX_FUNCTION_LINES: usize = 80;
-
-/// Files that may be longer, and why.
-const LONG_FILES: &[(&str, &str)] = &[];
-
-/// Functions that may be longer, as `path::name`, and why.
-const LONG_FUNCTIONS: &[(&str, &str)] = &[];
-
-/// The length of one file or function.
+/// The length of one crate, file or function.
 #[derive(Debug, Clone)]
 struct Measurement {
     path: String,
-    line: usize,
     name: Option<String>,
     length: usize,
 }
 
-/// Lengths of all files and functions.
+/// Lengths of all crates, files and functions.
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
+    crates: Vec<Measurement>,
     files: Vec<Measurement>,
     functions: Vec<Measurement>,
 }
 
 /// Measures source files and Rust functions.
 pub(crate) fn measure(tree: &Tree) -> Sizes {
-    let mut sizes = Sizes::default();
+    let mut sizes = Sizes { crates: crates(tree), ..Sizes::default() };
     for file in tree.sources() {
         let length = file.text.lines().count();
-        sizes.files.push(Measurement { path: file.path.clone(), line: 1, name: None, length });
+        sizes.files.push(Measurement { path: file.path.clone(), name: None, length });
         if file.kind == Kind::Rust {
             sizes.functions.extend(functions(file));
         }
@@ -47,46 +35,31 @@ pub(crate) fn measure(tree: &Tree) -> Sizes {
     sizes
 }
 
-/// Reports crates with too many lines under `src/`.
-pub(crate) fn check_crates(tree: &Tree) -> Vec<Finding> {
+/// The lines under each crate's `src/`, shortest first.
+fn crates(tree: &Tree) -> Vec<Measurement> {
     let mut lines = BTreeMap::<_, usize>::new();
     for file in tree.sources().filter(|file| file.kind == Kind::Rust) {
         if let Some((directory, _)) = file.path.split_once("/src/") {
             *lines.entry(directory).or_default() += file.text.lines().count();
         }
     }
-    let finding = |(directory, count)| {
-        let message = format!("the crate has {count} source lines, the limit is {MAX_CRATE_LINES}");
-        Finding::new(&format!("{directory}/Cargo.toml"), 1, message, "split it")
-    };
-    lines.into_iter().filter(|(_, count)| *count > MAX_CRATE_LINES).map(finding).collect()
+    let mut crates: Vec<_> = lines
+        .into_iter()
+        .map(|(path, length)| Measurement { path: path.to_owned(), name: None, length })
+        .collect();
+    crates.sort_by_key(|item| item.length);
+    crates
 }
 
 impl Sizes {
-    /// Reports files and functions that exceed a limit and are not listed as exceptions.
-    pub(crate) fn findings(&self) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for file in self.files.iter().filter(|file| file.length > MAX_FILE_LINES) {
-            if !LONG_FILES.iter().any(|(path, _)| *path == file.path) {
-                let message = format!("the file has {} lines, the limit is {MAX_FILE_LINES}", file.length);
-                findings.push(Finding::new(&file.path, 1, message, "split it by the nouns it owns"));
-            }
-        }
-        for function in self.functions.iter().filter(|function| function.length > MAX_FUNCTION_LINES) {
-            let name = function.name.as_deref().unwrap_or_default();
-            let full = format!("{}::{name}", function.path);
-            if !LONG_FUNCTIONS.iter().any(|(known, _)| *known == full) {
-                let message =
-                    format!("`{name}` has {} lines, the limit is {MAX_FUNCTION_LINES}", function.length);
-                findings.push(Finding::new(&function.path, function.line, message, "give its parts names"));
-            }
-        }
-        findings
-    }
-
-    /// A one-line summary of the size distribution.
+    /// The distribution of each size, one per line.
     pub(crate) fn summary(&self) -> String {
-        format!("files: {}; Rust functions: {}", distribution(&self.files), distribution(&self.functions))
+        format!(
+            "crates: {}\nfiles: {}\nRust functions: {}",
+            distribution(&self.crates),
+            distribution(&self.files),
+            distribution(&self.functions)
+        )
     }
 }
 
@@ -107,12 +80,7 @@ fn functions(file: &SourceFile) -> Vec<Measurement> {
         let Some(name) = function_name(line) else { continue };
         let indent = &line[..line.len() - line.trim_start().len()];
         if let Some(length) = body_length(&lines[index..], indent) {
-            found.push(Measurement {
-                path: file.path.clone(),
-                line: index + 1,
-                name: Some(name.to_owned()),
-                length,
-            });
+            found.push(Measurement { path: file.path.clone(), name: Some(name.to_owned()), length });
         }
     }
     found
@@ -176,20 +144,6 @@ mod tests {
     }
 
     #[test]
-    fn oversized_files_and_functions_are_reported() {
-        let long = format!("//! A.\nfn long() {{\n{}}}\n", "    a();\n".repeat(79));
-        let tree = Tree::from_files(&[("a.rs", &long), ("b.sql", &"-- x\n".repeat(801))]);
-        let findings: Vec<String> = measure(&tree).findings().iter().map(ToString::to_string).collect();
-        assert_eq!(
-            findings,
-            [
-                "b.sql:1: the file has 801 lines, the limit is 800; split it by the nouns it owns",
-                "a.rs:2: `long` has 81 lines, the limit is 80; give its parts names",
-            ]
-        );
-    }
-
-    #[test]
     fn the_summary_names_median_and_longest() {
         let tree = Tree::from_files(&[
             ("a.rs", "//! A.\nfn a() {}\n"),
@@ -198,27 +152,14 @@ mod tests {
         ]);
         assert_eq!(
             measure(&tree).summary(),
-            "files: 3, median 2 lines, 90 % up to 2, longest 3 (c.rs); \
+            "crates: none\nfiles: 3, median 2 lines, 90 % up to 2, longest 3 (c.rs)\n\
              Rust functions: 1, median 1 lines, 90 % up to 1, longest 1 (a.rs::a)"
         );
     }
 
     #[test]
-    fn a_crate_over_the_limit_is_reported_and_its_tests_do_not_count() {
-        let half = "//! A.
-"
-        .repeat(MAX_CRATE_LINES / 2);
-        let findings = |third| {
-            let files = [
-                ("crates/a/b/src/lib.rs", &*half),
-                ("crates/a/b/src/c.rs", &*half),
-                (
-                    third, "//! A.
-",
-                ),
-            ];
-            check_crates(&Tree::from_files(&files)).len()
-        };
-        assert_eq!([findings("crates/a/b/tests/d.rs"), findings("crates/a/b/src/d.rs")], [0, 1]);
+    fn tests_do_not_count_towards_a_crate() {
+        let files = ["a/src/lib.rs", "a/src/b.rs", "a/tests/c.rs"].map(|path| (path, "//! A.\n"));
+        assert_eq!(crates(&Tree::from_files(&files))[0].length, 2);
     }
 }
