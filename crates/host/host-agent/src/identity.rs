@@ -41,7 +41,7 @@ pub struct Joined {
     pub name: String,
     /// The current bearer token.
     pub host_token: Secret,
-    /// The token before the last rotation (TOKEN-3).
+    /// The token that was current before, which is tried when the server rejects the current one (TOKEN-3).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_token: Option<Secret>,
     /// The secret to present in the next `hello` (R12).

@@ -254,10 +254,7 @@ impl Link {
     async fn persist_token(&mut self, token: Secret) {
         let before = self.deps.joined.clone();
         let joined = &mut self.deps.joined;
-        if self.presented_token == TokenChoice::Current {
-            joined.previous_token = Some(joined.host_token.clone());
-        }
-        joined.host_token = token;
+        joined.previous_token = Some(std::mem::replace(&mut joined.host_token, token));
         let result = self.persist().await;
         match &result {
             Ok(()) => tracing::info!("host token rotated"),
@@ -267,6 +264,18 @@ impl Link {
             }
         }
         self.deps.session.handle(self.deps.clock.now(), Input::TokenPersisted(result));
+    }
+
+    /// Makes the token that the server accepted the current one, which downloads, backups and the registry use too.
+    /// A server that was restored from before a rotation knows only the previous token. The rejected one becomes the
+    /// fallback, in case the newer database returns.
+    async fn promote_previous_token(&mut self) {
+        let joined = &mut self.deps.joined;
+        let Some(previous) = &mut joined.previous_token else { return };
+        std::mem::swap(&mut joined.host_token, previous);
+        if let Err(error) = self.persist().await {
+            self.log_problem(HostLogLevel::Error, &format!("cannot save the host token: {error}"));
+        }
     }
 
     async fn persist(&mut self) -> Result<(), String> {
@@ -360,7 +369,7 @@ impl Link {
             Event::Offline { reason, cause: kind, retry_in } => {
                 self.deps.online.send_replace(None);
                 self.handle_offline(&reason, kind, retry_in);
-                if crate::net::mesh::must_leave(kind, &reason, retry_in) {
+                if crate::net::mesh::must_leave(kind, retry_in) {
                     self.leave_mesh().await;
                 }
                 self.send_to_worker(ToWorker::Offline).await;
@@ -392,6 +401,9 @@ impl Link {
     }
 
     async fn handle_online(&mut self, ack: &HelloAck) {
+        if self.presented_token == TokenChoice::Previous {
+            self.promote_previous_token().await;
+        }
         self.last_offline_reason = None;
         let marker = self.deps.options.refused_marker();
         if marker.exists()
@@ -428,9 +440,10 @@ impl Link {
                 let text = format!("duplicate_host: {reason}; containers keep running{retry_suffix}");
                 self.log_problem(HostLogLevel::Error, &text);
             }
-            OfflineCause::Unauthorized | OfflineCause::Unsupported | OfflineCause::Removed => {
-                self.log_problem(HostLogLevel::Error, &text)
-            }
+            OfflineCause::Unauthorized
+            | OfflineCause::Unsupported
+            | OfflineCause::Removed
+            | OfflineCause::Replaced => self.log_problem(HostLogLevel::Error, &text),
             OfflineCause::Unreachable if self.last_offline_reason.as_deref() == Some(reason.as_str()) => {
                 tracing::debug!("{text}")
             }

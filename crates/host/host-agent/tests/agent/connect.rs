@@ -105,6 +105,37 @@ async fn token_3_new_token_is_persisted_before_it_is_confirmed() {
 }
 
 #[tokio::test]
+async fn token_that_a_restored_server_accepts_becomes_the_one_for_every_request() {
+    let env = TestEnv::new().await;
+    let options = env.write_joined_identity();
+    let (mut identity, mut joined) = host_agent::Identity::read_joined(&options.identity).unwrap();
+    joined.previous_token = Some(std::mem::replace(&mut joined.host_token, Secret::new("mst_host_second")));
+    identity.joined = Some(joined);
+    identity.write(&options.identity).unwrap();
+
+    let agent = Agent::start(options);
+    let mut peer = env.server.accept().await;
+    assert_eq!(peer.request().await.header("authorization"), Some("Bearer mst_host_second"));
+    peer.respond(401, &[], br#"{"code":"unauthorized","detail":"unknown token"}"#).await;
+    let mut server = ServerConnection::accept(&env).await;
+    server.send_hello_ack("secret-1").await;
+    server.send_state(1).await;
+    server
+        .wait_for("the result", |frame| matches!(frame.body, ToServer::StateApplied(_)).then_some(()))
+        .await;
+
+    // Files, upgrades, backups and the registry read the token from the identity file.
+    let stored = env.stored_identity();
+    assert_eq!(stored.host_token.expose(), "mst_host_first");
+    assert_eq!(stored.previous_token, Some(Secret::new("mst_host_second")));
+    drop(server);
+    let mut peer = env.server.accept().await;
+    assert_eq!(peer.upgrade().await.header("authorization"), Some("Bearer mst_host_first"));
+    drop(peer);
+    agent.stop().await;
+}
+
+#[tokio::test]
 async fn connect_2_connect_8_untrusted_server_gets_no_token_and_a_401_keeps_it() {
     let env = TestEnv::new().await;
     let options = env.write_joined_identity();
