@@ -11,6 +11,7 @@ pub mod canary;
 pub mod delta;
 pub mod desired;
 pub mod encoded;
+pub mod fake;
 pub mod frame;
 pub mod generation;
 pub mod id;

@@ -1,23 +1,20 @@
 //! A simulated host: the real agent session over a connection, without an engine. It applies every desired state
 //! immediately, and sends the same pings and metrics as an agent.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
 use host_proto::agent::{Event, Input, Output, Session, Settings};
-use host_proto::desired::Section;
 use host_proto::limits::METRICS_INTERVAL;
 use host_proto::mesh::{LinkState, LinkStatus, MeshStatus};
 use host_proto::message::{
     AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, IngressStatus, Metrics, NetMetrics, Pong,
-    ReplicaMetrics, SectionResult, StateApplied,
+    ReplicaMetrics, StateApplied,
 };
-use host_proto::records::{RecordsRequest, RecordsResult};
-use host_proto::report::{Outcome, ReplicaReport};
-use host_proto::{DesiredState, Frame, Moment, ToAgent, ToServer};
+use host_proto::report::ReplicaReport;
+use host_proto::{DesiredState, Frame, Moment, ToAgent, ToServer, fake};
 use tokio::time::Instant;
 
 use super::demo::Engine;
@@ -52,8 +49,7 @@ pub(super) struct SimHost {
     counters: Arc<HostCounters>,
     state: Option<Box<DesiredState>>,
     ingress: Option<IngressStatus>,
-    /// The names of the records that it was given. It drops their contents.
-    records: BTreeSet<String>,
+    records: fake::Records,
     reports: Vec<ReplicaReport>,
     metrics_seq: u64,
     next_metrics: Instant,
@@ -85,7 +81,7 @@ impl SimHost {
             counters,
             state: None,
             ingress: None,
-            records: BTreeSet::new(),
+            records: fake::Records::default(),
             reports: Vec::new(),
             metrics_seq: 0,
             next_metrics,
@@ -173,7 +169,8 @@ impl SimHost {
                 Output::Abort | Output::Stopped => bail!("the session ended"),
                 Output::Request(request) => {
                     if let ToAgent::RecordsRequest(request) = &request.body {
-                        self.keep_records(request);
+                        let result = self.records.answer(request.clone());
+                        self.notify(ToServer::RecordsResult(result));
                     } else if let Some(answer) =
                         self.engine.as_ref().and_then(|engine| engine.answer(*request))
                     {
@@ -198,20 +195,8 @@ impl SimHost {
         let removed = before.iter().map(|it| &it.replica_id);
         let removed = removed.filter(|id| state.replicas.iter().all(|it| it.replica_id != **id));
         let applied = StateApplied {
-            epoch: state.epoch.clone(),
-            generation: state.generation,
-            result: Outcome::Applied,
-            refused_reason: None,
-            sections: sections(&state),
-            items: Vec::new(),
-            replicas,
             removed: removed.cloned().collect(),
-            idle: Vec::new(),
-            net_selftest: None,
-            blocks: None,
-            left_volumes: None,
-            inventory: None,
-            duration_ms: 1,
+            ..fake::applied(&state, replicas, Vec::new())
         };
         self.counters.states.fetch_add(1, Ordering::Relaxed);
         self.counters.replicas.fetch_add(state.replicas.len() as u64, Ordering::Relaxed);
@@ -230,17 +215,6 @@ impl SimHost {
             }
         }
         self.state = Some(state);
-    }
-
-    fn keep_records(&mut self, request: &RecordsRequest) {
-        self.records.extend(request.write.as_ref().map(|it| it.name.clone()));
-        self.records.retain(|it| !request.delete.contains(it));
-        let names = self.records.iter().cloned().collect();
-        self.notify(ToServer::RecordsResult(RecordsResult {
-            request_id: request.request_id,
-            names,
-            ..RecordsResult::default()
-        }));
     }
 
     fn notify(&mut self, message: ToServer) {
@@ -315,14 +289,4 @@ fn healthy_mesh(state: &DesiredState, n: u64) -> MeshStatus {
         tx_bytes: 6_789 * n,
     });
     MeshStatus { backend: Some("kernel".to_owned()), problems: Vec::new(), links: links.collect() }
-}
-
-/// A successful result for every section.
-fn sections(state: &DesiredState) -> BTreeMap<Section, SectionResult> {
-    let result = |section: &Section| SectionResult {
-        ok: true,
-        hash: state.section_hashes.get(section).cloned().unwrap_or_default(),
-        error: None,
-    };
-    Section::ALL.iter().map(|section| (*section, result(section))).collect()
 }
