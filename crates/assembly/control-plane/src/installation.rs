@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use atomic_write_file::AtomicWriteFile;
 use server_base::blobs::backend::Backend;
 use server_base::clock;
 use store::{OpenOptions, Store, StoreError};
@@ -108,8 +109,8 @@ pub(crate) fn write_marker(data_dir: &Path, url: &DatabaseUrl) -> io::Result<()>
 
 /// Replaces a file atomically.
 pub(crate) fn write_atomically(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
+    let mut file = AtomicWriteFile::open(path)?;
     file.write_all(content)?;
     file.as_file().set_permissions(fs::Permissions::from_mode(mode))?;
-    Ok(file.persist(path).map(drop)?)
+    file.commit()
 }

@@ -1,11 +1,12 @@
 //! `--ready-file`: reports the listen addresses and initial credentials to the process that started the server. Written
 //! to a temporary file and renamed, so that readers never see partial content.
 
-use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use atomic_write_file::AtomicWriteFile;
+use atomic_write_file::unix::OpenOptionsExt as _;
 use control_plane::{Addresses, FirstStart};
 use serde::Serialize;
 
@@ -35,12 +36,7 @@ pub(crate) fn write(
         ca_file: ca_file.as_deref(),
         pid: std::process::id(),
     };
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".{}", std::process::id()));
-    let temporary = Path::new(&name);
-    // A file left by a crash may have a different mode.
-    let _ = fs::remove_file(temporary);
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary)?;
+    let mut file = AtomicWriteFile::options().preserve_mode(false).mode(0o600).open(path)?;
     file.write_all(&serde_json::to_vec(&ready)?)?;
-    fs::rename(temporary, path)
+    file.commit()
 }

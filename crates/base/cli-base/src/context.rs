@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use api_base::client::Credential;
 use api_base::{Client, Trust};
+use atomic_write_file::AtomicWriteFile;
+use atomic_write_file::unix::OpenOptionsExt as _;
 use serde::{Deserialize, Serialize};
 
 use crate::args::{Connection, Global};
@@ -115,12 +117,10 @@ fn write(path: &Path, contexts: &Contexts) -> io::Result<()> {
     if let Some(dir) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
-    let temporary = path.with_extension(format!("json.{}", std::process::id()));
-    let _ = fs::remove_file(&temporary);
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    let mut file = AtomicWriteFile::options().preserve_mode(false).mode(0o600).open(path)?;
     file.write_all(&serde_json::to_vec_pretty(contexts)?)?;
     file.write_all(b"\n")?;
-    fs::rename(&temporary, path)
+    file.commit()
 }
 
 /// Builds a client from the flags, the environment and the saved contexts.

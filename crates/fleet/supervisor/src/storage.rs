@@ -20,6 +20,7 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use atomic_write_file::AtomicWriteFile;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{AgentRemoteConfig, Message as _, RemoteConfigStatuses};
 
@@ -86,12 +87,9 @@ impl Storage {
     pub(crate) fn commit(&self, remote: &AgentRemoteConfig) -> Result<(), String> {
         let path = self.directory.join(REMOTE_CONFIG);
         let write = || {
-            let temporary = path.with_extension("new");
-            let mut file = File::create(&temporary)?;
+            let mut file = AtomicWriteFile::open(&path)?;
             file.write_all(&remote.encode_length_delimited_to_vec())?;
-            file.sync_all()?;
-            fs::rename(temporary, &path)?;
-            File::open(&self.directory)?.sync_all()
+            file.commit()
         };
         write().map_err(|error: io::Error| format!("cannot write {}: {error}", path.display()))
     }

@@ -1,30 +1,31 @@
 //! Atomic file replacement: after a crash at any point, either the old or the new file is on disk.
 
-use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+
+use atomic_write_file::AtomicWriteFile;
+use atomic_write_file::unix::OpenOptionsExt as _;
 
 use crate::options::create_private_dir;
 
-/// Durably replaces a file with mode 0600: writes a temporary file, syncs it, renames it and syncs the directory.
+/// Durably replaces a file with mode 0600, and creates its directory if needed.
 pub(crate) fn replace(path: &Path, content: &[&[u8]]) -> io::Result<()> {
     let dir = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     if !dir.exists() {
         create_private_dir(dir)?;
     }
-    let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(dir)?;
+    let mut file = AtomicWriteFile::options().preserve_mode(false).mode(0o600).open(path)?;
     for part in content {
         file.write_all(part)?;
     }
-    file.as_file().set_permissions(std::fs::Permissions::from_mode(0o600))?;
-    file.as_file().sync_all()?;
-    file.persist(path).map_err(|error| error.error)?;
-    File::open(dir)?.sync_all()
+    file.commit()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     #[test]

@@ -164,24 +164,8 @@ pub(super) fn similar<'k>(key: &str, known: impl IntoIterator<Item = &'k str>) -
         return None;
     }
     let allowed = if key.len() <= 4 { 1 } else { 2 };
-    let distances = known.into_iter().map(|name| (distance(key, name), name));
+    let distances = known.into_iter().map(|name| (strsim::levenshtein(key, name), name));
     distances.filter(|(distance, _)| *distance <= allowed).min().map(|(_, name)| name)
-}
-
-/// Levenshtein distance.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let change = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = change.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

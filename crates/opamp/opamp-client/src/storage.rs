@@ -126,6 +126,7 @@ pub(crate) fn write_record(path: &Path, format: &str, record: &impl prost::Messa
     write_atomically(path, &[format.as_bytes(), &record.encode_length_delimited_to_vec()].concat())
 }
 
+/// The temporary file has a fixed name, so that the next write removes any private key that a crash left in it.
 fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().unwrap_or_else(|| Path::new("."));
     fs::create_dir_all(directory)?;
@@ -150,9 +151,9 @@ fn serialize(saved: &Saved) -> String {
     let mut text = format!("{FORMAT}\ninstance_uid {}\n", saved.instance_uid);
     if let Some(config) = &saved.remote_config {
         let status = config.status.as_str_name();
-        text += &format!("remote_config_hash {}\n", hex(&config.hash));
+        text += &format!("remote_config_hash {}\n", hex::encode(&config.hash));
         text += &format!("remote_config_status {status}\n");
-        text += &format!("remote_config_error {}\n", hex(config.error.as_bytes()));
+        text += &format!("remote_config_error {}\n", hex::encode(config.error.as_bytes()));
         text += &format!("remote_config_interruptions {}\n", config.interruptions);
     }
     text
@@ -170,7 +171,7 @@ fn parse(text: &str) -> Result<Saved, String> {
     if field("remote_config_hash").is_none() {
         return Ok(Saved { instance_uid, remote_config: None });
     }
-    let bytes = |name| unhex(required(name)?).ok_or_else(|| format!("{name} is not hexadecimal"));
+    let bytes = |name| hex::decode(required(name)?).map_err(|_| format!("{name} is not hexadecimal"));
     let status = required("remote_config_status")?;
     let config = SavedConfig {
         hash: bytes("remote_config_hash")?.into(),
@@ -182,17 +183,4 @@ fn parse(text: &str) -> Result<Saved, String> {
             .map_err(|_| "remote_config_interruptions is not a number")?,
     };
     Ok(Saved { instance_uid, remote_config: Some(config) })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes().as_chunks::<2>();
-    if !digits.1.is_empty() {
-        return None;
-    }
-    let byte = |pair: &[u8; 2]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    digits.0.iter().map(byte).collect()
 }

@@ -19,22 +19,7 @@ pub(crate) fn misspelling<'w>(text: &str, words: &[&'w str]) -> Option<&'w str> 
         return None;
     }
     let lower = text.to_ascii_lowercase();
-    words.iter().copied().find(|word| edit_distance(lower.as_bytes(), word.as_bytes()) <= 1 + word.len() / 8)
-}
-
-/// Edit distance, in which swapping two neighbours is one edit.
-fn edit_distance(a: &[u8], b: &[u8]) -> usize {
-    let mut rows = vec![(0..=b.len()).collect::<Vec<_>>()];
-    for i in 0..a.len() {
-        let mut row = vec![i + 1];
-        for j in 0..b.len() {
-            let edit = (rows[i][j] + usize::from(a[i] != b[j])).min(rows[i][j + 1] + 1).min(row[j] + 1);
-            let is_swap = i > 0 && j > 0 && a[i] == b[j - 1] && a[i - 1] == b[j];
-            row.push(if is_swap { edit.min(rows[i - 1][j - 1] + 1) } else { edit });
-        }
-        rows.push(row);
-    }
-    rows[a.len()][b.len()]
+    words.iter().copied().find(|word| strsim::osa_distance(&lower, word) <= 1 + word.len() / 8)
 }
 
 /// Misspelt sections in a configuration without pipelines, which may be an overlay or another agent's.

@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use super::query::{AgentSort, SortKey};
 
+const MAX_LENGTH: usize = 4096;
+
 /// The position after which a page starts. Its text is opaque and holds nothing secret.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Cursor {
@@ -33,7 +35,7 @@ impl fmt::Display for Cursor {
             SortValue::Number(number) => format!("n{number}"),
         };
         let text = format!("{direction}{}:{}:{position}", self.sort.key.as_str(), self.id);
-        text.bytes().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(text))
     }
 }
 
@@ -41,7 +43,11 @@ impl FromStr for Cursor {
     type Err = InvalidCursor;
 
     fn from_str(text: &str) -> Result<Self, InvalidCursor> {
-        let text = unhex(text).ok_or(InvalidCursor)?;
+        if text.len() > MAX_LENGTH {
+            return Err(InvalidCursor);
+        }
+        let bytes = hex::decode(text).map_err(|_| InvalidCursor)?;
+        let text = String::from_utf8(bytes).map_err(|_| InvalidCursor)?;
         let mut fields = text.splitn(3, ':');
         let mut field = || fields.next().ok_or(InvalidCursor);
         let sort = AgentSort::parse(field()?).ok_or(InvalidCursor)?;
@@ -56,16 +62,6 @@ impl FromStr for Cursor {
         };
         Ok(Self { sort, position, id })
     }
-}
-
-fn unhex(text: &str) -> Option<String> {
-    let digits = text.as_bytes();
-    if !digits.len().is_multiple_of(2) || digits.len() > 4096 {
-        return None;
-    }
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let bytes = digits.chunks(2).map(|pair| u8::try_from(digit(pair[0])? << 4 | digit(pair[1])?).ok());
-    String::from_utf8(bytes.collect::<Option<Vec<u8>>>()?).ok()
 }
 
 #[cfg(test)]
