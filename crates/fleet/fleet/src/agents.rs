@@ -7,8 +7,8 @@ mod messages;
 mod overview;
 mod views;
 
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::context::Context;
 

@@ -8,8 +8,8 @@ use model::states::Database;
 use server_base::clock::rfc3339;
 use server_base::cluster::Member;
 use server_base::http::caller::Caller;
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::context::Context;
 

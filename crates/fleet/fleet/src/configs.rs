@@ -19,8 +19,8 @@ mod targeting;
 
 pub(crate) use revisions::{config_name, import_files};
 pub use rollouts::watch_rollouts;
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 pub(crate) use self::drafts::check_secrets;
 use crate::context::Context;

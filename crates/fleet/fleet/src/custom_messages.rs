@@ -21,8 +21,8 @@ use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{LargeBody, Parameters, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::context::{Context, instance_uid};
 use crate::targets;

@@ -30,7 +30,7 @@ use utoipa_axum::router::OpenApiRouter;
 /// The fleet routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
-        .routes(utoipa_axum::routes!(throughput::show))
+        .routes(server_base::routes!(throughput::show))
         .merge(agents::router())
         .merge(cluster::router())
         .merge(configs::router())

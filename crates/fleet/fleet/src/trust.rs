@@ -4,8 +4,8 @@ mod agents;
 mod policy;
 
 use server_base::http::problem::ApiError;
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::context::Context;
 

@@ -14,8 +14,8 @@ use server_base::auth::{PresentedSecret, is_cross_origin};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathParams;
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 use yawc::{Options, WebSocket};
 
 use crate::Context;

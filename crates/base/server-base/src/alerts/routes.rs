@@ -12,7 +12,6 @@ use axum::http::StatusCode;
 use model::Role;
 use model::alert::{Alert, Rule, Rules, Silence, notify};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::auth::scope_to_api;
 use crate::clock::{self, rfc3339};
@@ -20,6 +19,7 @@ use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::{Body, Parameters, PathParam};
+use crate::routes;
 
 const DAY: u64 = 86_400;
 const MAX_SILENCES: usize = 1_000;

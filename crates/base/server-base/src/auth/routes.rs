@@ -8,9 +8,9 @@ pub(super) mod session;
 mod users;
 
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::Context;
+use crate::routes;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()

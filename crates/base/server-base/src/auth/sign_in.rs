@@ -17,11 +17,11 @@ use std::time::Duration;
 use axum::Extension;
 use model::{Role, Scope};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::Context;
 use crate::auth::scope_from_api;
 use crate::http::problem::ApiError;
+use crate::routes;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()

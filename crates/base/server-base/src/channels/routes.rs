@@ -16,7 +16,6 @@ use serde_json::{Value, json};
 use store::channels::Destination;
 use store::outbox::Delivery;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::endpoint::{Endpoint, invalid};
 use super::manage;
@@ -26,6 +25,7 @@ use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::{Body, PathParam};
+use crate::routes;
 
 pub(super) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()

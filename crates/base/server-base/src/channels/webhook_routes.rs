@@ -11,7 +11,6 @@ use model::alert::channel::{Channel, ChannelSettings, Namespace};
 use serde_json::json;
 use store::outbox::Delivery;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::endpoint::Endpoint;
 use super::manage::{self, delivery_to_api};
@@ -20,6 +19,7 @@ use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::{Body, PathParam};
+use crate::routes;
 
 pub(super) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()

@@ -13,9 +13,9 @@ use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam};
+use server_base::routes;
 use store::Expected;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::rotation;
 use crate::configs::config_name;

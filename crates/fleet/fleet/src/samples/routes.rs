@@ -17,8 +17,8 @@ use server_base::clock::{self, rfc3339};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam, PathParams};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::{RETENTION, exchange, merged, open, sealed_as};
 use crate::context::{Context, instance_uid};

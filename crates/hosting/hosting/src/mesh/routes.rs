@@ -10,9 +10,9 @@ use model::Role;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam};
+use server_base::routes;
 use store::StoreError;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::context::Context;
 
