@@ -66,7 +66,15 @@ const RESTRICTED: &[RestrictedDependency] = &[
     },
     RestrictedDependency {
         dependency: "hyper",
-        crates: &["opamp-client", "opamp-server", "host-agent", "ingress", "server-base", "hosting"],
+        crates: &[
+            "opamp-client",
+            "opamp-server",
+            "host-agent",
+            "ingress",
+            "server-base",
+            "hosting",
+            "control-plane",
+        ],
         reason: "HTTP is spoken by the protocols' shells and by the server",
     },
     RestrictedDependency {

@@ -6,10 +6,10 @@ use super::metadata::{DependencyKind, Graph, Member};
 /// Each folder under `crates/`, with the folders that its crates may depend on.
 const FOLDERS: &[(&str, &[&str])] = &[
     ("opamp", &["opamp", "base"]),
-    ("base", &["opamp", "base"]),
+    ("base", &["base"]),
     ("fleet", &["opamp", "base", "fleet"]),
-    ("host", &["opamp", "base", "host"]),
-    ("hosting", &["opamp", "base", "host", "hosting"]),
+    ("host", &["base", "host"]),
+    ("hosting", &["base", "host", "hosting"]),
     ("assembly", &["opamp", "base", "fleet", "host", "hosting", "assembly"]),
 ];
 
@@ -65,6 +65,7 @@ mod tests {
             ("fleet/fleet-store", "base/store", DependencyKind::Normal, 0),
             ("fleet/fleet-store", "host/host-proto", DependencyKind::Dev, 1),
             ("hosting/hosting-cli", "fleet/fleet-api", DependencyKind::Normal, 1),
+            ("base/model", "opamp/opamp-proto", DependencyKind::Normal, 1),
             ("base/store", "hosting/hosting-model", DependencyKind::Normal, 1),
             ("assembly/muster", "assembly/api", DependencyKind::Normal, 1),
             ("assembly/muster", "assembly/api", DependencyKind::Dev, 0),

@@ -38,12 +38,12 @@ const RESTRICTED_PATHS: &[RestrictedPath] = &[
     RestrictedPath {
         name: "hyper::server",
         allowed: serves_http,
-        reason: "HTTP is served by ingress, opamp-server and server-base",
+        reason: "HTTP is served by ingress, opamp-server and control-plane",
     },
     RestrictedPath {
         name: "hyper_util::server",
         allowed: serves_http,
-        reason: "HTTP is served by ingress, opamp-server and server-base",
+        reason: "HTTP is served by ingress, opamp-server and control-plane",
     },
     RestrictedPath { name: "rusqlite::", allowed: is_store, reason: "only store speaks SQL" },
     RestrictedPath {
@@ -97,7 +97,8 @@ fn not_pure(file: &SourceFile) -> bool {
 }
 
 fn serves_http(file: &SourceFile) -> bool {
-    is_test(file) || matches!(file.crate_name(), Some("ingress" | "opamp-server" | "server-base" | "testkit"))
+    is_test(file)
+        || matches!(file.crate_name(), Some("ingress" | "opamp-server" | "control-plane" | "testkit"))
 }
 
 fn is_store(file: &SourceFile) -> bool {

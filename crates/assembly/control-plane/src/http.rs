@@ -5,6 +5,7 @@ mod health;
 mod metrics;
 pub(crate) mod router;
 mod scopes;
+pub(crate) mod serve;
 
 use std::sync::Arc;
 

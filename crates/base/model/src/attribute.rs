@@ -1,11 +1,11 @@
-//! Typed agent attributes (S5), converted losslessly from `AgentDescription`. `crate::selector` matches them and
-//! `fleet-store` indexes them.
+//! Typed agent attributes (S5). `crate::selector` matches them and `fleet-store` indexes them.
 
 use std::fmt::{self, Write as _};
 
 use crate::states::AttributeType;
+use base64::display::Base64Display;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use opamp_proto::wire::{self, any_value::Value};
 
 /// An attribute value.
 ///
@@ -102,66 +102,6 @@ impl Attributes {
     }
 }
 
-impl From<wire::AgentDescription> for Attributes {
-    fn from(description: wire::AgentDescription) -> Self {
-        let wire::AgentDescription { identifying_attributes, non_identifying_attributes } = description;
-        Self {
-            identifying: identifying_attributes.into_iter().map(Attribute::from).collect(),
-            non_identifying: non_identifying_attributes.into_iter().map(Attribute::from).collect(),
-        }
-    }
-}
-
-impl From<wire::KeyValue> for Attribute {
-    fn from(pair: wire::KeyValue) -> Self {
-        let wire::KeyValue { key, value } = pair;
-        Self { key, value: value.map_or(AttributeValue::Empty, AttributeValue::from) }
-    }
-}
-
-impl From<wire::AnyValue> for AttributeValue {
-    fn from(value: wire::AnyValue) -> Self {
-        match value.value {
-            None => Self::Empty,
-            Some(Value::StringValue(text)) => Self::String(text),
-            Some(Value::BoolValue(value)) => Self::Bool(value),
-            Some(Value::IntValue(value)) => Self::Int(value),
-            Some(Value::DoubleValue(value)) => Self::Double(value),
-            Some(Value::BytesValue(bytes)) => Self::Bytes(bytes),
-            Some(Value::ArrayValue(list)) => Self::Array(list.values.into_iter().map(Self::from).collect()),
-            Some(Value::KvlistValue(map)) => Self::Map(map.values.into_iter().map(Attribute::from).collect()),
-        }
-    }
-}
-
-impl From<AttributeValue> for wire::AnyValue {
-    fn from(value: AttributeValue) -> Self {
-        let value = match value {
-            AttributeValue::Empty => None,
-            AttributeValue::String(text) => Some(Value::StringValue(text)),
-            AttributeValue::Bool(value) => Some(Value::BoolValue(value)),
-            AttributeValue::Int(value) => Some(Value::IntValue(value)),
-            AttributeValue::Double(value) => Some(Value::DoubleValue(value)),
-            AttributeValue::Bytes(bytes) => Some(Value::BytesValue(bytes)),
-            AttributeValue::Array(list) => {
-                let values = list.into_iter().map(Self::from).collect();
-                Some(Value::ArrayValue(wire::ArrayValue { values }))
-            }
-            AttributeValue::Map(pairs) => {
-                let values = pairs.into_iter().map(wire::KeyValue::from).collect();
-                Some(Value::KvlistValue(wire::KeyValueList { values }))
-            }
-        };
-        Self { value }
-    }
-}
-
-impl From<Attribute> for wire::KeyValue {
-    fn from(attribute: Attribute) -> Self {
-        Self { key: attribute.key, value: Some(attribute.value.into()) }
-    }
-}
-
 impl From<&str> for AttributeValue {
     fn from(text: &str) -> Self {
         Self::String(text.to_owned())
@@ -231,20 +171,5 @@ fn write_json_string(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
 
 /// RFC 4648, section 4, with padding, as OTLP's JSON form writes bytes.
 fn write_base64(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    for chunk in bytes.chunks(3) {
-        let group =
-            chunk.iter().fold(0u32, |group, byte| group << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for index in 0..4 {
-            if index <= chunk.len() {
-                f.write_char(char::from(ALPHABET[(group >> (18 - 6 * index) & 0x3f) as usize]))?;
-            } else {
-                f.write_char('=')?;
-            }
-        }
-    }
-    Ok(())
+    write!(f, "{}", Base64Display::new(bytes, &STANDARD))
 }
-
-#[cfg(test)]
-mod tests;

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use opamp_proto::hash::sha256;
+use crate::hash::sha256;
 
 use crate::label::Labels;
 use crate::time::{RunningTime, WallTime};

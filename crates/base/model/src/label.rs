@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use opamp_proto::hash::sha256;
+use crate::hash::sha256;
 
 use crate::name::is_invisible;
 

@@ -12,6 +12,7 @@ pub mod credential;
 pub mod document;
 pub mod duration;
 pub mod epoch;
+pub mod hash;
 pub mod hold;
 mod ids;
 pub mod label;

@@ -1,4 +1,4 @@
-//! HTTP plumbing for the API: request context, extractors, problem details, middleware and the listener.
+//! HTTP plumbing for the API: request context, extractors, problem details and middleware.
 
 pub mod caller;
 pub mod client_address;
@@ -10,6 +10,6 @@ pub(crate) mod outgoing;
 pub mod preconditions;
 pub mod problem;
 pub mod request;
-pub mod serve;
+pub mod route;
 pub mod streams;
 pub mod version;

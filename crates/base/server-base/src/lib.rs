@@ -26,7 +26,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use http::context::Context;
 use http::openapi;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 /// The shared routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {

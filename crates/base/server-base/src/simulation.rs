@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use opamp_proto::hash::sha256;
+use model::hash::sha256;
 use time::OffsetDateTime;
 use tokio::runtime::{Handle, Id};
 use tokio::time::Instant;

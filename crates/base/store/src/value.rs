@@ -1,7 +1,6 @@
 //! Conversions between columns and numbers, timestamps and IDs.
 
 use model::{CredentialId, RunningTime, TokenHash, WallTime};
-use opamp_proto::InstanceUid;
 
 use crate::error::StoreError;
 use crate::sql::{self, Row};
@@ -38,14 +37,6 @@ pub fn credential_id(row: &Row<'_>, column: usize) -> sql::Result<CredentialId> 
 
 pub fn hash(row: &Row<'_>, column: usize) -> sql::Result<TokenHash> {
     row.get(column).map(TokenHash)
-}
-
-pub fn uid(bytes: &[u8]) -> Result<InstanceUid, StoreError> {
-    InstanceUid::try_from_slice(bytes).map_err(|_| StoreError::Corrupt("instance_uid"))
-}
-
-pub fn optional_uid(bytes: Option<Vec<u8>>) -> Result<Option<InstanceUid>, StoreError> {
-    bytes.map(|bytes| uid(&bytes)).transpose()
 }
 
 /// Returns a `LIKE` pattern, with `\` as escape, that matches `text` anywhere in `lower(column)`.

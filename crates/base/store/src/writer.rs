@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use opamp_proto::InstanceUid;
 use tokio::sync::oneshot;
+use uuid::Uuid;
 
 use crate::cluster::LiveEpochs;
 use crate::error::StoreError;
@@ -47,7 +47,7 @@ pub trait Extension: Any + Send {
     fn begin(&mut self) {}
 
     /// Prefetches the rows for consecutive admissions, on PostgreSQL.
-    fn prefetch(&mut self, _: Db<'_>, _: &[InstanceUid]) -> Result<(), StoreError> {
+    fn prefetch(&mut self, _: Db<'_>, _: &[Uuid]) -> Result<(), StoreError> {
         Ok(())
     }
 
@@ -76,12 +76,12 @@ impl Extension for () {}
 #[derive(Clone, Copy)]
 pub enum Kind {
     /// May defer index updates to a later transaction. Holds the agent, if the call admits exactly one.
-    Enrolment(Option<InstanceUid>),
+    Enrolment(Option<Uuid>),
     Other,
 }
 
 impl Kind {
-    const fn enrolling_uid(self) -> Option<InstanceUid> {
+    const fn enrolling_uid(self) -> Option<Uuid> {
         match self {
             Self::Enrolment(uid) => uid,
             Self::Other => None,

@@ -52,7 +52,7 @@ impl From<wire::ComponentHealth> for HealthTree {
             last_error,
             start_time: WallTime::from_wire_nanos(start_time_unix_nano),
             status_time: WallTime::from_wire_nanos(status_time_unix_nano),
-            attributes: attributes.into_iter().map(Attribute::from).collect(),
+            attributes: attributes.into_iter().map(crate::attribute::from_wire).collect(),
             components: component_health_map.into_iter().map(|(name, part)| (name, part.into())).collect(),
         }
     }

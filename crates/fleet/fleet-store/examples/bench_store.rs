@@ -270,7 +270,9 @@ fn uid(n: u32) -> InstanceUid {
 
 /// 12 attributes, about 700 B.
 fn description(n: u32) -> Vec<u8> {
-    let pair = |(key, value): (&str, String)| KeyValue::from(Attribute::new(key, value.as_str().into()));
+    let pair = |(key, value): (&str, String)| {
+        fleet_model::attribute::to_wire(Attribute::new(key, value.as_str().into()))
+    };
     let random = mix(n);
     AgentDescription {
         identifying_attributes: [

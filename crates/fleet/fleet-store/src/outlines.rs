@@ -9,10 +9,10 @@ use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
-use store::value;
 use store::writer::Durability;
 
 use crate::Store;
+use crate::value;
 
 /// What a confirmation applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use model::AssignmentId;
 use opamp_proto::InstanceUid;
 use store::error::StoreError;
-use store::value;
 use store::writer::Durability;
 
 use crate::Store;
+use crate::value;
 
 /// An offer that an agent could not apply.
 #[derive(Debug, Clone, PartialEq, Eq)]

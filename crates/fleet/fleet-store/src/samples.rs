@@ -6,9 +6,10 @@ use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{OptionalExtension, Row, params};
 use store::writer::Durability;
-use store::{audit, sql, value};
+use store::{audit, sql};
 
 use crate::Store;
+use crate::value;
 
 /// The most saved samples of one agent, and the most others. A new one replaces the oldest of those.
 pub const MAX_SAMPLES: i64 = 32;

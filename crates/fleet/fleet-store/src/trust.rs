@@ -15,9 +15,10 @@ use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row};
 use store::writer::Durability;
-use store::{audit, sql, value};
+use store::{audit, sql};
 
 use crate::Store;
+use crate::value;
 
 const POLICY: &str = "trust_policy";
 

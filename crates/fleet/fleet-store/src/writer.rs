@@ -66,8 +66,9 @@ impl Extension for AgentIndex {
         self.caches.begin();
     }
 
-    fn prefetch(&mut self, db: store::writer::Db<'_>, uids: &[InstanceUid]) -> Result<(), StoreError> {
-        crate::trust::prefetch(db.conn, uids)?;
+    fn prefetch(&mut self, db: store::writer::Db<'_>, uids: &[uuid::Uuid]) -> Result<(), StoreError> {
+        let uids = uids.iter().map(|uid| crate::value::uid(uid.as_bytes())).collect::<Result<Vec<_>, _>>()?;
+        crate::trust::prefetch(db.conn, &uids)?;
         self.with(db, |db| prefetch::bindings(db, uids.iter().copied()))
     }
 
@@ -106,7 +107,7 @@ impl Store {
         applicant: Option<InstanceUid>,
         body: impl FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        self.write_as(Durability::Durable, weight, Kind::Enrolment(applicant), body).await
+        self.write_as(Durability::Durable, weight, Kind::Enrolment(applicant.map(Into::into)), body).await
     }
 
     async fn write_as<T: Send + 'static>(

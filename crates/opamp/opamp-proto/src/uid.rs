@@ -49,6 +49,12 @@ impl InstanceUid {
     }
 }
 
+impl From<InstanceUid> for uuid::Uuid {
+    fn from(uid: InstanceUid) -> Self {
+        Self::from_bytes(uid.0)
+    }
+}
+
 impl fmt::Display for InstanceUid {
     /// The canonical text of the UUID, as in the `OpAMP-Instance-UID` header (HTTP-21).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -11,7 +11,6 @@ use hosting_model::hosting::ingress::Certificate;
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use server_base::http::serve::serve;
 use server_base::{Context, clock, lock};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -19,6 +18,7 @@ use tokio::sync::watch;
 use super::Error;
 use super::record::{KEY, Record};
 use crate::config::AcmeConfig;
+use crate::http::serve::serve;
 
 /// The port on which CAs validate HTTP-01 challenges.
 pub(super) const CHALLENGE_PORT: u16 = 80;

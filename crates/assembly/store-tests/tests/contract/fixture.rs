@@ -114,12 +114,12 @@ pub(crate) fn uid(n: u8) -> InstanceUid {
 }
 
 pub(crate) fn description(identifying: Vec<Attribute>) -> Vec<u8> {
-    let identifying_attributes = identifying.into_iter().map(KeyValue::from).collect();
+    let identifying_attributes = identifying.into_iter().map(fleet_model::attribute::to_wire).collect();
     AgentDescription { identifying_attributes, non_identifying_attributes: Vec::new() }.encode_to_vec()
 }
 
 pub(crate) fn description_of(attributes: Attributes) -> Vec<u8> {
-    let wire = |list: Vec<Attribute>| list.into_iter().map(KeyValue::from).collect();
+    let wire = |list: Vec<Attribute>| list.into_iter().map(fleet_model::attribute::to_wire).collect();
     AgentDescription {
         identifying_attributes: wire(attributes.identifying),
         non_identifying_attributes: wire(attributes.non_identifying),

@@ -3,7 +3,7 @@
 
 use axum::http::{HeaderMap, header};
 use model::TokenHash;
-use opamp_proto::hash::sha256;
+use model::hash::sha256;
 use subtle::ConstantTimeEq;
 
 /// The cookie's name.

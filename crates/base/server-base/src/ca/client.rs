@@ -2,7 +2,6 @@
 //! reaches the certificate; its names and extensions never do.
 
 use model::WallTime;
-use opamp_proto::InstanceUid;
 use rcgen::{
     CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
     SubjectPublicKeyInfo,
@@ -10,6 +9,7 @@ use rcgen::{
 use rustls::pki_types::CertificateSigningRequestDer;
 use rustls::pki_types::pem::PemObject;
 use time::{Duration, OffsetDateTime};
+use uuid::Uuid;
 use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509CertificationRequest};
 use x509_parser::public_key::PublicKey;
 use zeroize::Zeroizing;
@@ -36,11 +36,11 @@ pub enum CsrError {
     Signature,
     /// It names another agent (CSR-21).
     #[error("the CSR names instance_uid {0}, which is not the sender's")]
-    WrongAgent(InstanceUid),
+    WrongAgent(Uuid),
 }
 
 /// Validates the CSR of an agent and returns its public key (SPKI).
-pub fn csr_public_key(pem: &[u8], sender: InstanceUid) -> Result<Vec<u8>, CsrError> {
+pub fn csr_public_key(pem: &[u8], sender: Uuid) -> Result<Vec<u8>, CsrError> {
     if pem.len() > MAX_CSR {
         return Err(CsrError::TooLarge);
     }
@@ -75,10 +75,11 @@ fn csr_names<'a>(csr: &'a X509CertificationRequest<'_>) -> Vec<&'a str> {
 }
 
 /// The UUIDs in a text, hyphenated or as a word of 32 hexadecimal digits.
-fn uids(text: &str) -> impl Iterator<Item = InstanceUid> {
-    let hyphenated = (0..text.len()).filter_map(|at| text.get(at..at + 36)?.parse().ok());
+fn uids(text: &str) -> impl Iterator<Item = Uuid> {
+    let hyphenated = (0..text.len()).filter_map(|at| Uuid::try_parse(text.get(at..at + 36)?).ok());
     let words = text.split(|c: char| !c.is_ascii_hexdigit());
-    hyphenated.chain(words.filter_map(|word| InstanceUid::try_from_slice(&hex::decode(word).ok()?).ok()))
+    let plain = words.filter_map(|word| Uuid::try_parse(word).ok());
+    hyphenated.chain(plain).filter(|uid| !uid.is_nil())
 }
 
 /// A new client certificate.
@@ -116,7 +117,7 @@ impl ClientAuthority {
     /// Issues a leaf for client authentication only, for `public_key` (SPKI) or else a new key.
     pub fn issue(
         &self,
-        uid: InstanceUid,
+        uid: Uuid,
         public_key: Option<&[u8]>,
         now: WallTime,
         until: WallTime,
@@ -140,7 +141,7 @@ impl ClientAuthority {
         params.not_after = to_datetime(until);
         params.serial_number = Some(serial()?);
         let leaf = params.signed_by(&SubjectPublicKeyInfo::from_der(&public_key)?, &self.0.issuer)?;
-        Ok(ClientCertificate { pem: leaf.pem(), sha256: opamp_proto::hash::sha256(leaf.der()), private_key })
+        Ok(ClientCertificate { pem: leaf.pem(), sha256: model::hash::sha256(leaf.der()), private_key })
     }
 }
 

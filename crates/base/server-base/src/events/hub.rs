@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use model::AssignmentId;
-use opamp_proto::InstanceUid;
 use tokio::sync::{Notify, watch};
+use uuid::Uuid;
 
 /// Interval over which changes are coalesced.
 pub const COALESCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -72,7 +72,7 @@ impl ResourceKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HubEvent {
     /// These agents changed.
-    Agents(EventId, Arc<[InstanceUid]>),
+    Agents(EventId, Arc<[Uuid]>),
     /// These assignments changed.
     Assignments(EventId, Arc<[AssignmentId]>),
     /// The resources with these names or ids changed.
@@ -94,7 +94,7 @@ pub struct Hub {
 
 #[derive(Debug, Default)]
 struct Pending {
-    uids: BTreeSet<InstanceUid>,
+    uids: BTreeSet<Uuid>,
     /// More than `MAX_UIDS` agents changed.
     overflow: bool,
     assignments: BTreeSet<AssignmentId>,
@@ -109,7 +109,7 @@ struct HistoryEntry {
 
 #[derive(Debug, Clone)]
 enum Change {
-    Agents(Arc<[InstanceUid]>),
+    Agents(Arc<[Uuid]>),
     /// Too many agents to list.
     Overflow,
     Assignments(Arc<[AssignmentId]>),
@@ -129,13 +129,13 @@ impl Hub {
     }
 
     /// Records that agents changed.
-    pub fn changed(&self, uids: impl IntoIterator<Item = InstanceUid>) {
+    pub fn changed(&self, uids: impl IntoIterator<Item = impl Into<Uuid>>) {
         let Some(mut pending) = self.pending_if_subscribed() else { return };
         for uid in uids {
             if pending.overflow {
                 return;
             }
-            pending.uids.insert(uid);
+            pending.uids.insert(uid.into());
             if pending.uids.len() > MAX_UIDS {
                 pending.uids.clear();
                 pending.overflow = true;
@@ -256,10 +256,10 @@ impl Hub {
 mod tests {
     use super::*;
 
-    fn uid(number: u16) -> InstanceUid {
+    fn uid(number: u16) -> Uuid {
         let mut bytes = [1; 16];
         bytes[..2].copy_from_slice(&number.to_be_bytes());
-        InstanceUid::try_from_slice(&bytes).unwrap()
+        Uuid::from_bytes(bytes)
     }
 
     fn id(seq: u64) -> EventId {

@@ -19,6 +19,10 @@ pub struct Client {
     pub secure: bool,
 }
 
+/// A connection's peer address, from the socket or a trusted PROXY protocol header.
+#[derive(Debug, Clone, Copy)]
+pub struct PeerAddress(pub SocketAddr);
+
 impl TrustedProxies {
     /// Parses addresses and networks such as `10.0.0.0/8`. The error names the invalid entry.
     pub fn parse(texts: &[String]) -> Result<Self, String> {

@@ -8,7 +8,7 @@ use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use opamp_proto::hash::sha256;
+use model::hash::sha256;
 use serde::{Deserialize, Serialize};
 use store::idempotency::actor_key;
 use store::{Claim, KeyedRequest};

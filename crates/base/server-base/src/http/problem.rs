@@ -23,6 +23,10 @@ impl ApiError {
         Self { status, kind, detail, field: None, retry_after: None, problems: Vec::new() }
     }
 
+    pub const fn status(&self) -> StatusCode {
+        self.status
+    }
+
     /// The error message.
     pub fn detail(&self) -> &str {
         &self.detail

@@ -8,9 +8,9 @@ use axum::http::{header, request::Parts};
 use serde::de::DeserializeOwned;
 
 use super::client_address::Client;
+use super::client_address::PeerAddress;
 use super::context::Context;
 use super::problem::ApiError;
-use super::serve::PeerAddress;
 
 /// Default body size limit.
 pub const MAX_BODY: usize = 64 * 1024;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use model::scope::Pattern;
 use model::{AssignmentId, Scope, Selector};
-use opamp_proto::InstanceUid;
 use rusqlite::types::Value as Sql;
+use uuid::Uuid;
 
 use crate::error::StoreError;
 use crate::sql::Connection;
@@ -13,11 +13,7 @@ use crate::store::Store;
 
 impl Store {
     /// Returns the agents among `uids` that are in a scope.
-    pub async fn agents_in_scope(
-        &self,
-        scope: Scope,
-        uids: Vec<InstanceUid>,
-    ) -> Result<Vec<InstanceUid>, StoreError> {
+    pub async fn agents_in_scope(&self, scope: Scope, uids: Vec<Uuid>) -> Result<Vec<Uuid>, StoreError> {
         self.read(move |reader| {
             let mut select =
                 reader.conn.prepare_cached("SELECT key, value FROM agent_label WHERE uid = ?1")?;

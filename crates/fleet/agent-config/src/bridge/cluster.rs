@@ -28,7 +28,8 @@ impl Cluster {
     /// Reads an agent's encoded parts; `None` if it is not a Bridge that reports its resources.
     pub fn of<'a>(part: impl Fn(Part) -> Option<&'a [u8]>) -> Option<Self> {
         part(Part::Description)?.windows(BRIDGE_MARKER.len()).find(|it| *it == BRIDGE_MARKER)?;
-        let attributes = decode::<AgentDescription>(part(Part::Description)).map(Attributes::from);
+        let attributes =
+            decode::<AgentDescription>(part(Part::Description)).map(fleet_model::attribute::from_description);
         let attributes = attributes.filter(super::is_bridge)?;
         let files = decode::<EffectiveConfig>(part(Part::EffectiveConfig))?.config_map.unwrap_or_default();
         let listed =

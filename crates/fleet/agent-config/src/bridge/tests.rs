@@ -28,7 +28,10 @@ fn bridge_is_detected_by_mode_or_service_name() {
             value: Some(AnyValue { value: Some(Value::StringValue((*value).to_owned())) }),
         };
         let identifying_attributes = pairs.iter().map(attribute).collect();
-        let attributes = Attributes::from(AgentDescription { identifying_attributes, ..Default::default() });
+        let attributes = fleet_model::attribute::from_description(AgentDescription {
+            identifying_attributes,
+            ..Default::default()
+        });
         assert_eq!(is_bridge(&attributes), expected, "{pairs:?}");
         assert_eq!(selectors().iter().any(|one| one.matches(&attributes)), expected, "{pairs:?}");
     }

@@ -159,7 +159,7 @@ fn component_map(map: BTreeMap<String, wire::ComponentDetails>) -> Value {
 
 fn component(details: wire::ComponentDetails) -> Value {
     let wire::ComponentDetails { metadata, sub_component_map } = details;
-    let metadata = attributes(metadata.into_iter().map(model::Attribute::from).collect());
+    let metadata = attributes(metadata.into_iter().map(fleet_model::attribute::from_wire).collect());
     json!({ "metadata": metadata, "components": component_map(sub_component_map) })
 }
 

@@ -278,7 +278,10 @@ impl Configs {
             | HubEvent::Reset(id)) = &next;
             *position = *id;
             match (&next, &mut touched) {
-                (HubEvent::Agents(_, uids), Some(all)) => all.extend(uids.iter().copied().map(Uid)),
+                (HubEvent::Agents(_, uids), Some(all)) => {
+                    let uids = uids.iter().filter_map(|uid| InstanceUid::try_from_slice(uid.as_bytes()).ok());
+                    all.extend(uids.map(Uid));
+                }
                 (HubEvent::Reset(_), _) => touched = None,
                 _ => {}
             }

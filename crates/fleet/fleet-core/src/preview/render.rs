@@ -46,7 +46,9 @@ impl Configs {
     ) -> Result<HashMap<InstanceUid, StoredAgent>, StoreError> {
         let mut unsettled = Vec::new();
         let agent = |(uid, [description, status]): (_, [Bytes; 2])| {
-            let attributes = AgentDescription::decode(description).map(Attributes::from).unwrap_or_default();
+            let attributes = AgentDescription::decode(description)
+                .map(fleet_model::attribute::from_description)
+                .unwrap_or_default();
             let status = RemoteConfigStatus::decode(status).unwrap_or_default();
             let is_unsettled = matches!(status.status(), Statuses::Applying | Statuses::Failed);
             let running = self.ledger.lock().outline(uid);

@@ -90,7 +90,7 @@ impl Issuer {
                     .as_ref()
                     .filter(|(ca, _)| now.since(clock::to_wall(ca.created_at)) < CA_SIGNING_PERIOD);
                 let (ca, signing_ca) = signer.ok_or(IssueError::NeedsCa)?;
-                let leaf = signing_ca.issue(uid, csr_key.as_deref(), now, expires_at)?;
+                let leaf = signing_ca.issue(uid.into(), csr_key.as_deref(), now, expires_at)?;
                 (TokenHash(leaf.sha256), Some((ca.id, leaf.pem)), leaf.private_key)
             }
             Kind::Token => {

@@ -125,8 +125,8 @@ impl Trust {
         request: wire::OpAmpConnectionSettingsRequest,
     ) -> Result<(), String> {
         let request = request.certificate_request.ok_or("certificate_request is required")?;
-        let key =
-            ca::csr_public_key(&request.csr, agent.instance_uid()).map_err(|error| error.to_string())?;
+        let key = ca::csr_public_key(&request.csr, agent.instance_uid().into())
+            .map_err(|error| error.to_string())?;
         if !self.tls {
             return Err("cannot accept the CSR: this server does not terminate TLS".to_owned());
         }

@@ -175,7 +175,7 @@ async fn attributes(trust: &Trust, agent: &LiveAgent) -> Result<Option<Attribute
         let stored = trust.store.get_agent(agent.instance_uid()).await?;
         description = stored.and_then(|row| Message::decode(&row.parts.get(Part::Description)?[..]).ok());
     }
-    Ok(description.map(Attributes::from))
+    Ok(description.map(fleet_model::attribute::from_description))
 }
 
 fn decode_part<M: Message + Default>(agent: &LiveAgent, part: Part) -> Option<M> {

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use crate::value;
+use crate::value::unsigned;
 use bytes::Bytes;
 use model::{RevisionId, Selector};
 use opamp_proto::InstanceUid;
@@ -9,8 +11,6 @@ use opamp_proto::wire::AgentCapabilities;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{OptionalExtension, Row};
-use store::value;
-use store::value::unsigned;
 
 use super::preview::UNAPPROVED;
 use super::report::remote_config_status;

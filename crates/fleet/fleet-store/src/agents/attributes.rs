@@ -40,7 +40,7 @@ pub(super) fn truncate(text: &str, max: usize) -> &str {
 pub(super) fn decode(description: Option<&[u8]>) -> Attributes {
     description
         .and_then(|bytes| AgentDescription::decode(bytes).ok())
-        .map(Attributes::from)
+        .map(fleet_model::attribute::from_description)
         .unwrap_or_default()
 }
 

@@ -8,12 +8,12 @@ use opamp_proto::InstanceUid;
 use opamp_proto::wire::{AgentCapabilities, AvailableComponents, Message};
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension};
-use store::value;
 use store::writer::Durability;
 
 use super::preview::PreviewQuery;
 use super::select::Selected;
 use crate::Store;
+use crate::value;
 
 /// Maximum number of cached component sets; the oldest is evicted.
 const MAX_SETS: i64 = 1000;

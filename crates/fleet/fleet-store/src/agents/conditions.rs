@@ -14,7 +14,6 @@ use opamp_proto::{AgentCapabilities, InstanceUid};
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{Connection, Row};
-use store::value;
 use store::writer::Durability;
 
 use super::list::connected;
@@ -22,6 +21,7 @@ use super::placements::placement_from_row;
 use super::posting::IdSet;
 use super::select::Selected;
 use crate::Store;
+use crate::value;
 
 /// Maximum number of agents loaded by one query.
 const CHUNK_SIZE: usize = 2000;

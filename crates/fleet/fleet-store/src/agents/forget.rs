@@ -6,7 +6,6 @@ use store::audit::AuditEntry;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Rows};
-use store::value::unsigned;
 use store::writer::Durability;
 use store::{audit, value};
 
@@ -14,6 +13,7 @@ use super::pending::Pending;
 use super::row::FROM;
 use super::{attributes, labels};
 use crate::Store;
+use crate::value::unsigned;
 use crate::writer::Db;
 
 /// The result of a request to forget an agent.

@@ -8,18 +8,19 @@ use std::collections::HashMap;
 use model::{CredentialId, LabelChange, Labels, Selector};
 use opamp_proto::InstanceUid;
 use serde_json::json;
+use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::reader::Reader;
 use store::sql::{Connection, OptionalExtension};
 use store::version::Expected;
 use store::writer::Durability;
-use store::{audit, value};
 
 use super::attributes;
 use super::pending::Pending;
 use super::select::Selected;
 use crate::Store;
+use crate::value;
 use crate::writer::Db;
 
 /// Maximum number of agents labelled per transaction, so that a fleet-wide change does not block reports.

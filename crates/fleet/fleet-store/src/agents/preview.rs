@@ -3,14 +3,14 @@
 
 use std::collections::HashSet;
 
+use crate::value;
+use crate::value::unsigned;
 use fleet_model::{ConfigPlacement, Slot};
 use model::{AssignmentId, RevisionId, Selector};
 use opamp_proto::{AgentCapabilities, InstanceUid};
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::reader::Reader;
-use store::value;
-use store::value::unsigned;
 
 use super::placements::placement_from_row;
 use super::select::Selected;

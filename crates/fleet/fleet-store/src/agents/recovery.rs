@@ -7,11 +7,11 @@ use model::{AssignmentId, RunningTime};
 use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
-use store::value::{self, unsigned};
 use store::writer::Durability;
 
 use super::placements::placement_from_row;
 use crate::Store;
+use crate::value::{self, unsigned};
 
 /// The placements with the cause `?1`. A layer is left out if the agent's base stands for it.
 const KEPT_PLACEMENTS: &str = "(SELECT agent_id, assignment_id FROM agent_config WHERE cause = ?1

@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use crate::value;
+use crate::value::unsigned;
 use fleet_model::Identity;
 use fleet_model::replacement::{DisconnectedAgent, NewAgent};
 use model::RunningTime;
@@ -10,8 +12,6 @@ use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{OptionalExtension, Row};
-use store::value;
-use store::value::unsigned;
 
 use super::attributes::index_value;
 use super::posting::{Chunk, IdSet, chunk_of};

@@ -1,5 +1,7 @@
 //! Converts `agent` rows to model types, and loads an agent's details.
 
+use crate::value;
+use crate::value::unsigned;
 use fleet_model::agent::CredentialRef;
 use fleet_model::{
     AgentDetail, AgentFacts, AgentParts, AgentSummary, ConnectionState, RemoteConfigState,
@@ -11,8 +13,6 @@ use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::reader::Reader;
 use store::sql::{OptionalExtension, Row};
-use store::value;
-use store::value::unsigned;
 
 use super::labels;
 use super::report::remote_config_status;

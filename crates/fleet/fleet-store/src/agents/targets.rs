@@ -1,11 +1,11 @@
 //! Finds the agents of a selector or of an enrolment token.
 
+use crate::value;
+use crate::value::unsigned;
 use model::{Attributes, CredentialId, Scope, Selector};
 use opamp_proto::InstanceUid;
 use store::error::StoreError;
 use store::sql::OptionalExtension;
-use store::value;
-use store::value::unsigned;
 
 use super::select::Selected;
 use crate::Store;

@@ -3,10 +3,10 @@
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use store::error::StoreError;
-use store::value;
 use store::writer::Durability;
 
 use crate::Store;
+use crate::value;
 
 /// Files that a rollback returns an agent to.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,11 +6,11 @@ use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row};
-use store::value;
 use store::writer::Durability;
 
 use super::{AssignmentChange, fault_kind, from_json, to_json};
 use crate::Store;
+use crate::value;
 
 const COLUMNS: &str = "assignment_id, uid, revision_id, batch, was_healthy, forgiven, granted_at,
     previous_revision, previous_empty, reverted, failure, baseline";

@@ -6,9 +6,9 @@ use model::AssignmentId;
 use opamp_proto::{AgentCapabilities, InstanceUid};
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
-use store::value::{self, unsigned};
 
 use crate::Store;
+use crate::value::{self, unsigned};
 
 /// Connected agents of one assignment that have the same state and capabilities, and whose reasons begin alike.
 #[derive(Debug, Clone, PartialEq, Eq)]

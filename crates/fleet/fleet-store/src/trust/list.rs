@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 
+use crate::value;
+use crate::value::unsigned;
 use fleet_model::trust::{Approval, TrustRecord};
 use model::WallTime;
 use opamp_proto::InstanceUid;
 use rusqlite::types::Value;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, params_from_iter};
-use store::value;
-use store::value::unsigned;
 
 use super::load_or_implied;
 use crate::Store;

@@ -37,12 +37,7 @@ async fn serve(respond: fn(&str, usize) -> Response) -> (Object, Log) {
         .with_access_key_id("id")
         .with_secret_access_key("secret")
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
-    let (router, (stop, stopping)) =
-        (axum::Router::new().fallback(handle), tokio::sync::watch::channel(false));
-    tokio::spawn(async move {
-        crate::http::serve::serve(listener, None, Default::default(), router, stopping).await;
-        drop(stop);
-    });
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(handle)).into_future());
     (Object::new(builder, "key").unwrap(), log)
 }
 

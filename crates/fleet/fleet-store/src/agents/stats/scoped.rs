@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::value;
+use crate::value::unsigned;
 use fleet_model::ConfigState;
 use model::{Scope, Selector};
 use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{Connection, params_from_iter};
-use store::value;
-use store::value::unsigned;
 
 use super::VersionCount;
 use crate::Store;

@@ -1,5 +1,6 @@
 //! Tests for attribute formatting and lossless wire conversion.
 
+use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
@@ -36,15 +37,15 @@ fn s5_bytes_are_written_in_base64() {
 fn s5_repeated_keys_are_kept_and_get_returns_the_first() {
     let description = wire::AgentDescription {
         identifying_attributes: vec![
-            Attribute::new("a", "1".into()).into(),
-            Attribute::new("a", "2".into()).into(),
+            to_wire(Attribute::new("a", "1".into())),
+            to_wire(Attribute::new("a", "2".into())),
         ],
         non_identifying_attributes: vec![
-            Attribute::new("a", "3".into()).into(),
-            Attribute::new("b", "".into()).into(),
+            to_wire(Attribute::new("a", "3".into())),
+            to_wire(Attribute::new("b", "".into())),
         ],
     };
-    let attributes = Attributes::from(description);
+    let attributes = from_description(description);
     assert_eq!(attributes.get("a"), Some(&"1".into()));
     assert_eq!(attributes.iter().count(), 4);
     assert_eq!(attributes.text("b"), None);
@@ -74,8 +75,8 @@ fn value() -> impl Strategy<Value = AttributeValue> {
 proptest! {
     #[test]
     fn s5_values_round_trip_through_the_wire_format(value in value()) {
-        let wire = wire::AnyValue::from(value.clone());
-        prop_assert_eq!(AttributeValue::from(wire), value);
+        let wire = value_to_wire(value.clone());
+        prop_assert_eq!(value_from_wire(wire), value);
     }
 
     #[test]

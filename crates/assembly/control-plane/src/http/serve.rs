@@ -16,16 +16,15 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use opamp_server::{Seldom, proxy_protocol};
 use rustls::ServerConfig;
+use server_base::error_chain;
+use server_base::http::client_address::{PeerAddress, TrustedProxies};
+use server_base::tasks::stopped;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt;
-
-use super::client_address::TrustedProxies;
-use crate::error_chain;
-use crate::tasks::stopped;
 
 /// Timeout for the handshake and for the headers of the first request.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -44,12 +43,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1).
 const TLS_HANDSHAKE: u8 = 22;
 
-/// A connection's peer address, from the socket or a trusted PROXY protocol header.
-#[derive(Debug, Clone, Copy)]
-pub struct PeerAddress(pub SocketAddr);
-
 /// Serves until `shutdown` is true, then drains open requests.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
     proxies: TrustedProxies,
@@ -94,7 +89,7 @@ pub async fn serve(
 }
 
 /// Serves one connection that needs no TLS.
-pub async fn serve_stream<I>(io: I, peer: SocketAddr, router: Router, shutdown: watch::Receiver<bool>)
+pub(crate) async fn serve_stream<I>(io: I, peer: SocketAddr, router: Router, shutdown: watch::Receiver<bool>)
 where
     I: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static,
 {
