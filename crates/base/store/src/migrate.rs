@@ -66,6 +66,7 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0052_project_records.sql"),
     include_str!("../migrations/0053_placement_causes.sql"),
     include_str!("../migrations/0054_assignment_history.sql"),
+    include_str!("../migrations/0055_trash_period.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use model::alert::Rule;
 use model::alert::notify::sanitize_line;
-use model::condition::{Condition, Health, Status};
+use model::condition::{Condition, Health, ObjectKind, Status};
 use model::{Labels, RunningTime};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_proto::{AgentCapabilities, InstanceUid};
@@ -21,16 +21,6 @@ use crate::assignment::delivery::{Cause, Failure};
 use crate::trust::Approval;
 use crate::{ConfigPlacement, ConfigState, ConnectionState};
 use crate::{Reason, ReasonKind};
-
-/// An agent's types of condition.
-pub const RULES: [Rule; 6] = [
-    Rule::AgentsGone,
-    Rule::AgentsUnhealthy,
-    Rule::AgentsNotDelivering,
-    Rule::AgentsNotConfigured,
-    Rule::AgentsDrifted,
-    Rule::AgentsPending,
-];
 
 /// The health status of a Muster supervisor that has nothing to run.
 pub const IDLE_STATUS: &str = "no configuration";
@@ -90,7 +80,8 @@ impl ConditionFilter {
 
     /// Parses `any` or a condition's type, in any case.
     pub fn parse(text: &str) -> Option<Self> {
-        let rule = RULES.into_iter().find(|rule| rule.condition_type().eq_ignore_ascii_case(text));
+        let rule =
+            Rule::of_kind(ObjectKind::Agent).find(|rule| rule.condition_type().eq_ignore_ascii_case(text));
         rule.map(Self::Type).or_else(|| text.eq_ignore_ascii_case("any").then_some(Self::Any))
     }
 
@@ -127,7 +118,8 @@ pub fn conditions(agent: &Agent) -> Vec<Condition> {
         let pending = pending.since(agent.approval_since).next_step(agent.command("certificates approve"));
         return vec![connected, pending];
     }
-    let (delivering, mut configured) = (agent.delivering(name), agent.configured(name));
+    let delivering = agent.delivering(name);
+    let mut configured = agent.configured(name);
     let mut healthy = agent.healthy(name, configured.as_ref());
     agent.inhibit(&mut configured, healthy.as_ref());
     agent.inhibit(&mut healthy, delivering.as_ref());
@@ -204,7 +196,8 @@ impl Agent {
     }
 
     fn healthy(&self, name: &str, configured: Option<&Condition>) -> Option<Condition> {
-        let (rule, show) = (Rule::AgentsUnhealthy, || self.command("agents show"));
+        let rule = Rule::AgentsUnhealthy;
+        let show = || self.command("agents show");
         let not_running = |cause: &str| {
             Condition::unmet(rule, "not_running", format!("{name} is not running, because {cause}."))
         };
@@ -303,7 +296,8 @@ impl Agent {
 
     /// Every message continues `name` with a verb, so that `healthy` can pass the start of its own sentence.
     fn configured(&self, name: &str) -> Option<Condition> {
-        let (rule, config) = (Rule::AgentsNotConfigured, &self.config);
+        let rule = Rule::AgentsNotConfigured;
+        let config = &self.config;
         let unmet = |reason, text: &str| Condition::unmet(rule, reason, format!("{name} {text}."));
         let waiting =
             |reason, text: &str| Condition::unknown(rule, reason, format!("{name} {text}.")).expected();

@@ -149,7 +149,9 @@ impl DataDiff {
 impl ExporterDiff {
     fn lines(&self) -> Vec<String> {
         let arrow = |count: BeforeAfter| format!("{} -> {}", count.before, count.after);
-        let (records, bytes, noun) = (arrow(self.records), arrow(self.bytes), noun(&self.signal));
+        let records = arrow(self.records);
+        let bytes = arrow(self.bytes);
+        let noun = noun(&self.signal);
         let series = self.series.map(|count| format!(", {} series", arrow(count))).unwrap_or_default();
         let mut lines = vec![format!("{}: {records} {noun}, {bytes} bytes{series}", self.exporter)];
         for level in

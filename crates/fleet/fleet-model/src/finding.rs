@@ -77,7 +77,8 @@ impl Finding {
 
     /// Whether `other` is this change again. Two measurements never agree exactly, and counters see less than content.
     fn covers(&self, other: &Self) -> bool {
-        let (own, seen) = (u64::from(self.percent), u64::from(other.percent));
+        let own = u64::from(self.percent);
+        let seen = u64::from(other.percent);
         let is_same = self.change == other.change && self.subject == other.subject;
         match self.change {
             _ if self.signal != other.signal => false,

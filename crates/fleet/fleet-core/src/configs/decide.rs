@@ -112,7 +112,7 @@ impl Configs {
         let may_stack = plan.has_stacks() && is_approved && is_described(agent);
         let stack = if may_stack { self.stack_for(agent, plan, tracker, attributes, desired) } else { None };
         let hash = |stack: &Option<Box<Stack>>| Some(stack.as_ref()?.offer(plan, uid)?.hash().clone());
-        // A configuration can change the attributes that select it, and the agent would then alternate for ever.
+        // An agent whose attributes flap would otherwise cost a write and an offer with each report.
         let is_self_induced = report.is_some_and(|report| !report.is_first())
             && (desired != tracker.desired || hash(&stack) != hash(&tracker.stack));
         tracker.is_damped = is_self_induced && !self.may_change(uid);

@@ -112,7 +112,8 @@ impl Groups {
     /// selector; a group of one agent leads to that agent.
     pub fn subjects(self, path: impl Fn(&str, &str) -> String) -> Vec<Subject> {
         let subject = |((rule, labels), group): (Key, Group)| {
-            let (kind, selector) = (rule.condition_type(), selector(&labels));
+            let kind = rule.condition_type();
+            let selector = selector(&labels);
             let flag = match selector.is_empty() {
                 true => String::new(),
                 false => format!(" -l '{}'", selector.replace('\'', r"'\''")),

@@ -68,7 +68,16 @@ fn untrue(agent: &Agent) -> String {
 #[test]
 fn conditions_that_do_not_apply_are_left_out() {
     let types = |agent| conditions(&agent).iter().map(|it| it.rule.condition_type()).collect::<Vec<_>>();
-    assert_eq!(types(working()), RULES.map(Rule::condition_type));
+    let rules = [
+        Rule::AgentsGone,
+        Rule::AgentsUnhealthy,
+        Rule::AgentsNotDelivering,
+        Rule::AgentsNotConfigured,
+        Rule::AgentsDrifted,
+        Rule::AgentsPending,
+    ];
+    assert_eq!(types(working()), rules.map(Rule::condition_type));
+    assert!(Rule::of_kind(ObjectKind::Agent).all(|rule| rules.contains(&rule)));
     let plain = Agent {
         capabilities: [Bit::AcceptsRemoteConfig].into_iter().collect(),
         healthy: None,

@@ -24,7 +24,8 @@ impl Rollout {
     }
 
     pub(super) fn collect_findings(&mut self, witnesses: &Witnesses) {
-        let (mut findings, mut shifts) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut findings = Vec::new();
+        let mut shifts = BTreeMap::<_, Vec<_>>::new();
         // The content may explain a shift, so it comes first.
         let awaits_content =
             self.compared().any(|(_, agent)| agent.is_judged() && agent.trial.awaits_comparison());
