@@ -1,28 +1,22 @@
-//! The hosts whose data is in doubt after `muster recover`. The recovery keeps the list, and schedules wait for it.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! Keeps backups away from the hosts whose data is in doubt, until the recovery has checked them.
 
 use host_proto::id::HostId;
-use serde::{Deserialize, Serialize};
+use server_base::http::problem::ApiError;
 use store::StoreError;
 
 use crate::Context;
 
-/// The setting that holds the [`Progress`].
-pub(crate) const PROGRESS: &str = "recovery";
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Progress {
-    /// The hosts that have not been seen yet, each with the instance ID of its machine.
-    pub(crate) awaited: BTreeMap<HostId, String>,
-    /// The hosts whose new machine lacks data.
-    pub(crate) restoring: BTreeSet<HostId>,
-}
-
 /// Whether a host may be a new machine with empty volumes, which must not become their latest backup.
 pub(crate) async fn may_be_empty(context: &Context, host: &HostId) -> Result<bool, StoreError> {
-    let Some(text) = context.store.setting(PROGRESS).await? else { return Ok(false) };
-    let progress: Progress = serde_json::from_str(&text).map_err(|_| StoreError::Corrupt(PROGRESS))?;
-    Ok(progress.awaited.contains_key(host))
+    Ok(context.store.recovery_progress().await?.is_in_doubt(host))
+}
+
+/// Refuses a backup on a new machine whose lost volumes are not marked yet.
+pub(crate) async fn require_checked(context: &Context, host: &HostId) -> Result<(), ApiError> {
+    if context.store.recovery_progress().await?.unchecked.contains_key(host) {
+        return Err(ApiError::conflict(
+            "its host has a new machine, which may lack the data; see muster status",
+        ));
+    }
+    Ok(())
 }

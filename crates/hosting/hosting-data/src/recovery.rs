@@ -1,11 +1,14 @@
-//! Recovery after the loss of the server. It sends its own backups to the off-site target, a new machine rebuilds its
-//! data directory from there, and the new server then restores the data of each host whose machine is replaced.
+//! Recovery after the loss of the server or of a host. The server sends its own backups to the off-site target, and a new
+//! machine rebuilds its data directory from there. Any server restores the data of a host whose machine is replaced.
 //!
-//! Reading order: `file`, `bucket`, `sender`, `rebuild`, `hosts`, `routes`.
+//! Reading order: `file`, `bucket`, `sender`, `rebuild`, `handover`, `hosts`, `lost_volumes`, `backups`, `routes`.
 
+mod backups;
 mod bucket;
 mod file;
+mod handover;
 mod hosts;
+mod lost_volumes;
 mod rebuild;
 mod routes;
 mod sender;
@@ -17,15 +20,18 @@ use std::sync::Mutex;
 pub use file::{MAX_FILE_BYTES, RecoveryFile};
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, Subject};
-pub use rebuild::{Found, FoundVolume};
+pub use rebuild::{Found, FoundBackup, FoundVolume};
 pub(crate) use routes::router;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use server_base::lock;
-use store::StoreError;
+use server_base::tasks::workflow::{self, Trigger};
+use server_base::{clock, lock};
+use store::{AuditEntry, StoreError};
 
 use crate::Context;
 use crate::volumes::target::{FILE_SAVED, offsite};
+
+const AUTHOR: &str = "recovery";
 
 /// What a new machine must know of a server, besides its database.
 #[derive(Debug, Clone)]
@@ -52,11 +58,22 @@ impl Recovery {
 }
 
 pub(crate) async fn run(context: Context) {
-    while let Err(error) = hosts::begin(&context).await {
-        tracing::warn!("cannot begin the recovery: {}", error.detail());
-        tokio::time::sleep(sender::POLL_INTERVAL).await;
-    }
-    tokio::join!(hosts::run(&context), sender::run(&context));
+    let store = &context.base.store;
+    workflow::run(handover::FirstStart(&context), store, Trigger::None).await;
+    tokio::join!(
+        workflow::run(
+            hosts::HostRecovery::new(&context),
+            store,
+            Trigger::Notified(&context.machine_replaced)
+        ),
+        workflow::run(sender::Sender(&context), store, Trigger::Notified(&context.backups.offsite_changed)),
+    );
+}
+
+fn audit_entry(action: &'static str, object: String) -> AuditEntry {
+    let mut entry = AuditEntry::system(clock::now(), action, object);
+    AUTHOR.clone_into(&mut entry.actor.name);
+    entry
 }
 
 pub(crate) async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
@@ -84,11 +101,8 @@ pub(crate) async fn subjects(context: Context) -> Result<Vec<Subject>, StoreErro
 
 /// Reads a setting that holds JSON.
 async fn load<T: DeserializeOwned + Default>(context: &Context, name: &'static str) -> Result<T, StoreError> {
-    let text = context.store.setting(name).await?;
-    text.map_or_else(
-        || Ok(T::default()),
-        |it| serde_json::from_str(&it).map_err(|_| StoreError::Corrupt(name)),
-    )
+    let Some(text) = context.store.setting(name).await? else { return Ok(T::default()) };
+    serde_json::from_str(&text).map_err(|_| StoreError::Corrupt(name))
 }
 
 async fn save(
@@ -96,8 +110,6 @@ async fn save(
     name: &'static str,
     value: &(impl Serialize + Sync),
 ) -> Result<(), StoreError> {
-    context
-        .store
-        .put_setting(name, serde_json::to_string(value).map_err(|_| StoreError::Corrupt(name))?)
-        .await
+    let text = serde_json::to_string(value).map_err(|_| StoreError::Corrupt(name))?;
+    context.store.put_setting(name, text).await
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use host_proto::id::{HostId, ReplicaId};
 use model::RunningTime;
 use store::error::StoreError;
-use store::sql::Row;
+use store::sql::{Connection, Row};
 use store::value::optional_millis;
 use store::writer::Durability;
 
@@ -20,10 +20,12 @@ pub struct HostHold {
     pub since: Option<RunningTime>,
     /// Whether a person has decided that it keeps what it runs.
     pub discarded: bool,
-    /// The replicas that the database had on the host when it fell behind.
+    /// The replicas that the database had on the host when it fell behind. For a new machine, also all later ones.
     pub replicas: BTreeSet<ReplicaId>,
     /// The unfinished deployments of their projects at that time.
     pub deployments: BTreeSet<i64>,
+    /// Whether the host has a new machine whose volumes are not checked yet.
+    pub is_new_machine: bool,
 }
 
 impl Store {
@@ -39,9 +41,14 @@ impl Store {
                     discarded: row.get::<_, Option<i64>>(2)? == Some(1),
                     replicas: json::read_optional(row, 3, "host hold")?.unwrap_or_default(),
                     deployments: json::read_optional(row, 4, "host hold")?.unwrap_or_default(),
+                    is_new_machine: false,
                 })
             };
-            json::rows(&mut reader.conn.prepare_cached(sql)?, [host.as_ref().map(HostId::as_str)], row)
+            let mut holds = json::rows(&mut reader.conn.prepare_cached(sql)?, [host.as_ref().map(HostId::as_str)], row)?;
+            if !holds.is_empty() {
+                cover_new_machines(&reader.conn, &mut holds)?;
+            }
+            Ok(holds)
         })
         .await
     }
@@ -52,8 +59,7 @@ impl Store {
             let text = |row: &Row<'_>| Ok(row.get::<_, String>(0)?);
             let mut select = db.conn.prepare_cached("SELECT id FROM host WHERE id = ?1 OR ?1 IS NULL")?;
             for id in json::rows(&mut select, [host.as_ref().map(HostId::as_str)], text)? {
-                let mut select = db.conn.prepare_cached("SELECT id FROM replica WHERE host_id = ?1")?;
-                let replicas = json::rows(&mut select, [&id], text)?;
+                let replicas = replicas_on(db.conn, &id)?;
                 let mut select = db.conn.prepare_cached(
                     "SELECT id FROM deployment WHERE state IN ('running', 'rolling back')
                      AND project_id IN (SELECT project_id FROM network_place WHERE host_id = ?1
@@ -84,4 +90,20 @@ impl Store {
         })
         .await
     }
+}
+
+/// A deployment or a job that begins before a new machine is checked must not start on its empty volumes either.
+fn cover_new_machines(conn: &Connection, holds: &mut [HostHold]) -> Result<(), StoreError> {
+    let unchecked = crate::recovery::load(conn)?.unchecked;
+    for hold in holds.iter_mut().filter(|hold| unchecked.contains_key(&hold.host_id)) {
+        hold.is_new_machine = true;
+        hold.replicas.extend(replicas_on(conn, hold.host_id.as_str())?);
+    }
+    Ok(())
+}
+
+/// Includes the containers of jobs.
+pub(crate) fn replicas_on(conn: &Connection, host: &str) -> Result<Vec<ReplicaId>, StoreError> {
+    let mut select = conn.prepare_cached("SELECT id FROM replica WHERE host_id = ?1")?;
+    json::rows(&mut select, [host], |row| json::parsed(row, 0, "replica id"))
 }

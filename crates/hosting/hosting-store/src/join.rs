@@ -219,6 +219,7 @@ fn replace_machine(db: &mut Db<'_>, attempt: &JoinAttempt, id: &HostId) -> Resul
         (id.as_str(), &host.machine_id, &host.instance_id, &host.wg_public_key, facts),
     )?;
     db.conn.execute("DELETE FROM host_token WHERE host_id = ?1", [id.as_str()])?;
+    crate::recovery::hold_new_machine(db.conn, &mut host, attempt.now)?;
     Ok(host)
 }
 

@@ -51,13 +51,13 @@ impl RecoveryProgress {
 
 impl Store {
     pub async fn recovery_progress(&self) -> Result<RecoveryProgress, StoreError> {
-        self.read(|reader| load(reader.conn)).await
+        self.read(|reader| load(&reader.conn)).await
     }
 
     /// Changes the progress in one transaction, because a join changes it too. Durable.
     pub async fn change_recovery_progress(
         &self,
-        change: impl Fn(&mut RecoveryProgress) + Send + Sync + 'static,
+        change: impl Fn(&mut RecoveryProgress) + Send + 'static,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let mut progress = load(db.conn)?;

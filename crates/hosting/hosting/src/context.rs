@@ -15,7 +15,9 @@ use server_base::blobs::files::FileBlobs;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{self, Workflow};
+use server_base::tasks::workflow::{self, Trigger, Workflow};
+use store::StoreError;
+use tokio::sync::Notify;
 
 use crate::hosts::install::AgentBinaries;
 
@@ -29,6 +31,8 @@ pub struct Context {
     pub blobs: FileBlobs,
     pub trash_retention: crate::TrashRetention,
     pub(crate) uploads: Arc<crate::registry::Uploads>,
+    /// Notified when a new machine has taken a host's place, and its volumes must be checked.
+    pub machine_replaced: Arc<Notify>,
 }
 
 impl Deref for Context {
@@ -61,7 +65,17 @@ pub async fn find_host(context: &Context, name: &str) -> Result<Host, ApiError> 
 impl Context {
     /// Runs a workflow, which every change of a task or a data operation wakes.
     pub async fn run_workflow(&self, workflow: impl Workflow) {
-        workflow::run(workflow, &self.base.store, self.services.tasks.changed.subscribe()).await;
+        let trigger = Trigger::Changed(self.services.tasks.changed.subscribe());
+        workflow::run(workflow, &self.base.store, trigger).await;
+    }
+
+    /// Tells a host, the controller and consoles that the host's record has changed.
+    pub async fn notify_host_changed(&self, host: &HostId) -> Result<(), StoreError> {
+        self.services.live.state_changed(host);
+        self.services.retry_unplaced();
+        self.services.enqueue_projects_on(host).await?;
+        self.hub.hosts_changed([host.to_string()]);
+        Ok(())
     }
 }
 

@@ -67,6 +67,7 @@ pub struct Runtime {
     blobs: FileBlobs,
     uploads: Arc<registry::Uploads>,
     trash_retention: TrashRetention,
+    machine_replaced: Arc<tokio::sync::Notify>,
 }
 
 impl Runtime {
@@ -85,6 +86,7 @@ impl Runtime {
             services,
             blobs,
             uploads: Arc::default(),
+            machine_replaced: Arc::default(),
             trash_retention,
             agents: Arc::new(AgentBinaries::new(data_dir, ranges.networks)),
         })
@@ -100,6 +102,7 @@ impl Runtime {
             services: self.services.clone(),
             agents: self.agents.clone(),
             trash_retention: self.trash_retention,
+            machine_replaced: self.machine_replaced.clone(),
         }
     }
 

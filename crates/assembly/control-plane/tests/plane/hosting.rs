@@ -26,6 +26,7 @@ mod published;
 mod records;
 mod recovery;
 mod rehearsals;
+mod replaced_hosts;
 mod reports;
 pub(crate) mod service_conditions;
 mod spread;

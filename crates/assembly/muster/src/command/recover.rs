@@ -158,12 +158,12 @@ fn age(age: Duration) -> String {
 fn overview(found: &Found) -> String {
     let row = |it: &FoundVolume| {
         let backup = match (&it.backup, &it.recorded) {
-            (Some((_, taken, size)), _) => format!("{}, {}", age(*taken), bytes(*size)),
+            (Some(backup), _) => format!("{}, {}", age(backup.age()), bytes(backup.size)),
             (None, Some(location)) if location.starts_with(&format!("{}/", found.location())) => {
                 "missing".to_owned()
             }
             (None, Some(_)) => "at another target, not checked".to_owned(),
-            (None, None) => "none: a new machine starts without this data".to_owned(),
+            (None, None) => "none: a new machine cannot get this data".to_owned(),
         };
         vec![sanitize(&it.name), sanitize(&it.host), backup]
     };

@@ -64,7 +64,9 @@ impl Index {
     }
 
     pub(super) fn read(backup: &mut dyn Read) -> io::Result<Self> {
-        let (mut magic, mut size, mut json) = ([0; 4], [0; 4], Vec::new());
+        let mut magic = [0; 4];
+        let mut size = [0; 4];
+        let mut json = Vec::new();
         backup.read_exact(&mut magic)?;
         backup.read_exact(&mut size)?;
         backup.take(u32::from_le_bytes(size).min(MAX_INDEX_BYTES).into()).read_to_end(&mut json)?;
@@ -111,15 +113,17 @@ impl Bucket {
         content: Chunks,
         scratch: &Path,
     ) -> Result<(), String> {
-        let (recipient, scratch) =
-            (self.identities.first().ok_or("there is no key")?.to_public(), scratch.to_owned());
+        let recipient = self.identities.first().ok_or("there is no key")?.to_public();
+        let scratch = scratch.to_owned();
         let encrypted =
             tokio::task::spawn_blocking(move || transfer::encrypt(&prefix, content, &recipient, &scratch));
         let (file, expected) = encrypted.await.map_err(describe)?.map_err(describe)?;
         let object = self.object(key)?;
         object.write(file.path()).await.map_err(describe)?;
-        let verified =
-            async { transfer::verify(object.read(None).await.map_err(describe)?, &expected).await }.await;
+        let verified = match object.read(None).await {
+            Ok(stored) => transfer::verify(stored, &expected).await.map_err(|error| error.to_string()),
+            Err(error) => Err(describe(error)),
+        };
         if verified.is_err() {
             let _ = object.delete().await;
         }

@@ -30,7 +30,8 @@ impl RecoveryFile {
         if text.len() > MAX_FILE_BYTES {
             return Err("it is larger than 1 MiB, so it is no recovery file".to_owned());
         }
-        let (mut identities, mut target) = (Vec::new(), None);
+        let mut identities = Vec::new();
+        let mut target = None;
         for (number, line) in (1..).zip(text.lines().map(model::text::trim)) {
             let damaged =
                 |part| format!("the {part} in line {number} is damaged; use another copy of the file");
@@ -56,8 +57,8 @@ impl RecoveryFile {
             "# Muster recovery file. It opens every backup and secret, so keep it private and away from the server.".to_owned(),
             "# On a new machine, run: muster recover FILE".to_owned(),
         ];
-        lines.extend(self.target.iter().map(|it| format!("{TARGET} {}", serde_json::json!(it))));
-        lines.extend(self.identities().iter().map(|it| it.to_string().expose_secret().to_owned()));
+        lines.extend(self.target.iter().map(|target| format!("{TARGET} {}", serde_json::json!(target))));
+        lines.extend(self.identities().iter().map(|key| key.to_string().expose_secret().to_owned()));
         lines.join("\n")
     }
 }

@@ -1,6 +1,7 @@
 //! `muster recover`: reads the bucket, and rebuilds a data directory from it. The database comes last, so no server starts
 //! on a partial directory, and a repeated run keeps the blobs that it has. Nothing is written to the bucket.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read};
@@ -24,6 +25,7 @@ use super::bucket::{Bucket, Index, IndexedVolume, ROOT, SUFFIX, blob_name, insta
 use crate::space::format_bytes;
 use crate::volumes::backup::key_segment;
 use crate::volumes::continuous::folder::{self, Folder};
+use crate::volumes::records::BackupRecord;
 use crate::volumes::{scan, target};
 
 const HANDOVER: &str = "recovery.json";
@@ -55,7 +57,8 @@ impl Handover {
 }
 
 fn write_file(path: &Path, content: &mut dyn Read) -> io::Result<()> {
-    let (directory, partial) = (path.parent().unwrap_or(path), path.with_file_name(PARTIAL));
+    let directory = path.parent().unwrap_or(path);
+    let partial = path.with_file_name(PARTIAL);
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
     io::copy(content, &mut file)?;
@@ -86,92 +89,170 @@ pub struct FoundVolume {
     /// `PROJECT/VOLUME`.
     pub name: String,
     pub host: String,
-    /// The key, age and size of its latest backup in the bucket.
-    pub backup: Option<(String, Duration, u64)>,
+    /// Its latest backup in the bucket.
+    pub backup: Option<FoundBackup>,
     /// Where the server had its latest backup.
     pub recorded: Option<String>,
-    /// The backup's ID if it is a base, with the end of its log.
-    log: Option<(String, WallTime)>,
 }
 
-async fn find_volume(
-    bucket: &Bucket,
-    volume: &IndexedVolume,
-    objects: &BTreeMap<String, u64>,
-) -> Result<FoundVolume, String> {
-    let is_relative = bind::is_directory(&volume.name) && !volume.name.starts_with('/');
-    let names = [volume.name.as_str()].into_iter().chain(is_relative.then_some(bind::DATA_VOLUME));
-    let backups = names.flat_map(|name| {
+#[derive(Debug, Clone)]
+pub struct FoundBackup {
+    pub size: u64,
+    key: String,
+    restores_to: WallTime,
+    /// The backup's ID, if it is a base that needs its log to reach that time.
+    base: Option<String>,
+}
+
+impl FoundBackup {
+    pub fn age(&self) -> Duration {
+        clock::wall().since(self.restores_to)
+    }
+}
+
+/// A volume's backup, as far as its key describes it.
+struct ListedBackup {
+    record: BackupRecord,
+    size: u64,
+}
+
+/// A backup of the server in the bucket.
+struct ServerBackup<'a> {
+    series: &'a str,
+    name: &'a str,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("there is no backup {wanted:?}; choose from {}", .names.join(", "))]
+    UnknownBackup { wanted: String, names: Vec<String> },
+    #[error("the backups in {location} are of another installation; use that one's recovery file")]
+    OtherInstallation { location: String },
+    #[error(
+        "{location} has no backup of a server; check the location. To restore only volumes, set it as a \
+         target of a new server, and run muster volumes import-key"
+    )]
+    NoServerBackup { location: String },
+    #[error("the backup needs muster {version} or newer")]
+    NewerVersion { version: String },
+}
+
+fn list_backups(volume: &IndexedVolume, objects: &BTreeMap<String, u64>) -> Vec<ListedBackup> {
+    let mut names = vec![volume.name.as_str()];
+    // A backup of all relative bind mounts has this one too.
+    if bind::is_directory(&volume.name) && !volume.name.starts_with('/') {
+        names.push(bind::DATA_VOLUME);
+    }
+    let mut backups = Vec::new();
+    for name in names {
         let prefix = format!("{}/{}/", key_segment(&volume.project), key_segment(name));
-        objects.range(prefix.clone()..).take_while(move |it| it.0.starts_with(&prefix))
-    });
-    let backups: Vec<_> = backups.filter_map(|(key, size)| Some((scan::from_key(key)?, *size))).collect();
-    let mut latest =
-        backups.iter().max_by_key(|it| it.0.created_at).map(|it| (it, WallTime(it.0.created_at)));
-    let mut log = None;
-    if let Some(base) = backups.iter().filter(|it| it.0.log.is_some()).max_by_key(|it| it.0.created_at) {
-        let pieces = Folder::Bucket(bucket.object(&folder::key(&base.0.id))?).pieces().await?;
-        let until = pieces.iter().rev().find_map(|it| it.at);
-        if let Some(until) = until.filter(|it| Some(*it) > latest.map(|it| it.1)) {
-            (latest, log) = (Some((base, until)), Some((base.0.id.clone(), until)));
+        for (key, size) in objects.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix)) {
+            backups.extend(scan::from_key(key).map(|record| ListedBackup { record, size: *size }));
         }
     }
-    Ok(FoundVolume {
-        log,
-        name: format!("{}/{}", volume.project, volume.name),
-        host: volume.host.clone(),
-        backup: latest.map(|((backup, size), at)| (backup.key.clone(), clock::wall().since(at), *size)),
-        recorded: volume.latest.clone(),
-    })
+    backups
+}
+
+/// The newest backup, or the newest base if its log reaches further.
+async fn latest_backup(bucket: &Bucket, backups: &[ListedBackup]) -> Result<Option<FoundBackup>, String> {
+    let Some(newest) = backups.iter().max_by_key(|backup| backup.record.created_at) else { return Ok(None) };
+    let newest = FoundBackup {
+        size: newest.size,
+        key: newest.record.key.clone(),
+        restores_to: newest.record.created_at,
+        base: None,
+    };
+    let base =
+        backups.iter().filter(|backup| backup.record.log.is_some()).max_by_key(|base| base.record.created_at);
+    let Some(ListedBackup { record: base, size }) = base else { return Ok(Some(newest)) };
+    let pieces = Folder::Bucket(bucket.object(&folder::key(&base.id))?).pieces().await?;
+    let Some(log_end) = pieces.iter().rev().find_map(|piece| piece.at) else { return Ok(Some(newest)) };
+    if log_end <= newest.restores_to {
+        return Ok(Some(newest));
+    }
+    Ok(Some(FoundBackup {
+        size: *size,
+        key: base.key.clone(),
+        restores_to: log_end,
+        base: Some(base.id.clone()),
+    }))
+}
+
+/// An installation's backups, the newest first.
+fn server_backups<'a>(objects: &'a BTreeMap<String, u64>, installation: &str) -> Vec<ServerBackup<'a>> {
+    let mut backups = Vec::new();
+    for key in objects.keys().filter(|key| key.starts_with(installation)) {
+        if let Some((series, name)) = key.strip_suffix(SUFFIX).and_then(|path| path.rsplit_once('/')) {
+            backups.push(ServerBackup { series, name });
+        }
+    }
+    backups.sort_by_key(|backup| Reverse(backup.name));
+    backups
+}
+
+fn not_found(
+    bucket: &Bucket,
+    objects: &BTreeMap<String, u64>,
+    own: &[ServerBackup<'_>],
+    wanted: &str,
+) -> Refusal {
+    if !own.is_empty() {
+        let names = own.iter().map(|backup| backup.name.to_owned()).collect();
+        return Refusal::UnknownBackup { wanted: wanted.to_owned(), names };
+    }
+    let location = bucket.target.location.clone();
+    if objects.keys().any(|key| key.starts_with(ROOT)) {
+        return Refusal::OtherInstallation { location };
+    }
+    Refusal::NoServerBackup { location }
+}
+
+/// Reads on to the end, which authenticates the database too.
+fn read_index(backup: &mut dyn Read) -> io::Result<Index> {
+    let index = Index::read(backup)?;
+    io::copy(backup, &mut io::sink())?;
+    Ok(index)
+}
+
+fn version_numbers(version: &str) -> Vec<u32> {
+    version.split(['.', '-']).map_while(|part| part.parse().ok()).collect()
+}
+
+fn is_unused(data_dir: &Path) -> bool {
+    let Ok(entries) = fs::read_dir(data_dir) else { return true };
+    entries.flatten().all(|entry| HARMLESS.iter().any(|name| entry.file_name() == *name))
 }
 
 impl Found {
     /// Finds the latest backup whose name starts with `wanted`, and reads its database once to check it.
     pub async fn new(file: &RecoveryFile, target: SetBackupTarget, wanted: &str) -> Result<Self, String> {
-        let target = target::checked(target).map_err(|it| it.detail().to_owned())?;
-        let (bucket, installation) =
-            (Bucket { target, identities: file.identities() }, installation(&file.identity));
-        let objects = bucket.list("").await;
-        let objects = objects.map_err(|it| {
-            format!("{it}; if its address or key has changed, pass --endpoint or --access-key-id")
+        let target = target::checked(target).map_err(|error| error.detail().to_owned())?;
+        let bucket = Bucket { target, identities: file.identities() };
+        let installation = installation(&file.identity);
+        let objects = bucket.list("").await.map_err(|error| {
+            format!("{error}; if its address or key has changed, pass --endpoint or --access-key-id")
         })?;
-        let own = objects.keys().filter(|it| it.starts_with(&installation));
-        let mut backups: Vec<_> = own.filter_map(|it| it.strip_suffix(SUFFIX)?.rsplit_once('/')).collect();
-        backups.sort_by_key(|it| std::cmp::Reverse(it.1));
-        let Some(position) = backups.iter().position(|it| it.1.starts_with(wanted)) else {
-            let (location, names) = (&bucket.target.location, Vec::from_iter(backups.iter().map(|it| it.1)));
-            return Err(match objects.keys().any(|it| it.starts_with(ROOT)) {
-                _ if !names.is_empty() => {
-                    format!("there is no backup {wanted:?}; choose from {}", names.join(", "))
-                }
-                true => format!(
-                    "the backups in {location} are of another installation; use that one's recovery file"
-                ),
-                false => format!(
-                    "{location} has no backup of a server; check the location. To restore only volumes, set it as a \
-                     target of a new server, and run muster volumes import-key"
-                ),
-            });
+        let backups = server_backups(&objects, &installation);
+        let Some(position) = backups.iter().position(|backup| backup.name.starts_with(wanted)) else {
+            return Err(not_found(&bucket, &objects, &backups, wanted).to_string());
         };
-        let (series, name) = backups[position];
-        let read = |it: &mut dyn Read| {
-            Index::read(it).and_then(|index| io::copy(it, &mut io::sink()).map(|_| index))
-        };
-        let index =
-            bucket.get(&format!("{series}/{name}{SUFFIX}"), read).await.map_err(|error| {
-                match backups.get(position + 1) {
-                    Some((_, earlier)) => format!("{error}; for the one before it, pass --backup {earlier}"),
-                    None => error,
-                }
-            })?;
-        let numbers =
-            |version: &str| Vec::from_iter(version.split(['.', '-']).map_while(|it| it.parse::<u32>().ok()));
-        if numbers(&index.version) > numbers(env!("CARGO_PKG_VERSION")) {
-            return Err(format!("the backup needs muster {} or newer", index.version));
+        let ServerBackup { series, name } = backups[position];
+        let index = bucket.get(&format!("{series}/{name}{SUFFIX}"), read_index).await;
+        let index = index.map_err(|error| match backups.get(position + 1) {
+            Some(earlier) => format!("{error}; for the one before it, pass --backup {}", earlier.name),
+            None => error,
+        })?;
+        if version_numbers(&index.version) > version_numbers(env!("CARGO_PKG_VERSION")) {
+            return Err(Refusal::NewerVersion { version: index.version }.to_string());
         }
         let mut volumes = Vec::new();
         for volume in &index.volumes {
-            volumes.push(find_volume(&bucket, volume, &objects).await?);
+            volumes.push(FoundVolume {
+                name: format!("{}/{}", volume.project, volume.name),
+                host: volume.host.clone(),
+                backup: latest_backup(&bucket, &list_backups(volume, &objects)).await?,
+                recorded: volume.latest.clone(),
+            });
         }
         Ok(Self { bucket, index, installation, series: series.to_owned(), name: name.to_owned(), volumes })
     }
@@ -186,7 +267,7 @@ impl Found {
 
     /// The size of the database, images and packages.
     pub fn bytes(&self) -> u64 {
-        self.index.blobs.values().fold(self.index.database_bytes, |sum, it| sum.saturating_add(*it))
+        self.index.blobs.values().fold(self.index.database_bytes, |sum, size| sum.saturating_add(*size))
     }
 
     /// The lost server's addresses and ranges, as variables of `muster server`.
@@ -199,31 +280,39 @@ impl Found {
         self.index.ca_pem.is_some()
     }
 
-    fn blobs(&self) -> impl Iterator<Item = (String, &String)> {
-        self.index
-            .blobs
-            .keys()
-            .filter(|it| files::is_digest(it))
-            .map(|it| (format!("{}/{}", self.series, blob_name(it)), it))
+    fn blobs(&self) -> impl Iterator<Item = &String> {
+        self.index.blobs.keys().filter(|sha256| files::is_digest(sha256))
+    }
+
+    fn blob_key(&self, sha256: &str) -> String {
+        format!("{}/{}", self.series, blob_name(sha256))
+    }
+
+    /// The key of a volume's latest backup, or of the one that the server had in this bucket.
+    fn backup_key(&self, volume: &FoundVolume) -> Option<String> {
+        if let Some(backup) = &volume.backup {
+            return Some(backup.key.clone());
+        }
+        let path = volume.recorded.as_ref()?.strip_prefix(self.location())?;
+        path.strip_prefix('/').map(str::to_owned)
     }
 
     /// Downloads and decrypts every blob, and each volume's latest backup. Returns what is wrong.
     pub async fn verify(&self) -> Vec<String> {
-        let mut keys: Vec<_> = self.blobs().map(|it| it.0).collect();
-        for volume in &self.volumes {
-            let recorded = || {
-                volume.recorded.as_ref()?.strip_prefix(self.location())?.strip_prefix('/').map(str::to_owned)
-            };
-            keys.extend(volume.backup.as_ref().map(|it| it.0.clone()).or_else(recorded));
-        }
+        let mut keys: Vec<_> = self.blobs().map(|sha256| self.blob_key(sha256)).collect();
+        keys.extend(self.volumes.iter().filter_map(|volume| self.backup_key(volume)));
         keys.dedup();
         let mut problems = Vec::new();
         for key in keys {
-            problems.extend(self.bucket.get(&key, |it| io::copy(it, &mut io::sink())).await.err());
+            if let Err(problem) = self.bucket.get(&key, |content| io::copy(content, &mut io::sink())).await {
+                problems.push(problem);
+            }
         }
-        for (base, until) in self.volumes.iter().filter_map(|it| it.log.as_ref()) {
-            problems
-                .extend(self.verify_log(base, *until).await.err().map(|it| format!("backup {base}: {it}")));
+        for volume in &self.volumes {
+            let Some(FoundBackup { base: Some(base), restores_to, .. }) = &volume.backup else { continue };
+            if let Err(problem) = self.verify_log(base, *restores_to).await {
+                problems.push(format!("backup {base}: {problem}"));
+            }
         }
         problems
     }
@@ -237,10 +326,13 @@ impl Found {
 
     /// Refuses a disk that lacks room for what is still to be fetched, and for the copy that the next backup makes.
     pub fn check_room(&self, data_dir: &Path) -> Result<(), String> {
-        let missing = self.index.blobs.iter().filter(|it| !data_dir.join(files::key(it.0)).exists());
-        let needed =
-            missing.fold(self.index.database_bytes.saturating_mul(2), |sum, it| sum.saturating_add(*it.1));
-        let existing = data_dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new("."));
+        let mut needed = self.index.database_bytes.saturating_mul(2);
+        for (sha256, size) in &self.index.blobs {
+            if !data_dir.join(files::key(sha256)).exists() {
+                needed = needed.saturating_add(*size);
+            }
+        }
+        let existing = data_dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
         let disk = nix::sys::statvfs::statvfs(existing)
             .map_err(|error| format!("{}: {error}", existing.display()))?;
         let free = u64::try_from(u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()))
@@ -248,7 +340,10 @@ impl Found {
         if free >= needed {
             return Ok(());
         }
-        let (path, needed, free) = (data_dir.display(), format_bytes(needed), format_bytes(free & !0xf_ffff));
+        let path = data_dir.display();
+        let needed = format_bytes(needed);
+        // Rounded down to a mebibyte.
+        let free = format_bytes(free & !0xf_ffff);
         Err(format!(
             "not enough space for {path}: {needed} is needed and {free} is free; make room, or pass --data-dir"
         ))
@@ -258,34 +353,26 @@ impl Found {
     /// be read is passed to it and left out.
     pub async fn restore(&self, data_dir: &Path, skip_damaged: Option<fn(&str)>) -> Result<bool, String> {
         let failed = |error: io::Error| format!("cannot write to {}: {error}", data_dir.display());
-        let mut entries = fs::read_dir(data_dir).into_iter().flatten().flatten();
-        match Handover::read(data_dir).filter(|it| it.installation == self.installation) {
-            Some(_) if data_dir.join(DATABASE).exists() => return Ok(false),
-            None if entries.any(|entry| HARMLESS.iter().all(|it| entry.file_name() != *it)) => {
-                return Err(format!(
-                    "{} is not empty; stop its server and move it away, or pass another --data-dir",
-                    data_dir.display()
-                ));
-            }
-            _ => self.check_room(data_dir)?,
+        let is_repeated =
+            Handover::read(data_dir).is_some_and(|earlier| earlier.installation == self.installation);
+        if is_repeated && data_dir.join(DATABASE).exists() {
+            return Ok(false);
         }
+        if !is_repeated && !is_unused(data_dir) {
+            return Err(format!(
+                "{} is not empty; stop its server and move it away, or pass another --data-dir",
+                data_dir.display()
+            ));
+        }
+        self.check_room(data_dir)?;
         self.begin(data_dir).map_err(failed)?;
-        for (key, sha256) in self.blobs() {
-            let path = data_dir.join(files::key(sha256));
-            if !path.exists()
-                && let Err(error) = self.bucket.get(&key, move |it| write_file(&path, it)).await
-            {
-                let advice =
-                    "try again, or pass --skip-damaged to do without this part of an image or package";
-                skip_damaged.ok_or_else(|| format!("{error}; {advice}"))?(&error);
-            }
-        }
-        let (staged, key) =
-            (data_dir.join(STAGED_DATABASE), format!("{}/{}{SUFFIX}", self.series, self.name));
+        self.fetch_blobs(data_dir, skip_damaged).await?;
+        let staged = data_dir.join(STAGED_DATABASE);
+        let key = format!("{}/{}{SUFFIX}", self.series, self.name);
         let path = staged.clone();
-        self.bucket.get(&key, move |it| write_file(&path, &mut zstd::Decoder::new(it)?)).await?;
+        self.bucket.get(&key, move |packed| write_file(&path, &mut zstd::Decoder::new(packed)?)).await?;
         DatabaseCopy::open(&staged)
-            .and_then(|it| it.mark_restored(clock::wall(), self.index.taken_at))
+            .and_then(|database| database.mark_restored(clock::wall(), self.index.taken_at))
             .map_err(describe)?;
         fs::rename(staged, data_dir.join(DATABASE))
             .and_then(|()| File::open(data_dir)?.sync_all())
@@ -293,19 +380,39 @@ impl Found {
         Ok(true)
     }
 
+    async fn fetch_blobs(&self, data_dir: &Path, skip_damaged: Option<fn(&str)>) -> Result<(), String> {
+        for sha256 in self.blobs() {
+            let path = data_dir.join(files::key(sha256));
+            if path.exists() {
+                continue;
+            }
+            let fetched =
+                self.bucket.get(&self.blob_key(sha256), move |content| write_file(&path, content)).await;
+            let Err(error) = fetched else { continue };
+            let Some(report) = skip_damaged else {
+                let advice =
+                    "try again, or pass --skip-damaged to do without this part of an image or package";
+                return Err(format!("{error}; {advice}"));
+            };
+            report(&error);
+        }
+        Ok(())
+    }
+
     fn begin(&self, data_dir: &Path) -> io::Result<()> {
-        let token = || server_base::random::bytes::<32>().map(|it| format!("mst_join_{}", hex::encode(it)));
-        let tokens =
-            self.index.hosts.iter().map(|it| Ok((it.id.clone(), token()?))).collect::<io::Result<_>>()?;
+        let mut tokens = BTreeMap::new();
+        for host in &self.index.hosts {
+            let secret = server_base::random::bytes::<32>()?;
+            tokens.insert(host.id.clone(), format!("mst_join_{}", hex::encode(secret)));
+        }
         let target = Some(self.bucket.target.clone());
         Handover { installation: self.installation.clone(), tokens, target }.write(data_dir)?;
         // Only the owner of a mount point can do this. The server checks the mode again.
         let _ = fs::set_permissions(data_dir, fs::Permissions::from_mode(0o700));
-        for (name, suffix) in [STAGED_DATABASE, DATABASE]
-            .into_iter()
-            .flat_map(|it| [(it, "-wal"), (it, "-shm"), (it, "-journal")])
-        {
-            let _ = fs::remove_file(data_dir.join(format!("{name}{suffix}")));
+        for name in [STAGED_DATABASE, DATABASE] {
+            for suffix in ["-wal", "-shm", "-journal"] {
+                let _ = fs::remove_file(data_dir.join(format!("{name}{suffix}")));
+            }
         }
         let key = hex::decode(&self.index.master_key).map_err(io::Error::other)?;
         write_file(&data_dir.join("master.key"), &mut key.as_slice())
@@ -314,15 +421,19 @@ impl Found {
     /// Each host's name, with the command that puts a new machine in its place.
     pub fn join_commands(&self, data_dir: &Path) -> Option<Vec<(String, String)>> {
         let Index { settings, hosts, ca_pem, .. } = &self.index;
-        let (url, networks) =
-            (settings.get("MUSTER_PUBLIC_URL")?, settings.get("MUSTER_NETWORK_RANGE")?.parse().ok()?);
-        let (agents, tokens) =
-            (hosting::AgentBinaries::new(data_dir, networks), Handover::read(data_dir)?.tokens);
-        let commands = hosts.iter().filter_map(|host| {
-            let mut command = agents.command(url, ca_pem.as_deref(), tokens.get(&host.id)?);
-            command.extend(host.host_access.then_some(" && /usr/local/bin/muster agent host-access allow"));
-            Some((host.name.clone(), command))
-        });
-        Some(commands.collect())
+        let url = settings.get("MUSTER_PUBLIC_URL")?;
+        let networks = settings.get("MUSTER_NETWORK_RANGE")?.parse().ok()?;
+        let agents = hosting::AgentBinaries::new(data_dir, networks);
+        let tokens = Handover::read(data_dir)?.tokens;
+        let mut commands = Vec::new();
+        for host in hosts {
+            let Some(token) = tokens.get(&host.id) else { continue };
+            let mut command = agents.command(url, ca_pem.as_deref(), token);
+            if host.host_access {
+                command.push_str(" && /usr/local/bin/muster agent host-access allow");
+            }
+            commands.push((host.name.clone(), command));
+        }
+        Some(commands)
     }
 }

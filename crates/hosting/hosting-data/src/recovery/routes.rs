@@ -11,9 +11,9 @@ use model::Role;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::Body;
+use server_base::routes;
 use server_base::{clock, lock};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::{RecoveryFile, load, save, sender};
 use crate::Context;
@@ -71,10 +71,10 @@ async fn import_key(
     Body(file): Body<KeyFile>,
 ) -> Result<Json<BackupList>, ApiError> {
     caller.require(Role::Admin)?;
-    let file = RecoveryFile::parse(&file.text).map_err(|it| invalid("text", it))?;
+    let file = RecoveryFile::parse(&file.text).map_err(|reason| invalid("text", reason))?;
     let _changes = context.backups.changes.lock().await;
     let keys = identities(&context).await?.into_iter().skip(1).chain(file.identities());
-    let keys: BTreeSet<_> = keys.map(|it| format!("{}\n", it.to_string().expose_secret())).collect();
+    let keys: BTreeSet<_> = keys.map(|key| format!("{}\n", key.to_string().expose_secret())).collect();
     if keys.len() > MAX_IMPORTED_KEYS {
         return Err(invalid("text", format!("a server can import at most {MAX_IMPORTED_KEYS} keys")));
     }
@@ -86,16 +86,22 @@ async fn import_key(
     context.store.record_action(caller.entry("backup-key.import", "backup-key")).await?;
     let mut items = Vec::new();
     for mut backup in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
-        if matches!(backup.state, BackupState::Failed | BackupState::Verifying)
-            && backup.file.is_none()
-            && backup.scanned_size.is_some()
-        {
-            // A verification that began without the key sees the new time, and does not store its result.
-            (backup.state, backup.error, backup.retry_at) = (BackupState::Verifying, None, clock::now().0);
-            context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
-            notify_changed(&context, &backup.project);
-            items.push(backup.view());
+        if !may_have_other_key(&backup) {
+            continue;
         }
+        backup.state = BackupState::Verifying;
+        backup.failure = None;
+        // A verification that began without the key sees the new time, and does not store its result.
+        backup.retry_at = clock::now();
+        context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
+        notify_changed(&context, &backup.project);
+        items.push(backup.view());
     }
     Ok(Json(BackupList { items }))
+}
+
+/// Whether a scan has found a backup that has never been decrypted.
+fn may_have_other_key(backup: &BackupRecord) -> bool {
+    let is_unread = backup.scanned_size.is_some() && backup.file.is_none();
+    is_unread && matches!(backup.state, BackupState::Failed | BackupState::Verifying)
 }

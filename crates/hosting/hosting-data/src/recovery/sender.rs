@@ -8,14 +8,17 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use host_proto::desired::VolumeKind;
+use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::bind;
 use hosting_store::backups::Filter;
 use model::{RunningTime, WallTime};
-use scheduler::restore::services_of;
+use scheduler::restore::services_using;
 use scheduler::storage::directories::with_directories;
 use serde::{Deserialize, Serialize};
 use server_base::blobs::files;
 use server_base::blobs::s3::describe;
+use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{Runner, Wake, Workflow};
 use server_base::{clock, lock};
 use store::{AuditOrder, AuditQuery, DatabaseCopy, StoreError};
 use tokio_util::io::ReaderStream;
@@ -28,7 +31,7 @@ use crate::volumes::target::{TargetRecord, offsite};
 
 /// The setting that holds the [`Series`].
 const SERIES: &str = "server_backups";
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_hours(1);
 /// After copying the database, the server rests for this many times as long.
 const REST_FACTOR: u32 = 20;
@@ -62,60 +65,75 @@ pub(super) struct Attempts {
     pub(super) error: Option<String>,
 }
 
-pub(super) async fn run(context: &Context) {
-    loop {
-        let asked = lock(&context.recovery.attempts).clone();
-        let result = match offsite(context).await {
-            Ok(Some(target)) => {
-                send_if_due(context, &target, asked.asked > asked.answered).await.map(|()| true)
-            }
-            Ok(None) => Ok(false),
-            Err(error) => Err(describe(error)),
+pub(super) struct Sender<'a>(pub(super) &'a Context);
+
+impl Workflow for Sender<'_> {
+    const NAME: &'static str = "the server's backup";
+    /// A step may upload every image and package.
+    const STEP_DEADLINE: Option<Duration> = None;
+
+    async fn step(&mut self, _: &mut Runner) -> Result<Wake, ApiError> {
+        let context = self.0;
+        let before = lock(&context.recovery.attempts).clone();
+        let target = offsite(context).await;
+        let pause = if matches!(target, Ok(None)) { INTERVAL } else { POLL_INTERVAL };
+        let error = match target {
+            Ok(Some(target)) => send_if_due(context, &target, &before).await.err(),
+            Ok(None) => None,
+            Err(error) => Some(describe(error)),
         };
-        if let (Err(error), None) = (&result, asked.error) {
+        if let Some(error) = &error
+            && before.error.is_none()
+        {
             tracing::warn!("cannot send the server's backup off site; retrying: {error}");
         }
-        let pause = if result == Ok(false) { INTERVAL } else { POLL_INTERVAL };
-        {
-            let mut attempts = lock(&context.recovery.attempts);
-            (attempts.answered, attempts.error) = (asked.asked, result.err());
-        }
-        let _ = tokio::time::timeout(pause, context.backups.offsite_changed.notified()).await;
+        let mut attempts = lock(&context.recovery.attempts);
+        attempts.answered = before.asked;
+        attempts.error = error;
+        Ok(Wake::Exactly(pause))
     }
 }
 
 /// The series that this server writes. It has no name until its first backup.
 pub(super) async fn series(context: &Context, target: &TargetRecord) -> Result<Series, StoreError> {
-    let (stored, lost_at) = (load::<Series>(context, SERIES).await?, context.history.lost_at());
-    let is_own = stored.lost_at == lost_at && stored.location == target.location;
-    Ok(if is_own {
-        stored
-    } else {
-        Series { location: target.location.clone(), lost_at, ..Series::default() }
-    })
+    let stored: Series = load(context, SERIES).await?;
+    let lost_at = context.history.lost_at();
+    if stored.lost_at == lost_at && stored.location == target.location {
+        return Ok(stored);
+    }
+    Ok(Series { location: target.location.clone(), lost_at, ..Series::default() })
 }
 
 async fn is_due(context: &Context, series: &Series, last_change: i64) -> Result<bool, StoreError> {
-    let (now, store) = (clock::now(), &context.store);
-    // A recovery that is only a drill must not take the place of the real server's latest backup.
-    let is_unconfirmed =
-        context.history.frozen_since().is_some() && context.services.live.connected().is_empty();
     if series.taken_at.is_none() {
-        return Ok(!is_unconfirmed);
+        // A recovery that is only a drill must not take the place of the real server's latest backup.
+        let may_be_a_drill =
+            context.history.frozen_since().is_some() && context.services.live.connected().is_empty();
+        return Ok(!may_be_a_drill);
     }
-    if now < series.rests_until || (last_change == series.last_change && now.since(series.sent_at) < INTERVAL)
-    {
+    let now = clock::now();
+    if now < series.rests_until {
         return Ok(false);
     }
-    let is_busy = store.project_snapshots().await?.iter().any(|it| it.deployment.is_some())
-        || !store.records::<RestoreRecord>(Filter::Active).await?.is_empty();
-    Ok(!is_busy || now.since(series.sent_at) >= MAX_WAIT)
+    let age = now.since(series.sent_at);
+    if last_change == series.last_change && age < INTERVAL {
+        return Ok(false);
+    }
+    Ok(!is_busy(context).await? || age >= MAX_WAIT)
 }
 
-async fn send_if_due(context: &Context, target: &TargetRecord, is_asked: bool) -> Result<(), String> {
+async fn is_busy(context: &Context) -> Result<bool, StoreError> {
+    if context.store.project_snapshots().await?.iter().any(|snapshot| snapshot.deployment.is_some()) {
+        return Ok(true);
+    }
+    Ok(!context.store.records::<RestoreRecord>(Filter::Active).await?.is_empty())
+}
+
+async fn send_if_due(context: &Context, target: &TargetRecord, attempts: &Attempts) -> Result<(), String> {
     let mut series = series(context, target).await.map_err(describe)?;
     let newest = context.store.audit(AuditQuery::default(), AuditOrder::NewestBefore(i64::MAX), 1).await;
-    let last_change = newest.map_err(describe)?.first().map_or(0, |it| it.id);
+    let last_change = newest.map_err(describe)?.first().map_or(0, |entry| entry.id);
+    let is_asked = attempts.asked > attempts.answered;
     if !is_asked && !is_due(context, &series, last_change).await.map_err(describe)? {
         return Ok(());
     }
@@ -123,7 +141,7 @@ async fn send_if_due(context: &Context, target: &TargetRecord, is_asked: bool) -
         series.name = hex::encode(server_base::random::bytes::<6>().map_err(describe)?);
         save(context, SERIES, &series).await.map_err(describe)?;
     }
-    let identity = crate::volumes::identity(context).await.map_err(|it| it.detail().to_owned())?;
+    let identity = crate::volumes::identity(context).await.map_err(|error| error.detail().to_owned())?;
     let directory = format!("{}/{}", installation(&identity), series.name);
     let bucket = Bucket { target: target.settings(context)?, identities: vec![identity] };
     let scratch = context.recovery.server.data_dir.join(".offsite");
@@ -131,7 +149,8 @@ async fn send_if_due(context: &Context, target: &TargetRecord, is_asked: bool) -
     let sent = send(context, &bucket, &directory, &mut series, &scratch).await;
     let _ = tokio::fs::remove_dir_all(&scratch).await;
     let expired = sent?;
-    (series.last_change, series.sent_at) = (last_change, clock::now());
+    series.last_change = last_change;
+    series.sent_at = clock::now();
     save(context, SERIES, &series).await.map_err(describe)?;
     for key in expired {
         if let Err(error) = bucket.object(&format!("{directory}/{key}"))?.delete().await {
@@ -150,24 +169,29 @@ async fn send(
     series: &mut Series,
     scratch: &Path,
 ) -> Result<Vec<String>, String> {
-    let (stored, started_at) = (bucket.list(directory).await?, clock::now());
+    let stored = bucket.list(directory).await?;
+    let started_at = clock::now();
     // The latest backup has the last name, even if the clock has been set back.
     let taken_at = clock::wall().max(series.taken_at.unwrap_or_default().after(Duration::from_millis(1)));
-    let (copy, packed) = (scratch.join("muster.db"), scratch.join("muster.db.zst"));
+    let copy = scratch.join("muster.db");
+    let packed = scratch.join("muster.db.zst");
     tokio::fs::create_dir_all(scratch).await.map_err(describe)?;
     context.store.backup(&copy).await.map_err(describe)?;
     let mut index = index(context, taken_at).await?;
     let output = File::create(&packed).map_err(describe)?;
     let compress = tokio::task::spawn_blocking(move || {
         zstd::stream::copy_encode(File::open(&copy)?, output, 3)?;
-        let blobs = DatabaseCopy::open(&copy).and_then(|it| it.file_blobs()).map_err(io::Error::other)?;
+        let blobs =
+            DatabaseCopy::open(&copy).and_then(|database| database.file_blobs()).map_err(io::Error::other)?;
         io::Result::Ok((copy.metadata()?.len(), blobs))
     });
     let (database_bytes, blobs) = compress.await.map_err(describe)?.map_err(describe)?;
     index.database_bytes = database_bytes;
     series.rests_until = started_at.after(INTERVAL.min(clock::now().since(started_at) * REST_FACTOR));
     for sha256 in &blobs {
-        let (backend, key, name) = (context.blobs.backend(), files::key(sha256), blob_name(sha256));
+        let backend = context.blobs.backend();
+        let key = files::key(sha256);
+        let name = blob_name(sha256);
         let unreadable = |error| format!("cannot read {key} in the blob store: {error}");
         index.blobs.insert(sha256.clone(), backend.size(&key).await.map_err(unreadable)?);
         if !stored.contains_key(&name) {
@@ -182,7 +206,7 @@ async fn send(
         .put(&format!("{directory}/{name}"), index.frame().map_err(describe)?, content.boxed(), scratch)
         .await?;
     series.taken_at = Some(taken_at);
-    let used = blobs.iter().map(|it| blob_name(it)).collect();
+    let used = blobs.iter().map(|sha256| blob_name(sha256)).collect();
     Ok(expired(&mut series.unused, stored.into_keys().collect(), &name, &used))
 }
 
@@ -193,8 +217,10 @@ fn expired(
     newest: &str,
     used: &BTreeSet<String>,
 ) -> Vec<String> {
-    let (backups, blobs): (Vec<_>, Vec<_>) = stored.into_iter().partition(|it| it.ends_with(SUFFIX));
-    let (mut days, mut oldest, mut expired) = (BTreeSet::new(), newest, Vec::new());
+    let (backups, blobs): (Vec<_>, Vec<_>) = stored.into_iter().partition(|key| key.ends_with(SUFFIX));
+    let mut days = BTreeSet::new();
+    let mut oldest = newest;
+    let mut expired = Vec::new();
     for (index, name) in [newest].into_iter().chain(backups.iter().rev().map(String::as_str)).enumerate() {
         let is_last_of_day = days.insert(name.get(..8)) && days.len() <= KEPT_DAYS;
         if index < KEPT_LAST || is_last_of_day {
@@ -204,9 +230,11 @@ fn expired(
         }
     }
     let mut earlier = std::mem::take(unused);
-    for blob in blobs.into_iter().filter(|it| it.starts_with("blobs/") && !used.contains(it)) {
+    for blob in blobs.into_iter().filter(|key| key.starts_with("blobs/") && !used.contains(key)) {
         let since = earlier.remove(&blob).unwrap_or_else(|| newest.to_owned());
-        expired.extend((since.as_str() <= oldest).then(|| blob.clone()));
+        if since.as_str() <= oldest {
+            expired.push(blob.clone());
+        }
         unused.insert(blob, since);
     }
     expired
@@ -219,12 +247,11 @@ async fn index(context: &Context, taken_at: WallTime) -> Result<Index, String> {
         master_key.map_err(|error| format!("cannot read {}: {error}", server.key_file.display()))?;
     let mut settings = server.settings.clone();
     settings.insert("MUSTER_PUBLIC_URL".to_owned(), context.info.public_url.clone());
-    let hosts = context.store.hosts().await.map_err(describe)?.into_iter().map(|it| IndexedHost {
-        host_access: it.facts.docker.as_ref().is_some_and(|it| it.host_access == Some(true)),
-        id: it.id,
-        name: it.name,
-    });
-    let hosts: Vec<_> = hosts.collect();
+    let mut hosts = Vec::new();
+    for host in context.store.hosts().await.map_err(describe)? {
+        let host_access = host.facts.docker.as_ref().is_some_and(|docker| docker.host_access == Some(true));
+        hosts.push(IndexedHost { id: host.id, name: host.name, host_access });
+    }
     Ok(Index {
         taken_at,
         version: context.info.version.clone(),
@@ -240,38 +267,41 @@ async fn index(context: &Context, taken_at: WallTime) -> Result<Index, String> {
 
 /// The volumes and directories that services write to.
 async fn volumes(context: &Context, hosts: &[IndexedHost]) -> Result<Vec<IndexedVolume>, StoreError> {
-    let (mut backups, mut all) =
-        (context.store.records::<BackupRecord>(Filter::Project(None)).await?, Vec::new());
-    backups
-        .retain(|it| it.state == BackupState::Succeeded && !it.temporary && it.location.starts_with("s3://"));
-    for snapshot in context.store.project_snapshots().await?.iter().filter(|it| !it.project.is_copy()) {
+    let mut backups: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
+    backups.retain(|backup| backup.state == BackupState::Succeeded && !backup.temporary);
+    backups.retain(|backup| backup.location.starts_with("s3://"));
+    let mut indexed = Vec::new();
+    for snapshot in
+        context.store.project_snapshots().await?.iter().filter(|snapshot| !snapshot.project.is_copy())
+    {
         let project = &snapshot.project.name;
         for volume in with_directories(snapshot).volumes {
-            let is_local = !matches!(volume.spec.kind(), VolumeKind::Memory | VolumeKind::Remote);
-            let name = volume.spec.name;
-            if !is_local
-                || volume.pending_deletion
-                || bind::is_bind_volume(&name)
-                || services_of(snapshot, &name).is_empty()
-            {
+            if !is_indexed(snapshot, &volume) {
                 continue;
             }
-            all.push(IndexedVolume {
+            let name = volume.spec.name.base;
+            let host = hosts.iter().find(|host| host.id == volume.host_id);
+            let latest = backups.iter().find(|backup| backup.project == *project && backup.volume == name);
+            indexed.push(IndexedVolume {
                 project: project.clone(),
-                host: hosts
-                    .iter()
-                    .find(|it| it.id == volume.host_id)
-                    .map(|it| it.name.clone())
-                    .unwrap_or_default(),
-                latest: backups
-                    .iter()
-                    .find(|it| it.project == *project && it.volume == name)
-                    .map(|it| it.location.clone()),
                 name,
+                host: host.map(|host| host.name.clone()).unwrap_or_default(),
+                latest: latest.map(|backup| backup.location.clone()),
             });
         }
     }
-    Ok(all)
+    Ok(indexed)
+}
+
+fn is_indexed(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
+    if volume.pending_deletion || matches!(volume.spec.kind(), VolumeKind::Memory | VolumeKind::Remote) {
+        return false;
+    }
+    // Its directories are listed instead.
+    if bind::is_bind_volume(&volume.spec.name.base) {
+        return false;
+    }
+    !services_using(snapshot, &volume.spec.name).is_empty()
 }
 
 #[cfg(test)]

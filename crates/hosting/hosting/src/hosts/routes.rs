@@ -8,8 +8,8 @@ mod supervisor;
 use axum::Router;
 use axum::routing::{get, post};
 use published_wire::server::UPLOADS_PATH;
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::install::INSTALL_PATH;
 use crate::context::Context;

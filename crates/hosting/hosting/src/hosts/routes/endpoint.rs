@@ -66,6 +66,9 @@ pub(super) async fn join(
                 context.services.live.replace_machine(&host.id);
                 context.services.topology.invalidate();
             }
+            if host.adopting {
+                context.machine_replaced.notify_one();
+            }
             hosting_core::live::notify_now_and_when_offline(
                 &context.hub,
                 &host.id,
@@ -167,7 +170,7 @@ pub(super) async fn connect(
     // An agent of ours may lose its subprotocol to a proxy, so its absence alone does not decide.
     let is_published = !request.headers().contains_key(header::SEC_WEBSOCKET_PROTOCOL)
         && (request.headers().contains_key(published_wire::VERSION_HEADER)
-            || link.as_ref().is_some_and(|it| it.host.facts.published_format));
+            || link.as_ref().is_some_and(|link| link.host.facts.published_format));
     let Some(link) = link else {
         tracing::warn!(%address, "a host at {address} presented an unknown, revoked or expired token");
         if is_published {

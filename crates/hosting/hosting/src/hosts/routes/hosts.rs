@@ -43,7 +43,7 @@ pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Resu
     let upgrade = recent_upgrade(&context).await?;
     let projects = context.store.placed_projects().await?;
     let (projects, mut items) = (by_host(&projects), Vec::new());
-    for host in context.store.hosts().await?.into_iter().filter(|it| caller.can_access_host(&it.labels)) {
+    for host in context.store.hosts().await?.into_iter().filter(|host| caller.can_access_host(&host.labels)) {
         items.push(describe_host(&context, &caller, host, &projects, upgrade.as_ref()).await?);
     }
     Ok(Json(HostList { items }))
@@ -85,6 +85,9 @@ pub(super) async fn change(
     if let Some((scope, labels)) = caller.scope().zip(change.labels.as_ref()) {
         crate::context::scope::check_host_labels(&context.store, scope, &host, labels).await?;
     }
+    if change.adopting == Some(false) {
+        require_checked_machine(&context, &host).await?;
+    }
     if dry_run {
         let projects = context.store.projects_on(host.id.clone()).await?;
         let held = crate::holds::host_effects(&context, &host).await?;
@@ -92,11 +95,25 @@ pub(super) async fn change(
     }
     let entry = caller.entry("host.change", format!("host/{}", host.name));
     let host = context.store.change_host(host.id, change, expected, entry).await?;
-    context.services.live.state_changed(&host.id);
-    context.services.retry_unplaced();
-    context.services.enqueue_projects_on(&host.id).await?;
-    context.hub.hosts_changed([host.id.to_string()]);
+    context.notify_host_changed(&host.id).await?;
     Ok(WithEtag(host.version, Json(host_json(&context, &caller, host).await?)).into_response())
+}
+
+/// Releasing a new machine before its lost volumes are marked would start their services empty.
+async fn require_checked_machine(context: &Context, host: &Host) -> Result<(), ApiError> {
+    if !context.store.recovery_progress().await?.unchecked.contains_key(&host.id) {
+        return Ok(());
+    }
+    let has_reported = context.services.live.has_reported(&host.id);
+    let view = context.services.volume_hosts(Some(vec![host.id.clone()])).await?.pop();
+    // Only a person can check a machine whose agent lists no volumes.
+    if has_reported && view.is_some_and(|view| view.inventory.is_none()) {
+        return Ok(());
+    }
+    Err(ApiError::conflict(format!(
+        "{} has a new machine, and is released once its volumes are checked; see muster status",
+        host.name
+    )))
 }
 
 fn validate_change(body: ChangeHost) -> Result<HostChange, ApiError> {
@@ -163,7 +180,7 @@ pub(super) async fn remove(
             context.store.projects_on(host.id.clone()).await?,
             context.store.trash_on(host.id.clone()).await?,
         );
-        let trash = trash.iter().filter(|it| caller.can_access_project(&it.project));
+        let trash = trash.iter().filter(|entry| caller.can_access_project(&entry.project));
         return Ok(preview(plans::removal(&host, guard, &projects, trash)));
     }
     let entry = caller.entry("host.remove", format!("host/{}", host.name));
@@ -343,7 +360,7 @@ async fn describe_host(
     let (desired, ready) = (facts.replicas().count(), facts.ready());
     let disks = disks::latest(&host.facts, status.metrics.as_deref());
     let disk = disks::image_disk(&disks, engine(&host, &status).or(host.facts.docker.as_ref()));
-    let engine = engine(&host, &status).map(|it| it.version.clone());
+    let engine = engine(&host, &status).map(|engine| engine.version.clone());
     let since = status.connected_at.or(host.last_seen).map(rfc3339);
     let missing = scheduler::published::MISSING_FEATURES.into_iter().filter(|_| host.facts.published_format);
     Ok(HostJson {
@@ -362,10 +379,10 @@ async fn describe_host(
         memory_available_bytes: status
             .metrics
             .as_ref()
-            .map(|it| it.host.mem_available_bytes.min(host.facts.memory_bytes)),
+            .map(|metrics| metrics.host.mem_available_bytes.min(host.facts.memory_bytes)),
         cpu_used: status.cpu_used,
-        disk_total_bytes: disk.map_or(0, |it| it.total_bytes),
-        disk_free_bytes: disk.map_or(0, |it| it.free_bytes),
+        disk_total_bytes: disk.map_or(0, |disk| disk.total_bytes),
+        disk_free_bytes: disk.map_or(0, |disk| disk.free_bytes),
         engine,
         replicas: saturating_u32(desired),
         ready: saturating_u32(ready),
@@ -389,13 +406,13 @@ async fn describe_host(
 /// Leaves out the facts that name the containers, volumes and networks of projects outside the caller's scope.
 fn redact_for_caller<'a>(caller: &Caller, mut facts: HostFacts<'a>) -> HostFacts<'a> {
     let all = facts.projects.len();
-    facts.projects.retain(|it| caller.can_access_project(&it.project.name));
+    facts.projects.retain(|snapshot| caller.can_access_project(&snapshot.project.name));
     if facts.projects.len() < all && !(facts.items.is_empty() && facts.incidents.is_empty()) {
         facts.incidents = vec!["it has problems that only a role without a scope can see".to_owned()];
         facts.items.clear();
     }
     if caller.scope().is_some() {
-        facts.leftover_volumes.retain(|it| it.host_id.is_some());
+        facts.leftover_volumes.retain(|volume| volume.host_id.is_some());
     }
     facts
 }

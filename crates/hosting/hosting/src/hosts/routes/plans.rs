@@ -23,16 +23,18 @@ pub(super) fn change(
     let after = Host { labels, ..host.clone() };
     let mut lines = BTreeSet::new();
     for snapshot in projects {
-        for replica in snapshot.replicas.iter().filter(|it| it.host_id == host.id && it.is_active()) {
-            let found = snapshot.service_of(replica).zip(snapshot.release_of(replica));
-            let leaving =
-                found.filter(|(_, it)| it.spec.scale == Scale::Global && !admits(&it.spec.placement, &after));
-            lines.extend(leaving.map(|(service, _)| {
-                format!(
-                    "- {}/{} stops there: its placement excludes the host",
-                    snapshot.project.name, service.name
-                )
-            }));
+        for replica in
+            snapshot.replicas.iter().filter(|replica| replica.host_id == host.id && replica.is_active())
+        {
+            let Some(service) = snapshot.service_of(replica) else { continue };
+            let Some(release) = snapshot.release_of(replica) else { continue };
+            if release.spec.scale == Scale::Global && !admits(&release.spec.placement, &after) {
+                let project = &snapshot.project.name;
+                lines.insert(format!(
+                    "- {project}/{} stops there: its placement excludes the host",
+                    service.name
+                ));
+            }
         }
     }
     if change.adopting != Some(false) {
@@ -49,51 +51,74 @@ pub(super) fn removal<'a>(
     projects: &[ProjectSnapshot],
     trash: impl Iterator<Item = &'a Entry>,
 ) -> Plan {
-    let (name, counts_all) = (&host.name, guard == RemovalGuard::AnyResource);
-    let (mut services, mut volumes) = (BTreeSet::new(), BTreeSet::new());
-    for snapshot in projects {
-        let project = &snapshot.project.name;
-        let replicas = snapshot
-            .containers()
-            .filter(|it| it.host_id == host.id && (counts_all || it.phase != Phase::Removing));
-        services.extend(
-            replicas
-                .filter_map(|it| snapshot.service_of(it))
-                .map(|it| format!("service {project}/{}", it.name)),
-        );
-        let placed = snapshot
-            .volumes
-            .iter()
-            .filter(|it| it.host_id == host.id && (counts_all || !it.pending_deletion));
-        volumes.extend(placed.map(|it| format!("volume {project}/{}", it.spec.name)));
-    }
+    let name = &host.name;
+    let Resources { services, volumes, data_volumes } = Resources::on(host, guard, projects);
     let summary = format!("Remove host {name}: its token is revoked, and its containers are left running.");
-    let trashed = trash.filter(|it| trash::is_restorable(it)).filter_map(trash::volume).map(|it| {
-        RiskKind::UnusedData.to(
-            &[&it.engine_name()],
-            format!(
-                "the Docker volume {} leaves the trash: it stays on {name}, and cannot be restored",
-                it.engine_name()
-            ),
-        )
-    });
+    let mut trashed = Vec::new();
+    for volume in trash.filter(|entry| trash::is_restorable(entry)).filter_map(trash::volume) {
+        let volume = volume.engine_name();
+        let text = format!(
+            "the Docker volume {volume} leaves the trash: it stays on {name}, and cannot be restored"
+        );
+        trashed.push(RiskKind::UnusedData.to(&[&volume], text));
+    }
     if guard != RemovalGuard::Force {
         let users: Vec<String> = services.into_iter().chain(volumes).collect();
-        let refusals = Vec::from_iter((!users.is_empty()).then(|| in_use(name, &users)));
-        return Plan { refusals, ..Plan::new(summary, trashed.collect(), []) };
+        let mut plan = Plan::new(summary, trashed, []);
+        if !users.is_empty() {
+            plan.refusals.push(in_use(name, &users));
+        }
+        return plan;
     }
-    let lost = volumes.iter().filter(|it| !it.ends_with(bind::UPLOAD_VOLUME));
-    let lost = lost.map(|it| {
-        RiskKind::EmptyVolume.to(
-            &[it, name],
-            format!("{it} on {name} is treated as lost; its services start without its data"),
-        )
-    });
+    let mut risks = Vec::new();
+    for volume in &data_volumes {
+        let text = format!("{volume} on {name} is treated as lost; its services start without its data");
+        risks.push(RiskKind::EmptyVolume.to(&[volume, name], text));
+    }
+    risks.extend(trashed);
     Plan::new(
         summary,
-        lost.chain(trashed).collect(),
-        services.iter().map(|it| format!("~ {it} is rescheduled where possible")),
+        risks,
+        services.iter().map(|service| format!("~ {service} is rescheduled where possible")),
     )
+}
+
+/// What is on a host, as a plan names it.
+#[derive(Default)]
+struct Resources {
+    services: BTreeSet<String>,
+    volumes: BTreeSet<String>,
+    /// The volumes that hold more than uploads.
+    data_volumes: BTreeSet<String>,
+}
+
+impl Resources {
+    fn on(host: &Host, guard: RemovalGuard, projects: &[ProjectSnapshot]) -> Self {
+        let counts_departing = guard == RemovalGuard::AnyResource;
+        let mut found = Self::default();
+        for snapshot in projects {
+            let project = &snapshot.project.name;
+            for replica in snapshot.containers().filter(|replica| replica.host_id == host.id) {
+                if replica.phase == Phase::Removing && !counts_departing {
+                    continue;
+                }
+                if let Some(service) = snapshot.service_of(replica) {
+                    found.services.insert(format!("service {project}/{}", service.name));
+                }
+            }
+            for volume in snapshot.volumes.iter().filter(|volume| volume.host_id == host.id) {
+                if volume.pending_deletion && !counts_departing {
+                    continue;
+                }
+                let title = format!("volume {project}/{}", volume.spec.name);
+                if volume.spec.name.base != bind::UPLOAD_VOLUME {
+                    found.data_volumes.insert(title.clone());
+                }
+                found.volumes.insert(title);
+            }
+        }
+        found
+    }
 }
 
 /// Why a host with these services and volumes cannot be removed.

@@ -1,0 +1,187 @@
+//! A new machine takes the place of a host, while the server survives.
+
+use std::sync::{Arc, Mutex};
+
+use host_proto::desired::{MountSource, VolumeOrigin};
+use host_proto::inventory::Inventory;
+use host_proto::join::JoinResponse;
+use host_proto::task::{JOBS, Outcome, TaskResult};
+use host_proto::{ToAgent, ToServer};
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use testkit::sim_host::SimHostState;
+use testkit::{HelloOptions, Machine, SimHost, until, until_async, until_some};
+
+use super::hosts::{Api, deploy_ok};
+use super::recovery::back_up;
+use crate::fixture::{TestServer, simulate};
+
+const DATABASE: &str = "{services: {db: {image: db, volumes: ['data:/data']}}, volumes: {data: {}}}";
+
+async fn join_as_h1(server: &TestServer, api: &Api<'_>) -> JoinResponse {
+    let (_, token) = api.call("POST", "/join-tokens", Some(json!({ "for_host": "h1" }))).await;
+    let joined = Machine::named("new").join(server.console, token["token"].as_str().unwrap()).await;
+    joined.unwrap_or_else(|response| panic!("{}", response.text()))
+}
+
+/// Runs the new machine with these volumes. Each of its jobs succeeds.
+async fn connect(server: &TestServer, joined: &JoinResponse, disk: Inventory) -> Arc<Mutex<SimHostState>> {
+    let options = HelloOptions { features: [JOBS.to_owned()].into(), ..HelloOptions::default() };
+    let mut host =
+        SimHost::connect(server.console, joined.host_token.expose(), &Machine::named("new"), options).await;
+    let state = host.state.clone();
+    state.lock().unwrap().inventory = disk;
+    tokio::spawn(async move {
+        while let Ok(frame) = host.next().await {
+            // Like a real agent, it also creates the volumes that no container mounts.
+            if let ToAgent::DesiredState(desired) = &frame.body {
+                let created = desired.volumes.iter().filter(|it| it.origin != Some(VolumeOrigin::External));
+                host.state.lock().unwrap().inventory.volumes.extend(created.map(|it| it.name.clone()));
+            }
+            match frame.body {
+                ToAgent::Job(job) => {
+                    let result = TaskResult { id: job.id, log_size: 0, outcome: Outcome::default() };
+                    host.send(ToServer::JobResult(result)).await;
+                }
+                _ => host.handle(frame).await,
+            }
+        }
+    });
+    state
+}
+
+/// The IDs of all volumes that the machine was ever told to mount.
+fn mounted(machine: &Mutex<SimHostState>) -> Vec<String> {
+    let machine = machine.lock().unwrap();
+    let mut ids = Vec::new();
+    for mount in machine.states.iter().flat_map(|it| &it.replicas).flat_map(|it| &it.mounts) {
+        if let MountSource::Volume { volume_id } = &mount.source {
+            ids.push(volume_id.to_string());
+        }
+    }
+    ids.dedup();
+    ids
+}
+
+async fn items(api: &Api<'_>, path: &str) -> Vec<Value> {
+    api.call("GET", path, None).await.1["items"].as_array().unwrap().clone()
+}
+
+async fn volume_id(api: &Api<'_>) -> String {
+    items(api, "/volumes").await[0]["id"].as_str().unwrap().to_owned()
+}
+
+/// Waits until the host is released with a lost volume, and returns that volume's condition.
+async fn until_lost(api: &Api<'_>) -> Value {
+    until_async("the release", async || {
+        let host = api.host("h1").await;
+        !host.adopting && host.in_sync
+    })
+    .await;
+    let lost =
+        async || items(api, "/status").await.into_iter().find(|it| it["condition"]["reason"] == "lost");
+    until_some("a lost volume", lost).await["condition"].clone()
+}
+
+async fn refused_backup(api: &Api<'_>) -> String {
+    let (status, problem) =
+        api.call("POST", "/backups", Some(json!({ "project": "shop", "volume": "data" }))).await;
+    assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+    problem.to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_hosts_service_starts_only_on_its_restored_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let backup = back_up(&server, &api, false).await;
+    let lost = volume_id(&api).await;
+    let machine = connect(&server, &join_as_h1(&server, &api).await, Inventory::default()).await;
+    let restore = until_some("a restore", async || items(&api, "/restores").await.pop()).await;
+    assert!(restore.to_string().contains(&backup), "{restore}");
+    until("the service", || !mounted(&machine).is_empty()).await;
+    assert!(!mounted(&machine).contains(&lost));
+    server.stop().await;
+}
+
+async fn waits_until_its_volume_is_given_up(compose: &str) {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _old = api.live_host("h1").await;
+    deploy_ok(&api, compose).await;
+    let lost = volume_id(&api).await;
+    let machine = connect(&server, &join_as_h1(&server, &api).await, Inventory::default()).await;
+    let condition = until_lost(&api).await;
+    assert!(condition.to_string().contains(&format!("muster volumes rm {lost}")), "{condition}");
+    assert!(refused_backup(&api).await.contains("was lost"));
+    assert!(mounted(&machine).is_empty());
+    assert_eq!(api.call("DELETE", &format!("/volumes/{lost}"), None).await.0, StatusCode::NO_CONTENT);
+    until("the service", || !mounted(&machine).is_empty()).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_replaced_hosts_service_without_a_backup_waits_for_a_person() {
+    waits_until_its_volume_is_given_up(DATABASE).await;
+}
+
+#[tokio::test]
+async fn a_new_machine_does_not_create_the_volume_of_a_global_service_before_it_is_checked() {
+    waits_until_its_volume_is_given_up(&DATABASE.replace("image: db", "image: db, deploy: {mode: global}"))
+        .await;
+}
+
+#[tokio::test]
+async fn an_unchecked_machine_is_neither_released_by_hand_nor_sent_a_later_deployment() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _old = api.live_host("h1").await;
+    deploy_ok(&api, DATABASE).await;
+    let joined = join_as_h1(&server, &api).await;
+    let (status, problem) = api.call("PATCH", "/hosts/h1", Some(json!({ "adopting": false }))).await;
+    assert_eq!(status, StatusCode::CONFLICT, "{problem}");
+    assert!(items(&api, "/holds").await.is_empty());
+    refused_backup(&api).await;
+    let (status, deployment) = api.deploy(&DATABASE.replace("image: db", "image: 'db:2'")).await;
+    assert_eq!(status, StatusCode::CREATED, "{deployment}");
+    let machine = connect(&server, &joined, Inventory::default()).await;
+    until_lost(&api).await;
+    assert_ne!(api.outcome(&deployment["id"]).await.state, "done");
+    assert!(mounted(&machine).is_empty());
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_machine_that_rejoins_with_its_volumes_keeps_them_despite_a_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    back_up(&server, &api, false).await;
+    let volume = items(&api, "/volumes").await.remove(0);
+    let volumes = [volume["docker_name"].as_str().unwrap().to_owned()].into();
+    let disk = Inventory { volumes, ..Inventory::default() };
+    let machine = connect(&server, &join_as_h1(&server, &api).await, disk).await;
+    until("the service", || !mounted(&machine).is_empty()).await;
+    assert_eq!(mounted(&machine), [volume["id"].as_str().unwrap()]);
+    assert!(items(&api, "/restores").await.is_empty());
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_replaced_hosts_cache_and_stateless_service_start_by_themselves() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _old = api.live_host("h1").await;
+    deploy_ok(&api, &DATABASE.replace("db: {", "web: {image: web}, cache: {x-muster: {backup: false}, "))
+        .await;
+    let machine = connect(&server, &join_as_h1(&server, &api).await, Inventory::default()).await;
+    until("both services", || machine.lock().unwrap().replicas.len() == 2).await;
+    server.stop().await;
+}

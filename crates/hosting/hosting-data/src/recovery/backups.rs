@@ -1,0 +1,131 @@
+//! Chooses the backups of a host's lost volumes, and starts their restore.
+
+use std::cmp::Reverse;
+
+use host_proto::id::HostId;
+use hosting_api::volumes::{NewRestore, SERVER_TARGET};
+use hosting_model::hosting::ProjectSnapshot;
+use hosting_store::backups::{Filter, Record};
+use model::RunningTime;
+use scheduler::restore::services_of;
+use scheduler::storage::directories::with_directories;
+use server_base::http::problem::ApiError;
+use store::StoreError;
+
+use super::audit_entry;
+use crate::Context;
+use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState};
+use crate::volumes::restore;
+
+/// A restart of the server or the host fails a restore, so it is tried again.
+const MAX_ATTEMPTS: usize = 3;
+
+/// The backups of a project's volumes on a host, newest first, each named for the volume that it restores.
+pub(super) async fn on_host(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    host: &HostId,
+) -> Result<Vec<BackupRecord>, StoreError> {
+    let mut backups: Vec<BackupRecord> =
+        context.store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
+    backups.retain(is_candidate);
+    backups.sort_by_key(|backup| Reverse(backup.restores_to()));
+    let placed = with_directories(snapshot);
+    for backup in &mut backups {
+        backup.volume = restore::destination(&placed, backup);
+    }
+    backups.retain(|backup| is_of_host(backup, snapshot, host));
+    Ok(backups)
+}
+
+fn is_candidate(backup: &BackupRecord) -> bool {
+    if backup.point.is_some() || backup.temporary {
+        return false;
+    }
+    let was_stored = backup.file.is_some() || backup.scanned_size.is_some();
+    let reached_a_bucket = was_stored && backup.target != SERVER_TARGET;
+    backup.is_restorable() || reached_a_bucket
+}
+
+fn is_of_host(backup: &BackupRecord, snapshot: &ProjectSnapshot, host: &HostId) -> bool {
+    let copies = snapshot
+        .volumes
+        .iter()
+        .filter(|volume| volume.spec.name.is_live_named(&backup.volume) && !volume.pending_deletion);
+    // The only copy may have moved since.
+    if copies.count() < 2 {
+        return true;
+    }
+    backup.task.as_ref().is_none_or(|task| task.host == *host)
+}
+
+/// The volumes and directories on a host that are marked as lost.
+pub(super) fn lost_names<'a>(snapshot: &'a ProjectSnapshot, host: &HostId) -> Vec<&'a str> {
+    let local = snapshot.volumes.iter().filter(|volume| volume.host_id == *host && !volume.pending_deletion);
+    local.filter(|volume| volume.spec.lost).map(|volume| volume.spec.name.base.as_str()).collect()
+}
+
+/// Starts the restore of a project's lost volumes on a host, unless one is running.
+pub(super) async fn restore_lost(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    host: &HostId,
+    lost_since: RunningTime,
+) -> Result<(), ApiError> {
+    let project = &snapshot.project.name;
+    let mut attempts: Vec<RestoreRecord> =
+        context.store.records(Filter::Project(Some(project.clone()))).await?;
+    attempts.retain(|attempt| attempt.lost_at == context.history.lost_at());
+    if attempts.iter().any(Record::is_active) {
+        return Ok(());
+    }
+    attempts.retain(|attempt| attempt.host_id == *host && attempt.created_at >= lost_since);
+    attempts.retain(|attempt| attempt.state == RestoreState::Failed);
+    if attempts.len() >= MAX_ATTEMPTS {
+        return Err(ApiError::conflict(attempts[0].error.clone().unwrap_or_default()));
+    }
+    let backups = choose(snapshot, host, &on_host(context, snapshot, host).await?)?;
+    // A restore may have ended since the project was read.
+    if crate::volumes::project(context, project).await?.volumes != snapshot.volumes {
+        return Ok(());
+    }
+    let request = NewRestore { backups, host: Some(host.to_string()), ..NewRestore::default() };
+    restore::start(context, request, audit_entry("restore.start", String::new())).await?;
+    Ok(())
+}
+
+/// The IDs of the backups that can be restored now.
+fn choose(
+    snapshot: &ProjectSnapshot,
+    host: &HostId,
+    backups: &[BackupRecord],
+) -> Result<Vec<String>, ApiError> {
+    let mut chosen = Vec::new();
+    let mut unreadable = Vec::new();
+    for name in lost_names(snapshot, host) {
+        match backups.iter().find(|backup| backup.volume == name && backup.is_restorable()) {
+            Some(latest) => chosen.push(latest),
+            None => unreadable.push(name),
+        }
+    }
+    // A restore waits for its services to start, which they cannot while another of their volumes stays lost.
+    let mut staying = unreadable.clone();
+    while let Some(name) = staying.pop() {
+        for blocked in chosen.extract_if(.., |backup| share_a_service(snapshot, &backup.volume, name)) {
+            staying.push(&blocked.volume);
+        }
+    }
+    if let Some(name) = unreadable.first()
+        && chosen.is_empty()
+    {
+        return Err(ApiError::conflict(format!("no backup of {name} can be read")));
+    }
+    Ok(chosen.into_iter().map(|backup| backup.id.clone()).collect())
+}
+
+fn share_a_service(snapshot: &ProjectSnapshot, first: &str, second: &str) -> bool {
+    let users = services_of(snapshot, first);
+    services_of(snapshot, second)
+        .iter()
+        .any(|other| users.iter().any(|user| user.service.id == other.service.id))
+}

@@ -1,0 +1,211 @@
+//! Finds the volumes and directories that a host's new machine lacks, and marks them as lost.
+
+use host_proto::desired::{VolumeKind, VolumeOrigin};
+use host_proto::id::{HostId, VolumeId};
+use host_proto::inventory::Inventory;
+use host_proto::task::sync;
+use hosting_api::volumes::BackupMode;
+use hosting_core::services::allocate::{random, unsigned_millis};
+use hosting_model::hosting::{Phase, ProjectSnapshot, Replica, VolumePlacement};
+use hosting_model::service::backup::BackupPolicy;
+use hosting_model::service::bind::{DATA_VOLUME, UPLOAD_VOLUME};
+use hosting_model::service::{HostAccess, VolumeRole};
+use hosting_store::ProjectWrite;
+use hosting_store::host_holds::HostHold;
+use hosting_store::recovery::RestoreBy;
+use hosting_store::tasks::TaskWrite;
+use scheduler::desired::engine_volume_name;
+use scheduler::restore::{is_anonymous, services_of, users};
+use scheduler::storage::directories::{is_for_directory, with_directories};
+use scheduler::storage::{data_volumes, mount_points};
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use store::{Expected, StoreError};
+
+use super::backups;
+use crate::volumes::records::BackupRecord;
+use crate::volumes::restore;
+use crate::{Context, space};
+
+/// A project's volumes and directories whose data is on a host's own disks.
+pub(super) fn local_volumes(snapshot: &ProjectSnapshot, host: &HostId) -> Vec<VolumePlacement> {
+    let mut volumes = with_directories(snapshot).volumes;
+    volumes.retain(|volume| volume.host_id == *host && !volume.pending_deletion);
+    volumes.retain(|volume| volume.spec.kind() != VolumeKind::Remote);
+    // The server has the uploads, and sends them again.
+    volumes.retain(|volume| !volume.spec.name.is_live_named(UPLOAD_VOLUME));
+    volumes
+}
+
+/// Marks what a new machine lacks, in every project. It can be repeated while the host is held.
+pub(super) async fn mark(
+    context: &Context,
+    host: &HostId,
+    inventory: &Inventory,
+) -> Result<RestoreBy, ApiError> {
+    let projects = context.store.projects_on(host.clone()).await?;
+    let hold = context.store.host_holds(Some(host.clone())).await?.pop();
+    let machine = Machine { context, inventory, hold };
+    let mut has_old_disk = false;
+    let mut lacks_host_path = false;
+    for snapshot in &projects {
+        let mut missing = Vec::new();
+        let mut has_relative_mounts = false;
+        for volume in local_volumes(snapshot, host) {
+            let Some(name) = volume.spec.name.as_live() else { continue };
+            if machine.has(snapshot, &volume).await? {
+                has_old_disk = true;
+                has_relative_mounts |= name == DATA_VOLUME;
+            } else {
+                missing.push(volume);
+            }
+        }
+        if has_relative_mounts {
+            missing.retain(|volume| !is_relative_mount(volume));
+        }
+        let mut lost = needed(snapshot, missing, &backups::on_host(context, snapshot, host).await?);
+        lacks_host_path |= lost.iter().any(is_host_path);
+        let marked = backups::lost_names(snapshot, host);
+        lost.retain(|volume| !marked.contains(&volume.spec.name.base.as_str()));
+        if !lost.is_empty() {
+            write_marks(context, snapshot, host, lost).await?;
+        }
+    }
+    // No inventory lists a host path. On the old disk, its files are probably there, and newer than any backup.
+    if has_old_disk && lacks_host_path {
+        return Ok(RestoreBy::Operator);
+    }
+    Ok(RestoreBy::Server)
+}
+
+struct Machine<'a> {
+    context: &'a Context,
+    inventory: &'a Inventory,
+    hold: Option<HostHold>,
+}
+
+impl Machine<'_> {
+    /// Whether it came with a volume's data.
+    async fn has(&self, snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> Result<bool, ApiError> {
+        let services = &self.context.services;
+        // A replica that was not held back may have just created the volume.
+        let Some(hold) = &self.hold else { return Ok(false) };
+        if users(snapshot, volume).any(|replica| !hold.replicas.contains(&replica.id)) {
+            return Ok(false);
+        }
+        let name = engine_volume_name(snapshot, volume);
+        if self.inventory.volumes.contains(&name) {
+            return Ok(true);
+        }
+        if is_for_directory(volume) {
+            // The hold lets through only the replicas whose containers the machine has reported.
+            let withheld = services.withheld_replicas(hold, std::slice::from_ref(snapshot));
+            return Ok(
+                users(snapshot, volume).any(|replica| replica.is_active() && !withheld.contains(&replica.id))
+            );
+        }
+        let may_be_unlisted = self.inventory.truncated || is_anonymous(&volume.spec.name.base);
+        if !may_be_unlisted || services.live.has_feature(&volume.host_id, sync::FEATURE) == Some(false) {
+            return Ok(false);
+        }
+        match space::measure(self.context, &volume.host_id, name).await {
+            Some(answer) => Ok(answer.bytes.is_some()),
+            None => {
+                Err(ApiError::conflict(format!("it did not say whether it has volume {}", volume.spec.name)))
+            }
+        }
+    }
+}
+
+fn is_host_path(volume: &VolumePlacement) -> bool {
+    volume.spec.name.base.starts_with('/')
+}
+
+fn is_relative_mount(volume: &VolumePlacement) -> bool {
+    is_for_directory(volume) && !is_host_path(volume)
+}
+
+/// The missing volumes that services must wait for: those to restore, and those with data that no backup has.
+fn needed(
+    snapshot: &ProjectSnapshot,
+    missing: Vec<VolumePlacement>,
+    backups: &[BackupRecord],
+) -> Vec<VolumePlacement> {
+    let latest = |name: &str| backups.iter().find(|backup| backup.volume == name);
+    let all_relative_mounts = latest(DATA_VOLUME);
+    let mut lost = Vec::new();
+    let mut without_backup = Vec::new();
+    for volume in missing {
+        let Some(own) = latest(&volume.spec.name.base) else {
+            without_backup.push(volume);
+            continue;
+        };
+        let is_superseded = is_relative_mount(&volume)
+            && all_relative_mounts.is_some_and(|all| all.created_at > own.created_at);
+        if !is_superseded {
+            lost.push(volume);
+        }
+    }
+    // An earlier dump of all relative bind mounts would be loaded over the directories.
+    if lost.iter().any(is_relative_mount)
+        && all_relative_mounts.is_some_and(|all| all.mode == BackupMode::Dump)
+    {
+        lost.retain(|volume| volume.spec.name.base != DATA_VOLUME);
+    }
+    if lost.iter().any(|volume| volume.spec.name.base == DATA_VOLUME) {
+        without_backup.retain(|volume| !is_relative_mount(volume));
+    }
+    lost.extend(without_backup.into_iter().filter(|volume| holds_data(snapshot, volume)));
+    lost
+}
+
+/// Whether a service writes to a volume, and has not declared that it can do without that data.
+fn holds_data(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
+    let name = &volume.spec.name.base;
+    if snapshot.project.is_copy() || volume.spec.kind() == VolumeKind::Memory {
+        return false;
+    }
+    if mount_points(snapshot, name).is_empty() {
+        return false;
+    }
+    let mut writers = services_of(snapshot, name);
+    writers.retain(|writer| writer.release.spec.backup != Some(BackupPolicy::Off));
+    writers.iter().any(|writer| data_volumes(snapshot, &writer.service.name).contains(name))
+}
+
+async fn write_marks(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    host: &HostId,
+    lost: Vec<VolumePlacement>,
+) -> Result<(), StoreError> {
+    let mut replaced: Vec<&Replica> = snapshot.replicas.iter().collect();
+    replaced.retain(|replica| replica.host_id == *host && must_be_replaced(snapshot, replica, &lost));
+    let mut writes: Vec<_> = restore::replace(replaced.into_iter()).collect();
+    // The host would start these jobs before their data is back.
+    for job in snapshot.jobs.iter().filter(|job| job.replica.host_id == *host) {
+        writes.push(ProjectWrite::Phase(job.replica.id.clone(), Phase::Removing));
+        writes.push(ProjectWrite::Task(TaskWrite::Cancel(job.task_id.clone())));
+    }
+    for mut volume in lost {
+        volume.spec.lost = true;
+        // A directory has no stored placement, so a placeholder carries its mark.
+        if is_for_directory(&volume) {
+            volume.id = VolumeId::generate(unsigned_millis(clock::now()), random()?);
+            volume.spec.name.role = VolumeRole::Replaced;
+            volume.spec.engine_name = Some((VolumeOrigin::External, volume.id.to_string()));
+        }
+        writes.push(ProjectWrite::PutVolume(volume));
+    }
+    restore::write(context, snapshot, Expected::OneOf(vec![snapshot.project.version]), writes, None).await
+}
+
+/// Replicas without lost volumes are replaced too, because only new replicas wait for their dependencies.
+fn must_be_replaced(snapshot: &ProjectSnapshot, replica: &Replica, lost: &[VolumePlacement]) -> bool {
+    if lost.iter().any(|volume| users(snapshot, volume).any(|user| user.id == replica.id)) {
+        return true;
+    }
+    let Some(release) = snapshot.release_of(replica) else { return true };
+    // Only its replica ties a service to a host path that is not marked.
+    !release.spec.needed_host_access().into_iter().any(|access| matches!(access, HostAccess::Path(_)))
+}
