@@ -9,11 +9,14 @@ use crate::Context;
 pub(crate) async fn require_idle(context: &Context, snapshot: &ProjectSnapshot) -> Result<(), ApiError> {
     let project = &snapshot.project.name;
     // A restore that has yet to load its dump can still switch back.
-    let is_loading = snapshot.volumes.iter().any(|it| it.spec.isolated && !it.pending_deletion);
+    let is_loading = snapshot.volumes.iter().any(|volume| volume.spec.isolated && !volume.pending_deletion);
     if snapshot.deployment.is_some() || is_loading || context.store.is_restoring(project).await? {
         return Err(ApiError::conflict(format!(
             "{project} has a deployment or restore in progress; wait for it to end"
         )));
     }
-    context.store.move_refusal(project).await?.map(ApiError::conflict).map_or(Ok(()), Err)
+    if let Some(refusal) = context.store.move_refusal(project).await? {
+        return Err(ApiError::conflict(refusal));
+    }
+    Ok(())
 }

@@ -4,6 +4,7 @@
 //! Reading order: [`steps`], [`data`], [`removal`], [`routes`].
 
 mod data;
+mod reasons;
 mod removal;
 mod routes;
 mod steps;
@@ -23,14 +24,18 @@ use scheduler::copy::Blueprint;
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{Wake, Workflow};
+use server_base::tasks::workflow::{Periodic, Runner, Wake, Workflow};
 use store::{AuditEntry, StoreError};
-use tokio::time::Instant;
 
 use crate::Context;
 
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// Its interval is shorter, because an idle step may come a little early.
+const SWEEP: Periodic =
+    Periodic { name: "sweep", first_after: Duration::ZERO, min_interval: Duration::from_secs(15) };
+/// A removal that takes longer than this is polled only at the idle rate.
+const REMOVAL_TIME: Duration = Duration::from_mins(2);
 /// Limit on a project's copies that are queued or running.
 const MAX_UNFINISHED: usize = 10;
 /// Limit on the restore tests that run at once, because schedules tend to coincide.
@@ -52,7 +57,8 @@ pub(crate) async fn test_restore(context: &Context, test: RestoreTest) -> Result
     let RestoreTest { project, service, backups, load_command, check, created_by } = test;
     let snapshot = context.services.project_or_empty(&project).await?;
     let hosts = all_hosts(context, &snapshot).await?;
-    let blueprint = scheduler::copy::restore_test(&snapshot, &hosts, &service).map_err(ApiError::conflict)?;
+    let blueprint = scheduler::copy::restore_test(&snapshot, &hosts, &service)
+        .map_err(|refusal| ApiError::conflict(refusal.to_string()))?;
     let purpose = Purpose::RestoreTest { service, load_command, check };
     let record = CopyRecord { backups, ..new_record(context, &project, purpose, &created_by)? };
     let entry = AuditEntry::system(record.created_at, "restore-test.start", format!("project/{project}"));
@@ -78,7 +84,7 @@ async fn queue(
 ) -> Result<CopyRecord, ApiError> {
     let active: Vec<CopyRecord> = context.store.records(Filter::Active).await?;
     let unfinished =
-        active.iter().filter(|it| it.project == record.project && it.state == CopyState::Running);
+        active.iter().filter(|other| other.project == record.project && other.state == CopyState::Running);
     if unfinished.count() >= MAX_UNFINISHED {
         return Err(ApiError::conflict(format!(
             "{} has {MAX_UNFINISHED} unfinished rehearsals and restore tests; wait, or cancel some",
@@ -95,11 +101,11 @@ async fn queue(
 async fn create(
     context: &Context,
     record: &mut CopyRecord,
-    mut blueprint: Blueprint,
+    blueprint: Blueprint,
     request: Option<&ValidatedDeployment>,
 ) -> Result<(), ApiError> {
     let name = scheduler::copy::name(&record.project, random()?);
-    record.notes = std::mem::take(&mut blueprint.notes);
+    record.notes = blueprint.notes.iter().map(ToString::to_string).collect();
     let entry = audit_entry(record, "copy.create");
     record.layout = Some(context.services.create_copy(&name, blueprint, request, &entry).await?);
     Ok(())
@@ -107,58 +113,71 @@ async fn create(
 
 /// Advances and removes copies until the server stops.
 pub(crate) async fn run(context: Context) {
-    context.run_workflow(Copies { context: &context, sweep_at: Instant::now() }).await;
+    context.run_workflow(Copies(&context)).await;
 }
 
-struct Copies<'a> {
-    context: &'a Context,
-    sweep_at: Instant,
-}
+struct Copies<'a>(&'a Context);
 
 impl Workflow for Copies<'_> {
     const NAME: &'static str = "rehearsals";
 
-    async fn step(&mut self) -> Result<Wake, ApiError> {
-        let is_busy = advance_all(self.context).await?;
-        if Instant::now() >= self.sweep_at {
-            self.sweep_at = Instant::now() + SWEEP_INTERVAL / 2;
-            removal::sweep(self.context).await?;
+    async fn step(&mut self, runner: &mut Runner) -> Result<Wake, ApiError> {
+        let is_busy = advance_all(self.0).await?;
+        if runner.take_due(SWEEP) {
+            removal::sweep(self.0).await?;
         }
         Ok(Wake::After(if is_busy { BUSY_POLL_INTERVAL } else { SWEEP_INTERVAL }))
     }
 }
 
-/// Returns whether anything is in progress. A project's copies run one at a time, the oldest first.
+/// Returns whether anything is in progress.
 async fn advance_all(context: &Context) -> Result<bool, ApiError> {
     let mut records: Vec<CopyRecord> = context.store.records(Filter::Active).await?;
-    records.sort_by_key(|it| (it.step().0 == CopyStep::Queue, it.created_at));
-    let (mut is_busy, mut ahead) = (false, Vec::<&CopyRecord>::new());
+    // A copy that has begun keeps its turn. Of the others, the oldest is next.
+    records.sort_by_key(|record| (record.step().0 == CopyStep::Queue, record.created_at));
+    let mut is_busy = false;
+    let mut ahead = Vec::new();
     for record in &records {
-        let tests = ahead.iter().filter(|it| !it.is_rehearsal()).count();
-        let has_turn = ahead.iter().all(|it| it.project != record.project)
-            && (record.is_rehearsal() || tests < MAX_RESTORE_TESTS);
-        let is_running = record.state == CopyState::Running;
-        ahead.extend((is_running && has_turn).then_some(record));
-        let result = match is_running {
-            true => steps::advance(context, record.clone(), has_turn).await,
-            false => removal::remove(context, record).await,
+        let result = if record.state == CopyState::Running {
+            let turn = turn(record, &ahead);
+            if turn == Turn::Now {
+                ahead.push(record);
+            }
+            steps::advance(context, record.clone(), turn).await
+        } else {
+            removal::remove(context, record).await
         };
         match result {
-            Ok(()) => {
-                is_busy |= record.finished_at.is_none_or(|at| clock::now().since(at) < 4 * SWEEP_INTERVAL)
-            }
+            Ok(()) => is_busy |= record.finished_at.is_none_or(|at| clock::now().since(at) < REMOVAL_TIME),
             Err(error) => tracing::warn!(copy = record.id, "cannot advance a copy: {}", error.detail()),
         }
     }
     Ok(is_busy)
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Turn {
+    Now,
+    Later,
+}
+
+fn turn(record: &CopyRecord, ahead: &[&CopyRecord]) -> Turn {
+    if ahead.iter().any(|other| other.project == record.project) {
+        return Turn::Later;
+    }
+    let restore_tests = ahead.iter().filter(|other| !other.is_rehearsal()).count();
+    if !record.is_rehearsal() && restore_tests >= MAX_RESTORE_TESTS {
+        return Turn::Later;
+    }
+    Turn::Now
+}
+
 /// Stores a running record's progress, unless it was cancelled meanwhile.
 async fn save(context: &Context, record: CopyRecord, entry: Option<AuditEntry>) -> Result<(), StoreError> {
     let next = record.clone();
-    let replace = move |it: &mut CopyRecord| {
-        let is_running = it.state == CopyState::Running;
-        it.clone_from(&next);
+    let replace = move |stored: &mut CopyRecord| {
+        let is_running = stored.state == CopyState::Running;
+        stored.clone_from(&next);
         is_running
     };
     context.store.change_record(&record.id, entry, replace).await?;
@@ -181,7 +200,7 @@ fn author(record: &CopyRecord) -> String {
 }
 
 fn audit_entry(record: &CopyRecord, action: &'static str) -> AuditEntry {
-    let project = record.layout.as_ref().map_or(&record.project, |it| &it.name);
+    let project = record.layout.as_ref().map_or(&record.project, |layout| &layout.name);
     let mut entry = AuditEntry::system(clock::now(), action, format!("project/{project}"));
     entry.actor.name = author(record);
     entry

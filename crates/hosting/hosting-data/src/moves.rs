@@ -4,10 +4,11 @@
 //! Until that switch, a failure restarts the services on the original. From then on the new copy may have acknowledged
 //! writes, so the way back is another move, in the opposite direction.
 //!
-//! Reading order: [`records`], [`plan`], [`change`], [`steps`], [`relay`], [`routes`].
+//! Reading order: [`records`], [`plan`], [`change`], [`steps`], [`reasons`], [`relay`], [`routes`].
 
 mod change;
 mod plan;
+mod reasons;
 mod records;
 mod relay;
 mod routes;
@@ -20,7 +21,7 @@ use records::{MoveRecord, MoveState};
 pub(crate) use relay::endpoint;
 pub(crate) use routes::router;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{Wake, Workflow};
+use server_base::tasks::workflow::{Runner, Wake, Workflow};
 use tokio::sync::Mutex;
 
 use crate::Context;
@@ -47,7 +48,7 @@ struct Mover<'a>(&'a Context);
 impl Workflow for Mover<'_> {
     const NAME: &'static str = "moves";
 
-    async fn step(&mut self) -> Result<Wake, ApiError> {
+    async fn step(&mut self, _: &mut Runner) -> Result<Wake, ApiError> {
         advance(self.0).await
     }
 }
@@ -56,13 +57,11 @@ impl Workflow for Mover<'_> {
 async fn advance(context: &Context) -> Result<Wake, ApiError> {
     let _changes = context.moves.changes.lock().await;
     let moves: Vec<MoveRecord> = context.store.records(Filter::Active).await?;
-    context.moves.relays.retain(|stream| moves.iter().any(|it| it.stream_id() == Some(stream)));
-    let interval = match () {
-        () if moves.is_empty() => return Ok(Wake::OnWrite),
-        () if context.history.state().held_loss().is_some() => HELD_POLL_INTERVAL,
-        () if moves.iter().any(|it| it.state == MoveState::Finishing) => FINISHING_POLL_INTERVAL,
-        () => BUSY_POLL_INTERVAL,
-    };
+    context.moves.relays.retain(|stream| moves.iter().any(|record| record.stream_id() == Some(stream)));
+    if moves.is_empty() {
+        return Ok(Wake::OnWrite);
+    }
+    let interval = poll_interval(context, &moves);
     for record in moves {
         let id = record.id.clone();
         if let Err(error) = steps::advance(context, record).await {
@@ -70,4 +69,14 @@ async fn advance(context: &Context) -> Result<Wake, ApiError> {
         }
     }
     Ok(Wake::After(interval))
+}
+
+fn poll_interval(context: &Context, moves: &[MoveRecord]) -> Duration {
+    if context.history.state().held_loss().is_some() {
+        return HELD_POLL_INTERVAL;
+    }
+    if moves.iter().any(|record| record.state == MoveState::Finishing) {
+        return FINISHING_POLL_INTERVAL;
+    }
+    BUSY_POLL_INTERVAL
 }

@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hosting_api::volumes::NewRestoreTest;
+use hosting_model::database::Database;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::hosting::copy::{CopyRecord, CopyState};
 use hosting_store::backups::{Filter, Record};
 pub(crate) use routes::router;
 use scheduler::Presence;
-use scheduler::restore::services_of;
+use scheduler::restore::{ServiceRelease, services_of};
 use scheduler::storage::directories::with_directories;
-use scheduler::storage::{Database, data_volumes, database_in, primary_copy};
+use scheduler::storage::{data_volumes, database_in, database_volume, primary_copy};
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{Wake, Workflow};
+use server_base::tasks::workflow::{Periodic, Runner, Wake, Workflow};
 use store::{AuditEntry, StoreError};
-use tokio::time::Instant;
 
 use crate::Context;
 use crate::copies::{self, RestoreTest};
@@ -29,63 +29,84 @@ use crate::volumes::{self, Protection, notify_changed};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SCHEDULE_INTERVAL: Duration = Duration::from_secs(15);
+/// Its interval is shorter, because an idle step may come a little early.
+const SCHEDULES: Periodic =
+    Periodic { name: "schedules", first_after: SCHEDULE_INTERVAL, min_interval: Duration::from_millis(7500) };
 /// The number of tests kept for a volume, besides the last one that passed.
 const KEPT: usize = 20;
 
-/// Collects results, and starts the tests that are due.
-pub(crate) async fn run(context: Context) {
-    context.run_workflow(Tests { context: &context, next_check: Instant::now() + SCHEDULE_INTERVAL }).await;
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("volume {volume} is busy with {test}; wait for it to end")]
+    Busy { volume: String, test: String },
+    #[error("no service mounts volume {0}, so none can start on it")]
+    NotMounted(String),
+    #[error("a restore test cannot mount the host path {0}")]
+    HostPath(String),
 }
 
-struct Tests<'a> {
-    context: &'a Context,
-    next_check: Instant,
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        Self::conflict(refusal.to_string())
+    }
 }
+
+/// Collects results, and starts the tests that are due.
+pub(crate) async fn run(context: Context) {
+    context.run_workflow(Tests(&context)).await;
+}
+
+struct Tests<'a>(&'a Context);
 
 impl Workflow for Tests<'_> {
     const NAME: &'static str = "restore tests";
 
-    async fn step(&mut self) -> Result<Wake, ApiError> {
-        let checks_schedules = Instant::now() >= self.next_check;
-        if checks_schedules {
-            self.next_check = Instant::now() + SCHEDULE_INTERVAL / 2;
-        }
-        if advance(self.context, checks_schedules).await? {
+    async fn step(&mut self, runner: &mut Runner) -> Result<Wake, ApiError> {
+        let context = self.0;
+        let checks_schedules = runner.take_due(SCHEDULES);
+        let running: Vec<TestRecord> = context.store.records(Filter::Active).await?;
+        // Scheduled tests run one at a time, because each is a second database on its host.
+        if !running.is_empty() {
+            for test in running {
+                collect(context, test).await?;
+            }
             return Ok(Wake::After(POLL_INTERVAL));
         }
-        Ok(Wake::after_if(volumes::has_schedules(self.context).await?, SCHEDULE_INTERVAL))
+        let may_start = checks_schedules && context.history.frozen_since().is_none();
+        if may_start && start_due(context).await? {
+            return Ok(Wake::After(POLL_INTERVAL));
+        }
+        Ok(Wake::after_if(volumes::has_schedules(context).await?, SCHEDULE_INTERVAL))
     }
 }
 
-/// Returns whether a test is running. Scheduled tests run one at a time, because each is a second database on its host.
-async fn advance(context: &Context, checks_schedules: bool) -> Result<bool, ApiError> {
-    let running: Vec<TestRecord> = context.store.records(Filter::Active).await?;
-    if !running.is_empty() {
-        for test in running {
-            collect(context, test).await?;
-        }
-        return Ok(true);
-    }
-    Ok(checks_schedules && context.history.frozen_since().is_none() && start_due(context).await?)
+fn is_testable(context: &Context, snapshot: &ProjectSnapshot, volume: &str) -> bool {
+    let Some(placement) = primary_copy(snapshot, volume) else { return false };
+    let is_online = context.services.live.presence(&placement.host_id) == Presence::Online;
+    is_online && !services_of(snapshot, volume).is_empty()
 }
 
 /// Starts one test that is due, and returns whether there was one.
 async fn start_due(context: &Context) -> Result<bool, ApiError> {
     let schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
-    let projects: BTreeSet<_> =
-        schedules.iter().filter(|it| it.restore_test.is_some()).map(|it| &it.project).collect();
+    let projects: BTreeSet<_> = schedules
+        .iter()
+        .filter(|schedule| schedule.restore_test.is_some())
+        .map(|schedule| &schedule.project)
+        .collect();
     for project in projects {
         let Some(snapshot) = context.store.project(project).await? else { continue };
         let snapshot = with_directories(&snapshot);
-        let (protection, now) = (Protection::load(context, &snapshot).await?, clock::now());
-        let is_changing =
-            snapshot.deployment.is_some() || context.store.active_move(project).await?.is_some();
-        let is_ready = |volume: &str| {
-            let host = primary_copy(&snapshot, volume).map(|it| context.services.live.presence(&it.host_id));
-            host == Some(Presence::Online) && !services_of(&snapshot, volume).is_empty()
-        };
-        let mut due = protection.schedules.iter().filter(|it| !is_changing && is_ready(&it.volume));
-        let Some(schedule) = due.find(|it| protection.tested(&it.volume).is_due(now)) else { continue };
+        let protection = Protection::load(context, &snapshot).await?;
+        let now = clock::now();
+        if snapshot.deployment.is_some() || context.store.active_move(project).await?.is_some() {
+            continue;
+        }
+        let due = protection.schedules.iter().find(|schedule| {
+            is_testable(context, &snapshot, &schedule.volume)
+                && protection.tested(&schedule.volume).is_due(now)
+        });
+        let Some(schedule) = due else { continue };
         let Some(backup) = protection.verified(&schedule.volume).next() else { continue };
         let entry = AuditEntry::system(now, "restore-test.start", format!("volume/{}", schedule.id()));
         let test = match launch(context, &snapshot, &protection, backup, None, &entry).await {
@@ -109,26 +130,25 @@ async fn start(
     request: NewRestoreTest,
     entry: AuditEntry,
 ) -> Result<TestRecord, ApiError> {
-    request.check.iter().try_for_each(|it| volumes::backup::check_command("check", it))?;
+    if let Some(check) = &request.check {
+        volumes::backup::check_command("check", check)?;
+    }
     let snapshot = volumes::project(context, &request.project).await?;
     let protection = Protection::load(context, &snapshot).await?;
     let name = format!("{}/{}", snapshot.project.name, request.volume);
-    let is_wanted = |it: &&BackupRecord| request.backup.as_ref().is_none_or(|id| it.id == *id);
+    let is_wanted = |backup: &&BackupRecord| request.backup.as_ref().is_none_or(|id| backup.id == *id);
     let backup = protection.verified(&request.volume).find(is_wanted).ok_or_else(|| {
         ApiError::not_found(format!(
             "volume {name:?} has no such verified backup; see muster volumes backups"
         ))
     })?;
     // Testing the same backup again would only queue behind the first test.
-    let is_same = |it: &&TestRecord| it.is_active() && it.backup == backup.id;
+    let is_same = |test: &&TestRecord| test.is_active() && test.backup == backup.id;
     if let Some(running) = protection.tests.iter().find(is_same) {
-        return match request.check.is_none() {
-            true => Ok(running.clone()),
-            false => Err(ApiError::conflict(format!(
-                "volume {name} is busy with {}; wait for it to end",
-                running.id
-            ))),
-        };
+        if request.check.is_some() {
+            return Err(Refusal::Busy { volume: name, test: running.id.clone() }.into());
+        }
+        return Ok(running.clone());
     }
     let test = launch(context, &snapshot, &protection, backup, request.check, &entry).await?;
     save(context, &test, entry.with_object(format!("volume/{name}"))).await?;
@@ -161,54 +181,78 @@ async fn launch(
     entry: &AuditEntry,
 ) -> Result<TestRecord, ApiError> {
     let volume = &backup.volume;
-    let schedule = protection.schedules.iter().find(|it| it.volume == *volume);
-    let services = services_of(snapshot, volume);
-    let preferred = [
-        backup.service.as_ref(),
-        database_in(snapshot, volume).map(|it| &it.0.name),
-        schedule.and_then(|it| it.declared_by.as_ref()),
-    ];
-    let found =
-        preferred.into_iter().flatten().find_map(|name| services.iter().find(|it| it.0.name == *name));
-    let (service, release) = found.or(services.first()).ok_or_else(|| {
-        ApiError::conflict(format!("no service mounts volume {volume}, so none can start on it"))
-    })?;
-    let database = Database::of(&release.spec.container).filter(|it| it.can_reload);
-    let check = match (check.or_else(|| schedule?.restore_test.as_ref()?.check.clone()), &database) {
-        (Some(check), Some(database)) => Some(database.when_ready(&check)),
-        (check, _) => check.or_else(|| database.as_ref().map(Database::check_command)),
-    };
-    // A copy has no host paths, apart from that of its database.
-    let data = scheduler::storage::database_volume(snapshot, &service.name);
-    let is_copied = |name: &String| !name.starts_with('/') || data.as_ref() == Some(name);
-    if !is_copied(volume) {
-        return Err(ApiError::conflict(format!("a restore test cannot mount the host path {volume}")));
+    let schedule = protection.schedules.iter().find(|schedule| schedule.volume == *volume);
+    let ServiceRelease { service, release } = choose_service(snapshot, backup, schedule)?;
+    let mut check = check.or_else(|| schedule?.restore_test.as_ref()?.check.clone());
+    let mut load_command = None;
+    if let Some(database) = Database::of(&release.spec.container).filter(|database| database.can_reload) {
+        check = Some(match &check {
+            Some(command) => database.when_ready(command),
+            None => database.check_command(),
+        });
+        load_command = backup.restore_command.as_ref().map(|command| database.checked_load(command));
     }
-    let mut others = data_volumes(snapshot, &service.name);
-    others.retain(is_copied);
-    let others = others.iter().filter(|it| *it != volume).filter_map(|it| protection.verified(it).next());
     let request = RestoreTest {
         project: snapshot.project.name.clone(),
         service: service.name.clone(),
-        backups: [backup].into_iter().chain(others).map(|it| it.id.clone()).collect(),
-        load_command: backup
-            .restore_command
-            .as_ref()
-            .zip(database)
-            .map(|(command, it)| it.checked_load(command)),
+        backups: backups_for(snapshot, protection, &service.name, backup)?,
+        load_command,
         check,
         created_by: entry.actor.name.clone(),
     };
-    Ok(TestRecord { copy: Some(copies::test_restore(context, request).await?.id), ..record(backup, entry)? })
+    let copy = copies::test_restore(context, request).await?;
+    Ok(TestRecord { copy: Some(copy.id), ..record(backup, entry)? })
+}
+
+/// Of the services that mount the volume: the one that was dumped, its database, the one with the schedule, or the first.
+fn choose_service<'a>(
+    snapshot: &'a ProjectSnapshot,
+    backup: &BackupRecord,
+    schedule: Option<&ScheduleRecord>,
+) -> Result<ServiceRelease<'a>, Refusal> {
+    let mut users = services_of(snapshot, &backup.volume);
+    let preferred = [
+        backup.service.as_ref(),
+        database_in(snapshot, &backup.volume).map(|found| &found.service.name),
+        schedule.and_then(|schedule| schedule.declared_by.as_ref()),
+    ];
+    for name in preferred.into_iter().flatten() {
+        if let Some(position) = users.iter().position(|user| user.service.name == *name) {
+            return Ok(users.remove(position));
+        }
+    }
+    users.into_iter().next().ok_or_else(|| Refusal::NotMounted(backup.volume.clone()))
+}
+
+/// The IDs of the tested backup, and of the latest ones of the service's other volumes.
+fn backups_for(
+    snapshot: &ProjectSnapshot,
+    protection: &Protection,
+    service: &str,
+    tested: &BackupRecord,
+) -> Result<Vec<String>, Refusal> {
+    // A copy has no host paths, apart from that of its database.
+    let database = database_volume(snapshot, service);
+    let is_copied = |volume: &str| !volume.starts_with('/') || database.as_deref() == Some(volume);
+    if !is_copied(&tested.volume) {
+        return Err(Refusal::HostPath(tested.volume.clone()));
+    }
+    let mut backups = vec![tested.id.clone()];
+    for volume in data_volumes(snapshot, service) {
+        if volume != tested.volume && is_copied(&volume) {
+            backups.extend(protection.verified(&volume).next().map(|latest| latest.id.clone()));
+        }
+    }
+    Ok(backups)
 }
 
 async fn save(context: &Context, test: &TestRecord, entry: AuditEntry) -> Result<(), StoreError> {
     let entry = entry.with(None, Some(serde_json::json!({ "test": test.id, "backup": test.backup })));
     context.store.put_record(test.clone(), Vec::new(), Some(entry), clock::now()).await?;
     let mut old: Vec<TestRecord> = context.store.records(Filter::Project(Some(test.project.clone()))).await?;
-    old.retain(|it| it.volume == test.volume);
-    let last_passed = old.iter().find(|it| it.state == CopyState::Passed).map(|it| &it.id);
-    for expired in old.iter().skip(KEPT).filter(|it| Some(&it.id) != last_passed) {
+    old.retain(|other| other.volume == test.volume);
+    let last_passed = old.iter().find(|other| other.state == CopyState::Passed).map(|other| &other.id);
+    for expired in old.iter().skip(KEPT).filter(|other| Some(&other.id) != last_passed) {
         context.store.delete_record::<TestRecord>(&expired.id, None).await?;
     }
     notify_changed(context, &test.project);

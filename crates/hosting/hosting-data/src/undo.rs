@@ -9,32 +9,28 @@ use std::time::Duration;
 
 pub(crate) use routes::router;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{Wake, Workflow};
-use tokio::time::Instant;
+use server_base::tasks::workflow::{Periodic, Runner, Wake, Workflow};
 
 use crate::Context;
 
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);
-const RETENTION_INTERVAL: Duration = Duration::from_mins(10);
+const RETENTION: Periodic =
+    Periodic { name: "retention", first_after: Duration::ZERO, min_interval: Duration::from_mins(10) };
 
 /// Advances the data steps of deployments, and expires their backups.
 pub(crate) async fn run(context: Context) {
-    context.run_workflow(DataSteps { context: &context, expire_at: Instant::now() }).await;
+    context.run_workflow(DataSteps(&context)).await;
 }
 
-struct DataSteps<'a> {
-    context: &'a Context,
-    expire_at: Instant,
-}
+struct DataSteps<'a>(&'a Context);
 
 impl Workflow for DataSteps<'_> {
     const NAME: &'static str = "the data steps of deployments";
 
-    async fn step(&mut self) -> Result<Wake, ApiError> {
-        let is_busy = advance(self.context).await?;
-        if Instant::now() >= self.expire_at {
-            self.expire_at = Instant::now() + RETENTION_INTERVAL;
-            retention::expire(self.context).await?;
+    async fn step(&mut self, runner: &mut Runner) -> Result<Wake, ApiError> {
+        let is_busy = advance(self.0).await?;
+        if runner.take_due(RETENTION) {
+            retention::expire(self.0).await?;
         }
         Ok(Wake::after_if(is_busy, BUSY_POLL_INTERVAL))
     }

@@ -15,10 +15,9 @@ pub(crate) use routes::{download, router};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use server_base::tasks::workflow::{Wake, Workflow};
+use server_base::tasks::workflow::{Periodic, Runner, Wake, Workflow};
 use store::{AuditEntry, StoreError};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use crate::Context;
 
@@ -27,6 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an uploaded binary is kept.
 const BINARY_RETENTION: Duration = Duration::from_hours(24);
+const EXPIRY: Periodic =
+    Periodic { name: "expiry", first_after: Duration::from_hours(1), min_interval: Duration::from_hours(1) };
 
 /// Returns the error message for a host whose agent lacks a feature.
 pub(crate) fn outdated_agent_message(host: &str, feature: &str) -> String {
@@ -37,39 +38,39 @@ pub(crate) fn outdated_agent_message(host: &str, feature: &str) -> String {
 }
 
 pub(crate) async fn run(context: Context) {
-    context.run_workflow(Upgrades { context: &context, idle_since: Instant::now() }).await;
+    context.run_workflow(Upgrades(&context)).await;
 }
 
-struct Upgrades<'a> {
-    context: &'a Context,
-    idle_since: Instant,
-}
+struct Upgrades<'a>(&'a Context);
 
 impl Workflow for Upgrades<'_> {
     const NAME: &'static str = "host upgrades";
 
-    async fn step(&mut self) -> Result<Wake, ApiError> {
-        let Self { context, idle_since } = self;
-        let is_busy = advance(context).await?;
-        if is_busy {
-            *idle_since = Instant::now();
-        } else if idle_since.elapsed() >= Duration::from_hours(1) && context.history.allows_deletion() {
-            *idle_since = Instant::now();
-            if context.store.expire_agent_binaries(clock::now().before(BINARY_RETENTION)).await? > 0 {
+    async fn step(&mut self, runner: &mut Runner) -> Result<Wake, ApiError> {
+        let context = self.0;
+        if advance(context).await? {
+            runner.postpone(EXPIRY);
+            return Ok(Wake::After(POLL_INTERVAL));
+        }
+        if context.history.allows_deletion() && runner.take_due(EXPIRY) {
+            let expired = context.store.expire_agent_binaries(clock::now().before(BINARY_RETENTION)).await?;
+            if expired > 0 {
                 context.blobs.collect_garbage(&context.store).await;
             }
         }
-        Ok(Wake::after_if(is_busy, POLL_INTERVAL))
+        Ok(Wake::OnWrite)
     }
 }
 
 /// Takes one step. Returns whether an upgrade is still running.
 async fn advance(context: &Context) -> Result<bool, StoreError> {
-    let running = context.store.upgrades(None, 1).await?.pop().filter(|it| it.finished_at.is_none());
+    let running =
+        context.store.upgrades(None, 1).await?.pop().filter(|upgrade| upgrade.finished_at.is_none());
     let Some(mut upgrade) = running else { return Ok(false) };
     let before = upgrade.plan.clone();
     let responses = join_all(upgrade.plan.hosts.iter().map(|host| poll(context, &upgrade, host))).await;
-    let (live, now) = (&context.services.live, clock::now());
+    let live = &context.services.live;
+    let now = clock::now();
     for (host, response) in upgrade.plan.hosts.iter_mut().zip(responses) {
         waves::observe(host, response, before.timeout_seconds, now, live.running_for());
     }
@@ -97,8 +98,10 @@ async fn advance(context: &Context) -> Result<bool, StoreError> {
 
 /// Sends the request to a host of the current wave and waits for its status.
 async fn poll(context: &Context, upgrade: &Upgrade, host: &HostProgress) -> Option<UpgradeStatus> {
-    let binary =
-        upgrade.plan.binaries.iter().find(|it| it.arch == host.arch).filter(|_| waves::is_active(host))?;
+    if !waves::is_active(host) {
+        return None;
+    }
+    let binary = upgrade.plan.binaries.iter().find(|binary| binary.arch == host.arch)?;
     // The number alone could repeat after the database is restored.
     let upgrade_id = format!("{}-{}", upgrade.id, upgrade.created_at.0);
     if let version @ Some(_) = new_published_version(context, host).await {

@@ -1,21 +1,22 @@
 //! Brings a project's data into its copy: takes backups that stop nothing, and restores them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::VolumeKind;
 use host_proto::id::HostId;
 use hosting_api::volumes::NewRestore;
-use hosting_model::hosting::VolumePlacement;
 use hosting_model::hosting::copy::{CopyStep, Purpose};
+use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::bind::{DATA_VOLUME, UPLOAD_VOLUME, is_directory};
 use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::Filter;
-use model::WallTime;
 use scheduler::restore::{services_of, users};
 use scheduler::storage::{database_in, database_service, primary_copy};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 
+use super::reasons::{Failure, NoFreshBackup};
 use super::steps::{Next, Run};
 use super::{all_hosts, audit_entry, author};
 use crate::space;
@@ -25,88 +26,150 @@ use crate::volumes::{backup, restore};
 /// The project's volumes that the copy's services mount. Of a volume on several hosts, that of the first replica.
 fn volumes<'a>(run: &Run<'a>) -> BTreeMap<&'a str, &'a VolumePlacement> {
     let original = run.original;
-    let is_mounted = |name: &str| match name.split_once(":/") {
-        Some((replica, _)) if !replica.ends_with("-1") => false,
-        _ => name != UPLOAD_VOLUME && !services_of(&run.copy, name).is_empty(),
-    };
-    let mut volumes: Vec<_> = original.volumes.iter().filter(|it| !it.pending_deletion).collect();
-    volumes.retain(|it| it.spec.kind() != VolumeKind::Memory && is_mounted(&it.spec.name));
-    // Relative bind mounts are copied together, unless a database among them needs its own dump.
-    let is_split =
-        database_service(original, DATA_VOLUME).is_some() && database_in(original, DATA_VOLUME).is_none();
-    volumes.retain(|it| match it.spec.name.as_str() {
-        DATA_VOLUME => !is_split,
-        name if name.starts_with('/') => database_service(original, name).is_some(),
-        name => is_split || !is_directory(name),
+    let mut volumes: Vec<_> = original.volumes.iter().filter(|volume| is_copied(run, volume)).collect();
+    // The last one of each name wins.
+    volumes.sort_by_key(|volume| {
+        Reverse(users(original, volume).map(|replica| replica.number).min().unwrap_or(u32::MAX))
     });
-    volumes.sort_by_key(|it| {
-        std::cmp::Reverse(users(original, it).map(|it| it.number).min().unwrap_or(u32::MAX))
-    });
-    volumes.into_iter().map(|it| (it.spec.name.as_str(), it)).collect()
+    volumes.into_iter().map(|volume| (volume.spec.name.base.as_str(), volume)).collect()
+}
+
+fn is_copied(run: &Run<'_>, volume: &VolumePlacement) -> bool {
+    let Some(name) = volume.spec.name.as_live() else { return false };
+    if volume.pending_deletion || volume.spec.kind() == VolumeKind::Memory {
+        return false;
+    }
+    if !is_mounted(&run.copy, name) {
+        return false;
+    }
+    // A copy has no host paths, apart from those of databases.
+    if name.starts_with('/') {
+        return database_service(run.original, name).is_some();
+    }
+    if name == DATA_VOLUME {
+        return !splits_relative_mounts(run.original);
+    }
+    !is_directory(name) || splits_relative_mounts(run.original)
+}
+
+fn is_mounted(copy: &ProjectSnapshot, volume: &str) -> bool {
+    // An anonymous volume is named after its replica, and a copy runs only the first.
+    if volume.split_once(":/").is_some_and(|(replica, _)| !replica.ends_with("-1")) {
+        return false;
+    }
+    volume != UPLOAD_VOLUME && !services_of(copy, volume).is_empty()
+}
+
+/// Relative bind mounts are copied together, unless a database among them needs its own dump.
+fn splits_relative_mounts(original: &ProjectSnapshot) -> bool {
+    database_service(original, DATA_VOLUME).is_some() && database_in(original, DATA_VOLUME).is_none()
+}
+
+/// The backup that a copy takes of a volume.
+enum FreshBackup {
+    Started,
+    Taken { id: String },
+    EmptyVolume,
+    Failed { cause: String },
+    Unavailable(NoFreshBackup),
 }
 
 /// Takes one backup of each volume, or falls back on its latest.
 pub(super) async fn back_up(run: &mut Run<'_>) -> Result<Next, ApiError> {
-    let (context, original, author) = (run.context, run.original, author(run.record));
-    let project = || Filter::Project(Some(original.project.name.clone()));
-    let all: Vec<BackupRecord> = context.store.records(project()).await?;
-    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    // Such a restore switches only after the deployment, which may be waiting for a rehearsal.
-    let awaits_deployment = |it: &RestoreRecord| {
-        it.state == RestoreState::Copying && it.deployment.is_none() && original.deployment.is_some()
-    };
-    let is_restoring =
-        restores.iter().any(|it| it.project == original.project.name && !awaits_deployment(it));
-    if is_restoring || all.iter().any(|it| it.state == BackupState::Running) {
+    let original = run.original;
+    let project = &original.project.name;
+    let backups: Vec<BackupRecord> =
+        run.context.store.records(Filter::Project(Some(project.clone()))).await?;
+    let restores: Vec<RestoreRecord> = run.context.store.records(Filter::Active).await?;
+    if restores.iter().any(|restore| blocks_backups(restore, original)) {
         return Ok(Next::Wait);
     }
-    if all.iter().all(|it| it.created_by != author) {
+    if backups.iter().any(|backup| backup.state == BackupState::Running) {
+        return Ok(Next::Wait);
+    }
+    let author = author(run.record);
+    if backups.iter().all(|backup| backup.created_by != author) {
         require_space(run).await?;
     }
-    let (mut chosen, mut notes) = (Vec::new(), Vec::new());
+    let mut chosen = Vec::new();
+    let mut notes = Vec::new();
     for (name, volume) in volumes(run) {
-        let cause = match all.iter().find(|it| it.volume == name && it.created_by == author) {
-            Some(fresh) if fresh.is_restorable() => {
-                chosen.push(fresh.id.clone());
-                continue;
-            }
-            Some(failed) => match failed.error.as_deref().unwrap_or("it was deleted") {
-                _ if failed.found_nothing() => continue,
-                cause if users(original, volume).any(|it| original.is_working(it)) => {
-                    return Ok(Next::Fail(format!("cannot back up volume {name}: {cause}")));
-                }
-                // The change may be the fix.
-                _ => "its service is down".to_owned(),
-            },
-            None => {
-                let entry = audit_entry(run.record, "backup.create");
-                match backup::start_online(context, original, volume, entry).await {
-                    Ok(Some(_)) => return Ok(Next::Wait),
-                    Ok(None) => "a new one would stop its service".to_owned(),
-                    Err(error) => error.detail().to_owned(),
-                }
-            }
+        let own = backups.iter().find(|backup| backup.volume == name && backup.created_by == author);
+        let fresh = match own {
+            Some(ended) => judge_backup(original, volume, ended),
+            None => start_backup(run, volume).await,
         };
-        let earlier = all.iter().filter(|it| it.volume == name && it.is_restorable() && !it.temporary);
-        let is_local = volume.spec.kind() == VolumeKind::Directory && volume.spec.driver.is_none();
-        match earlier.max_by_key(|it| it.created_at) {
-            Some(latest) => {
-                let time = clock::rfc3339(WallTime(latest.created_at));
-                notes.push(format!("volume {name} is restored from the backup of {time:.19}Z: {cause}"));
-                chosen.push(latest.id.clone());
+        match fresh {
+            FreshBackup::Started => return Ok(Next::Wait),
+            FreshBackup::Taken { id } => chosen.push(id),
+            FreshBackup::EmptyVolume => {}
+            FreshBackup::Failed { cause } => {
+                return Ok(Next::Fail(Failure::Backup { volume: name.to_owned(), cause }));
             }
-            None if is_local || database_service(original, name).is_some() => {
-                let project = &original.project.name;
-                return Ok(Next::Fail(format!(
-                    "volume {name} has no backup, and {cause}; take one with muster volumes backup {project}/{name}"
-                )));
+            FreshBackup::Unavailable(reason) => {
+                if let Some(latest) = latest_backup(&backups, name) {
+                    let time = clock::rfc3339(latest.created_at);
+                    notes.push(format!("volume {name} is restored from the backup of {time:.19}Z: {reason}"));
+                    chosen.push(latest.id.clone());
+                } else if may_start_empty(original, volume) {
+                    notes.push(format!("volume {name} starts empty, because it is not a local directory"));
+                } else {
+                    return Ok(Next::Fail(Failure::NoBackup {
+                        project: project.clone(),
+                        volume: name.to_owned(),
+                        reason,
+                    }));
+                }
             }
-            None => notes.push(format!("volume {name} starts empty, because it is not a local directory")),
         }
     }
     run.record.backups = chosen;
     run.record.notes.append(&mut notes);
     Ok(Next::Enter(CopyStep::Restore))
+}
+
+fn blocks_backups(restore: &RestoreRecord, original: &ProjectSnapshot) -> bool {
+    if restore.project != original.project.name {
+        return false;
+    }
+    // Such a restore switches only after the deployment, which may be waiting for a rehearsal.
+    let awaits_deployment = restore.state == RestoreState::Copying
+        && restore.deployment.is_none()
+        && original.deployment.is_some();
+    !awaits_deployment
+}
+
+async fn start_backup(run: &Run<'_>, volume: &VolumePlacement) -> FreshBackup {
+    let entry = audit_entry(run.record, "backup.create");
+    match backup::start_online(run.context, run.original, volume, entry).await {
+        Ok(Some(_)) => FreshBackup::Started,
+        Ok(None) => FreshBackup::Unavailable(NoFreshBackup::NeedsStop),
+        Err(error) => FreshBackup::Unavailable(NoFreshBackup::Refused(error)),
+    }
+}
+
+fn judge_backup(original: &ProjectSnapshot, volume: &VolumePlacement, ended: &BackupRecord) -> FreshBackup {
+    if ended.is_restorable() {
+        return FreshBackup::Taken { id: ended.id.clone() };
+    }
+    if ended.found_nothing() {
+        return FreshBackup::EmptyVolume;
+    }
+    // The change may be the fix, so a service that is down does not fail its rehearsal.
+    if !users(original, volume).any(|replica| original.is_working(replica)) {
+        return FreshBackup::Unavailable(NoFreshBackup::ServiceDown);
+    }
+    FreshBackup::Failed { cause: ended.error().unwrap_or_else(|| "it was deleted".to_owned()) }
+}
+
+fn latest_backup<'a>(backups: &'a [BackupRecord], volume: &str) -> Option<&'a BackupRecord> {
+    let lasting = backups.iter().filter(|backup| backup.is_restorable() && !backup.temporary);
+    lasting.filter(|backup| backup.volume == volume).max_by_key(|backup| backup.created_at)
+}
+
+fn may_start_empty(original: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
+    let is_local = volume.spec.kind() == VolumeKind::Directory && volume.spec.driver.is_none();
+    !is_local && database_service(original, &volume.spec.name.base).is_none()
 }
 
 /// Checks that each host has room for a second copy of its volumes.
@@ -127,45 +190,24 @@ pub(super) async fn restore(run: &mut Run<'_>) -> Result<Next, ApiError> {
     let context = run.context;
     let restores: Vec<RestoreRecord> =
         context.store.records(Filter::Project(Some(run.layout.name.clone()))).await?;
-    if let Some(failed) = restores.iter().find(|it| it.state == RestoreState::Failed) {
-        return Ok(Next::Fail(format!(
-            "the restore failed: {}",
-            failed.error.as_deref().unwrap_or_default()
-        )));
+    if let Some(failed) = restores.iter().find(|restore| restore.state == RestoreState::Failed) {
+        return Ok(Next::Fail(Failure::Restore { cause: failed.error.clone().unwrap_or_default() }));
     }
     if run.copy.deployment.is_some() {
         return Ok(Next::Wait);
     }
-    if let Some(active) = restores.iter().find(|it| it.state != RestoreState::Succeeded) {
+    if let Some(active) = restores.iter().find(|restore| restore.state != RestoreState::Succeeded) {
         if active.state == RestoreState::Starting {
-            let loaders: BTreeSet<_> = active
-                .items
-                .iter()
-                .filter(|it| it.loads_in_service())
-                .filter_map(|it| Some(it.load.as_ref()?.0.clone()))
-                .collect();
-            context
-                .services
-                .start_in_copy(&run.copy, &loaders, &audit_entry(run.record, "copy.deploy"))
-                .await?;
+            start_loaders(run, active).await?;
         }
         return Ok(Next::Wait);
     }
-    let (hosts, mut by_host) = (all_hosts(context, run.original).await?, BTreeMap::<_, Vec<String>>::new());
-    let originals = volumes(run);
-    for id in run.record.backups.iter().filter(|id| !restores.iter().any(|it| it.reads(id))) {
-        let backup: Option<BackupRecord> = context.store.record(id).await?;
-        let name = backup.ok_or_else(|| ApiError::not_found(format!("backup {id} was deleted")))?.volume;
-        let volume = originals.get(name.as_str()).copied().or_else(|| primary_copy(run.original, &name));
-        let is_its_host =
-            |it: &&scheduler::HostView| volume.is_some_and(|volume| volume.host_id == it.host.id);
-        let host = hosts.iter().find(is_its_host).filter(|it| scheduler::copy::is_usable(it));
-        by_host.entry(host.map(|it| it.host.id.to_string())).or_default().push(id.clone());
-    }
+    let mut by_host = remaining_backups(run, &restores).await?;
     let Some((host, backups)) = by_host.pop_last() else { return Ok(Next::Enter(CopyStep::Start)) };
     let restore_command = match &run.record.purpose {
         Purpose::RestoreTest { load_command, .. } => {
-            require_space(run).await.map(|()| load_command.clone())?
+            require_space(run).await?;
+            load_command.clone()
         }
         Purpose::Rehearsal { .. } => None,
     };
@@ -173,4 +215,35 @@ pub(super) async fn restore(run: &mut Run<'_>) -> Result<Next, ApiError> {
     let request = NewRestore { backups, host, project, restore_command, ..NewRestore::default() };
     restore::start(context, request, audit_entry(run.record, "copy.restore")).await?;
     Ok(Next::Wait)
+}
+
+async fn start_loaders(run: &Run<'_>, restore: &RestoreRecord) -> Result<(), ApiError> {
+    let mut loaders = BTreeSet::new();
+    for item in restore.items.iter().filter(|item| item.loads_in_service()) {
+        loaders.extend(item.load.as_ref().map(|load| load.service.clone()));
+    }
+    run.context.services.start_in_copy(&run.copy, &loaders, &audit_entry(run.record, "copy.deploy")).await?;
+    Ok(())
+}
+
+/// The backups that no restore has read, by the host of their volume. Under `None`, the restore chooses a host.
+async fn remaining_backups(
+    run: &Run<'_>,
+    restores: &[RestoreRecord],
+) -> Result<BTreeMap<Option<String>, Vec<String>>, ApiError> {
+    let mut usable = all_hosts(run.context, run.original).await?;
+    usable.retain(scheduler::copy::is_usable);
+    let originals = volumes(run);
+    let mut by_host = BTreeMap::<_, Vec<String>>::new();
+    for id in &run.record.backups {
+        if restores.iter().any(|restore| restore.reads(id)) {
+            continue;
+        }
+        let backup: Option<BackupRecord> = run.context.store.record(id).await?;
+        let name = backup.ok_or_else(|| ApiError::not_found(format!("backup {id} was deleted")))?.volume;
+        let volume = originals.get(name.as_str()).copied().or_else(|| primary_copy(run.original, &name));
+        let host = volume.and_then(|volume| usable.iter().find(|view| view.host.id == volume.host_id));
+        by_host.entry(host.map(|view| view.host.id.to_string())).or_default().push(id.clone());
+    }
+    Ok(by_host)
 }

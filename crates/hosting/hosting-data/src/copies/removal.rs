@@ -8,14 +8,15 @@ use host_proto::desired::VolumeOrigin;
 use host_proto::id::{HostId, ProjectId};
 use host_proto::message::OrphanedVolume;
 use hosting_core::services::allocate::{random, unsigned_millis};
-use hosting_model::hosting::VolumePlacement;
+use hosting_core::services::deploy::DeployError;
 use hosting_model::hosting::copy::CopyRecord;
+use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::VolumeSpec;
 use hosting_model::states::BackupState;
-use hosting_store::ProjectWrite;
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskFilter;
 use hosting_store::trash::Deletion;
+use hosting_store::{Consent, ProjectWrite};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected, StoreError};
@@ -30,72 +31,107 @@ pub(super) const HISTORY: usize = 20;
 /// A copy is created just before its record.
 const CREATION_GRACE: Duration = Duration::from_mins(1);
 
+#[derive(PartialEq)]
+enum Removal {
+    Pending,
+    Done,
+}
+
 /// Takes the next step in removing the copy of a finished record.
 pub(super) async fn remove(context: &Context, record: &CopyRecord) -> Result<(), ApiError> {
     if context.history.frozen_since().is_some_and(|at| at >= record.created_at) {
         return Ok(());
     }
     let entry = audit_entry(record, "copy.remove");
-    let is_gone = match &record.layout {
+    let removal = match &record.layout {
         Some(layout) => remove_project(context, &layout.name, &entry).await?,
-        None => true,
+        None => Removal::Done,
     };
-    let (project, author) = (|| Filter::Project(Some(record.project.clone())), author(record));
-    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    for backup in context.store.records::<BackupRecord>(project()).await? {
-        let is_unused =
-            backup.state != BackupState::Deleting && !restores.iter().any(|it| it.reads(&backup.id));
-        if backup.temporary && backup.created_by == author && is_unused {
-            backup::purge(context, &backup, AuditEntry { action: "backup.delete", ..entry.clone() }).await?;
-        }
-    }
-    if !is_gone {
+    purge_temporary_backups(context, record, &entry).await?;
+    if removal == Removal::Pending {
         return Ok(());
     }
-    context
-        .store
-        .put_record(CopyRecord { removed_at: Some(entry.at), ..record.clone() }, Vec::new(), None, entry.at)
-        .await?;
-    let mut finished: Vec<CopyRecord> = context.store.records(project()).await?;
-    finished.retain(|it| it.removed_at.is_some() && it.is_rehearsal() == record.is_rehearsal());
-    finished.sort_by_key(|it| std::cmp::Reverse(it.created_at));
-    for old in finished.iter().skip(HISTORY) {
-        context.store.delete_record::<CopyRecord>(&old.id, None).await?;
-    }
+    let removed = CopyRecord { removed_at: Some(entry.at), ..record.clone() };
+    context.store.put_record(removed, Vec::new(), None, entry.at).await?;
+    trim_history(context, record).await?;
     notify_changed(context, record);
     Ok(())
 }
 
-/// Returns whether the copy is gone.
-async fn remove_project(context: &Context, name: &str, entry: &AuditEntry) -> Result<bool, ApiError> {
+async fn purge_temporary_backups(
+    context: &Context,
+    record: &CopyRecord,
+    entry: &AuditEntry,
+) -> Result<(), ApiError> {
+    let author = author(record);
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    for backup in context.store.records::<BackupRecord>(Filter::Project(Some(record.project.clone()))).await?
+    {
+        let is_own = backup.temporary && backup.created_by == author;
+        if !is_own || backup.state == BackupState::Deleting {
+            continue;
+        }
+        if restores.iter().any(|restore| restore.reads(&backup.id)) {
+            continue;
+        }
+        backup::purge(context, &backup, AuditEntry { action: "backup.delete", ..entry.clone() }).await?;
+    }
+    Ok(())
+}
+
+async fn trim_history(context: &Context, latest: &CopyRecord) -> Result<(), StoreError> {
+    let mut finished: Vec<CopyRecord> =
+        context.store.records(Filter::Project(Some(latest.project.clone()))).await?;
+    finished.retain(|record| record.removed_at.is_some() && record.is_rehearsal() == latest.is_rehearsal());
+    finished.sort_by_key(|record| std::cmp::Reverse(record.created_at));
+    for old in finished.iter().skip(HISTORY) {
+        context.store.delete_record::<CopyRecord>(&old.id, None).await?;
+    }
+    Ok(())
+}
+
+async fn remove_project(context: &Context, name: &str, entry: &AuditEntry) -> Result<Removal, ApiError> {
     let services = &context.services;
     for restore in context.store.records::<RestoreRecord>(Filter::Project(Some(name.to_owned()))).await? {
         context.store.delete_record::<RestoreRecord>(&restore.id, None).await?;
     }
     let unfinished = TaskFilter { project: Some(name.to_owned()), unfinished: true, ..TaskFilter::default() };
-    for task in context.store.tasks(unfinished).await?.iter().filter(|it| !it.cancelling) {
+    for task in context.store.tasks(unfinished).await?.iter().filter(|task| !task.cancelling) {
         services.cancel_task(task, AuditEntry { action: "task.cancel", ..entry.clone() }).await?;
     }
-    let Some(copy) = context.store.project(name).await?.filter(|it| it.project.is_copy()) else {
-        return Ok(true);
+    let Some(copy) = context.store.project(name).await?.filter(|found| found.project.is_copy()) else {
+        return Ok(Removal::Done);
     };
-    let result = if copy.services.iter().any(|it| copy.desired(it).release.is_some()) {
-        let plan = services.plan_removal(name, None).await?;
-        services.start_planned(&plan, &entry.actor.name, "remove the copy", entry).await.map(|_| false)
-    } else if copy.containers().next().is_some() {
-        Ok(false)
-    } else if copy.volumes.is_empty() {
-        let removed = context.store.remove_project(copy.project.id, entry.clone()).await;
-        services.topology.invalidate();
-        removed.map(|()| true).map_err(Into::into)
-    } else {
-        let volumes = copy.volumes.iter().filter(|it| !it.pending_deletion).cloned().collect();
-        Ok(purge(context, copy.project.id, volumes).await.map(|()| false)?)
-    };
-    match result {
-        Err(hosting_core::services::deploy::DeployError::Store(StoreError::Changed(_))) => Ok(false),
+    match remove_next_part(context, &copy, entry).await {
+        Err(DeployError::Store(StoreError::Changed(_))) => Ok(Removal::Pending),
         result => Ok(result?),
     }
+}
+
+/// Removes a copy's services, then its volumes, and then the project.
+async fn remove_next_part(
+    context: &Context,
+    copy: &ProjectSnapshot,
+    entry: &AuditEntry,
+) -> Result<Removal, DeployError> {
+    let services = &context.services;
+    if copy.services.iter().any(|service| copy.desired(service).release.is_some()) {
+        let plan = services.plan_removal(&copy.project.name, None).await?;
+        services.start_planned(&plan, &entry.actor.name, "remove the copy", entry).await?;
+        return Ok(Removal::Pending);
+    }
+    if copy.containers().next().is_some() {
+        return Ok(Removal::Pending);
+    }
+    if !copy.volumes.is_empty() {
+        let volumes = copy.volumes.iter().filter(|volume| !volume.pending_deletion).cloned().collect();
+        purge(context, copy.project.id.clone(), volumes).await?;
+        return Ok(Removal::Pending);
+    }
+    let removed = context.store.remove_project(copy.project.id.clone(), entry.clone()).await;
+    services.topology.invalidate();
+    removed?;
+    Ok(Removal::Done)
 }
 
 /// Deletes volumes without keeping them in the trash.
@@ -107,14 +143,17 @@ async fn purge(
     if volumes.is_empty() {
         return Ok(());
     }
-    let hosts: BTreeSet<HostId> = volumes.iter().map(|it| it.host_id.clone()).collect();
-    let writes = volumes.into_iter().flat_map(|it| {
-        let deletion = ProjectWrite::TrashVolume(it.id.clone(), Deletion::default().purged());
-        [ProjectWrite::PutVolume(it), deletion]
-    });
-    let writes = ProjectWrite::confirmed(writes.collect());
+    let hosts: BTreeSet<HostId> = volumes.iter().map(|volume| volume.host_id.clone()).collect();
+    let ids: Vec<_> = volumes.iter().map(|volume| volume.id.clone()).collect();
+    let mut writes = Vec::new();
+    for volume in volumes {
+        let deletion = ProjectWrite::TrashVolume(volume.id.clone(), Deletion::default().purged());
+        writes.extend([ProjectWrite::PutVolume(volume), deletion]);
+    }
+    // A copy is made to be thrown away, so nobody is asked about its volumes.
+    let writes = Consent::default().detach(&ids).delete(&ids).confirm(writes);
     context.store.write_steps(project.clone(), Expected::Any, writes, Vec::new(), clock::now()).await?;
-    hosts.iter().for_each(|it| context.services.live.state_changed(it));
+    hosts.iter().for_each(|host| context.services.live.state_changed(host));
     context.services.enqueue_reconcile(project);
     Ok(())
 }
@@ -124,24 +163,22 @@ pub(super) async fn sweep(context: &Context) -> Result<(), ApiError> {
     if !context.history.allows_deletion() {
         return Ok(());
     }
-    let (names, now) = (context.store.copy_names().await?, clock::now());
+    let names = context.store.copy_names().await?;
+    let now = clock::now();
     let records: Vec<CopyRecord> = context.store.records(Filter::Active).await?;
-    for name in
-        names.iter().filter(|name| !records.iter().flat_map(|it| &it.layout).any(|it| it.name == **name))
-    {
-        if context
-            .store
-            .project(name)
-            .await?
-            .is_some_and(|it| now.since(it.project.created_at) > CREATION_GRACE)
-        {
-            remove_project(context, name, &AuditEntry::system(now, "copy.remove", format!("project/{name}")))
-                .await?;
+    for name in &names {
+        if records.iter().flat_map(|record| &record.layout).any(|layout| layout.name == *name) {
+            continue;
+        }
+        let Some(copy) = context.store.project(name).await? else { continue };
+        if now.since(copy.project.created_at) > CREATION_GRACE {
+            let entry = AuditEntry::system(now, "copy.remove", format!("project/{name}"));
+            remove_project(context, name, &entry).await?;
         }
     }
     let connected = context.services.live.connected();
     for (host, volumes) in context.services.orphaned_volumes(connected.iter()).await? {
-        for volume in volumes.into_iter().filter(|it| it.host_id.is_none()) {
+        for volume in volumes.into_iter().filter(|volume| volume.host_id.is_none()) {
             claim_and_purge(context, &host, volume).await?;
         }
     }
@@ -151,7 +188,7 @@ pub(super) async fn sweep(context: &Context) -> Result<(), ApiError> {
 /// Records a copy's unknown volume, which is the only way to have a host delete it.
 async fn claim_and_purge(context: &Context, host: &HostId, volume: OrphanedVolume) -> Result<(), StoreError> {
     let Some(name) = scheduler::copy::owner_of_volume(&volume.name) else { return Ok(()) };
-    if context.store.host(host.as_str()).await?.is_none_or(|it| it.adopting) {
+    if context.store.host(host.as_str()).await?.is_none_or(|host| host.adopting) {
         return Ok(());
     }
     let now = clock::now();
@@ -159,7 +196,7 @@ async fn claim_and_purge(context: &Context, host: &HostId, volume: OrphanedVolum
     let project_id = context.store.reserve_project(id, name, now).await?;
     let engine_name = Some((VolumeOrigin::Named, volume.name));
     let placement = VolumePlacement {
-        spec: VolumeSpec { name: volume.volume_id.to_string(), engine_name, ..VolumeSpec::default() },
+        spec: VolumeSpec { engine_name, ..VolumeSpec::named(volume.volume_id.to_string()) },
         id: volume.volume_id,
         project_id: project_id.clone(),
         host_id: host.clone(),

@@ -15,9 +15,10 @@ use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{HugeBody, PathParam, PathParams};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
+use super::reasons::Cancellation;
 use super::removal::HISTORY;
 use crate::Context;
 
@@ -49,8 +50,8 @@ async fn start(
     context.services.require_uploads(&request).await?;
     let snapshot = context.services.project_or_empty(&name).await?;
     let hosts = super::all_hosts(&context, &snapshot).await?;
-    let blueprint =
-        scheduler::copy::rehearsal(&snapshot, &hosts, &plan.proposal()).map_err(ApiError::conflict)?;
+    let blueprint = scheduler::copy::rehearsal(&snapshot, &hosts, &plan.proposal())
+        .map_err(|refusal| ApiError::conflict(refusal.to_string()))?;
     let record = super::new_record(&context, &name, Purpose::Rehearsal { deployment: None }, &caller.name())?;
     let entry = caller.entry("rehearsal.start", format!("project/{name}"));
     let record = super::queue(&context, record, blueprint, Some(&request), entry).await?;
@@ -70,7 +71,7 @@ async fn list(
     if records.is_empty() && context.store.project(&name).await?.is_none() {
         return Err(ApiError::not_found(format!("project {name:?} not found; see muster projects list")));
     }
-    records.sort_by_key(|it| std::cmp::Reverse(it.created_at));
+    records.sort_by_key(|record| std::cmp::Reverse(record.created_at));
     let mut items = Vec::new();
     for record in records.into_iter().filter(CopyRecord::is_rehearsal).take(HISTORY) {
         items.push(view(&context, &caller, record).await?);
@@ -107,15 +108,18 @@ async fn cancel(
     if record.state != CopyState::Running {
         return Err(ApiError::conflict(format!("rehearsal {id} has already ended")));
     }
-    let (reason, object) = (format!("{} cancelled it", caller.name()), format!("project/{project}"));
-    let entry = caller.entry("rehearsal.cancel", object);
+    let reason = Cancellation::Requested { by: caller.name() }.to_string();
+    let entry = caller.entry("rehearsal.cancel", format!("project/{project}"));
     super::steps::finish(&context, record, CopyState::Cancelled, Some(reason), entry).await?;
     view(&context, &caller, find(&context, &project, &id).await?).await.map(Json)
 }
 
 async fn find(context: &Context, project: &str, id: &str) -> Result<CopyRecord, ApiError> {
-    let record =
-        context.store.record::<CopyRecord>(id).await?.filter(|it| it.project == project && it.is_rehearsal());
+    let record = context
+        .store
+        .record::<CopyRecord>(id)
+        .await?
+        .filter(|record| record.project == project && record.is_rehearsal());
     record
         .ok_or_else(|| ApiError::not_found(format!("rehearsal {id:?} not found; see muster rehearsals list")))
 }
@@ -127,12 +131,13 @@ fn millis(from: RunningTime, to: RunningTime) -> u64 {
 async fn view(context: &Context, caller: &Caller, mut record: CopyRecord) -> Result<Rehearsal, ApiError> {
     let mut jobs = Vec::new();
     for id in record.jobs {
-        jobs.extend(context.store.task(id).await?.map(|it| RehearsalJob {
-            name: format!("{}/{}", it.service, it.name),
-            task: it.id.to_string(),
-            state: it.state().to_owned(),
-            duration_ms: it.started_at.zip(it.finished_at).map_or(0, |(from, to)| millis(from, to)),
-        }));
+        let Some(task) = context.store.task(id).await? else { continue };
+        jobs.push(RehearsalJob {
+            name: format!("{}/{}", task.service, task.name),
+            task: task.id.to_string(),
+            state: task.state().to_owned(),
+            duration_ms: task.started_at.zip(task.finished_at).map_or(0, |(from, to)| millis(from, to)),
+        });
     }
     let ends = record.steps.iter().skip(1).map(|(_, at)| Some(*at)).chain([record.finished_at]);
     let steps = record.steps.iter().zip(ends).map(|((step, from), to)| RehearsalStep {
@@ -145,16 +150,16 @@ async fn view(context: &Context, caller: &Caller, mut record: CopyRecord) -> Res
         id: record.id,
         project: record.project,
         deployment: match record.purpose {
-            Purpose::Rehearsal { deployment } => deployment.map(|it| it.0.to_string()),
+            Purpose::Rehearsal { deployment } => deployment.map(|id| id.0.to_string()),
             Purpose::RestoreTest { .. } => None,
         },
         state: record.state.into(),
         error: record.error,
-        services: record.layout.iter().flat_map(|it| it.changes.keys().cloned()).collect(),
+        services: record.layout.iter().flat_map(|layout| layout.changes.keys().cloned()).collect(),
         steps,
         jobs,
         notes: record.notes,
-        copy: record.layout.filter(|_| record.removed_at.is_none()).map(|it| it.name),
+        copy: record.layout.filter(|_| record.removed_at.is_none()).map(|layout| layout.name),
         created_by: record.created_by,
         created_at: rfc3339(record.created_at),
         finished_at: record.finished_at.map(rfc3339),

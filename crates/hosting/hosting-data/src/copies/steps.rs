@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use axum::response::IntoResponse;
 use host_proto::Secret;
 use host_proto::id::TaskId;
 use host_proto::task::{EXEC_JOBS, Job, JobKind};
@@ -20,7 +19,8 @@ use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected, StoreError};
 
-use super::{all_hosts, audit_entry, author, data};
+use super::reasons::{Cancellation, Failure};
+use super::{Turn, all_hosts, audit_entry, author, data};
 use crate::{Context, volumes};
 
 /// Limit on the life of a copy, including its time in the queue.
@@ -32,8 +32,8 @@ pub(super) enum Next {
     Wait,
     Enter(CopyStep),
     Pass,
-    Fail(String),
-    Cancel(&'static str),
+    Fail(Failure),
+    Cancel(Cancellation),
 }
 
 /// A copy that is running.
@@ -46,19 +46,16 @@ pub(super) struct Run<'a> {
 }
 
 /// Takes the next step, if it is due.
-pub(super) async fn advance(
-    context: &Context,
-    mut record: CopyRecord,
-    has_turn: bool,
-) -> Result<(), ApiError> {
-    let (before, original) = (record.clone(), context.services.project_or_empty(&record.project).await?);
-    let next = match step(context, &mut record, &original, has_turn).await {
+pub(super) async fn advance(context: &Context, mut record: CopyRecord, turn: Turn) -> Result<(), ApiError> {
+    let before = record.clone();
+    let original = context.services.project_or_empty(&record.project).await?;
+    let next = match step(context, &mut record, &original, turn).await {
         Ok(next) => next,
-        Err(error) => match (error.detail().to_owned(), error.into_response().status()) {
-            (_, StatusCode::PRECONDITION_FAILED) => Next::Wait,
-            (detail, status) if status.is_server_error() => return Err(ApiError::conflict(detail)),
-            (detail, _) => Next::Fail(detail),
-        },
+        // The project has changed since it was read.
+        Err(error) if error.status() == StatusCode::PRECONDITION_FAILED => Next::Wait,
+        // A fault of the server says nothing about the change, so the step is repeated.
+        Err(error) if error.status().is_server_error() => return Err(error),
+        Err(error) => Next::Fail(Failure::Refused(error)),
     };
     let (state, error) = match next {
         Next::Wait if record == before => return Ok(()),
@@ -68,8 +65,8 @@ pub(super) async fn advance(
             return Ok(super::save(context, record, None).await?);
         }
         Next::Pass => (CopyState::Passed, None),
-        Next::Fail(reason) => (CopyState::Failed, Some(reason)),
-        Next::Cancel(reason) => (CopyState::Cancelled, Some(reason.to_owned())),
+        Next::Fail(reason) => (CopyState::Failed, Some(reason.to_string())),
+        Next::Cancel(reason) => (CopyState::Cancelled, Some(reason.to_string())),
     };
     let action = if record.is_rehearsal() { "rehearsal.end" } else { "restore-test.end" };
     let entry = AuditEntry::system(clock::now(), action, format!("project/{}", record.project));
@@ -88,7 +85,7 @@ pub(super) async fn finish(
     if let Some(layout) = &record.layout {
         let project = Some(layout.name.clone());
         let filter = TaskFilter { kinds: vec![TaskKind::PreDeploy], project, ..TaskFilter::default() };
-        jobs.extend(context.store.tasks(filter).await?.into_iter().rev().map(|it| it.id));
+        jobs.extend(context.store.tasks(filter).await?.into_iter().rev().map(|task| task.id));
     }
     let entry = entry.with(None, Some(json!({ "id": record.id, "state": state.as_str() })));
     super::save(
@@ -101,40 +98,42 @@ pub(super) async fn finish(
 
 /// The deployment that waits for a rehearsal, if it still does.
 fn waiting_deployment<'a>(record: &CopyRecord, original: &'a ProjectSnapshot) -> Option<&'a Deployment> {
-    let is_waiting = |it: &&Deployment| {
-        it.state == DeploymentState::Running
-            && record.purpose == Purpose::Rehearsal { deployment: Some(it.id) }
-    };
-    original.deployment.as_ref().filter(is_waiting)
+    let deployment = original.deployment.as_ref()?;
+    if record.purpose != (Purpose::Rehearsal { deployment: Some(deployment.id) }) {
+        return None;
+    }
+    (deployment.state == DeploymentState::Running).then_some(deployment)
 }
 
 async fn step(
     context: &Context,
     record: &mut CopyRecord,
     original: &ProjectSnapshot,
-    has_turn: bool,
+    turn: Turn,
 ) -> Result<Next, ApiError> {
     let deployment = waiting_deployment(record, original);
     if matches!(record.purpose, Purpose::Rehearsal { deployment: Some(_) }) && deployment.is_none() {
-        return Ok(Next::Cancel("its deployment was aborted or superseded"));
+        return Ok(Next::Cancel(Cancellation::DeploymentEnded));
     }
     if context.history.lost_at() != record.lost_at {
-        return Ok(Next::Cancel("the server's database was restored"));
+        return Ok(Next::Cancel(Cancellation::HistoryLost));
     }
     if clock::now().since(record.created_at) > TIMEOUT {
-        return Ok(Next::Fail("it did not finish within 12 hours".to_owned()));
+        return Ok(Next::Fail(Failure::TimedOut));
     }
-    if !has_turn || is_reconnecting(context, original) {
+    if turn == Turn::Later || is_reconnecting(context, original) {
         return Ok(Next::Wait);
     }
     let Some(layout) = record.layout.clone() else {
-        let change = deployment.map(|it| proposal(original, it)).unwrap_or_default();
+        let change = deployment.map(|deployment| proposal(original, deployment)).unwrap_or_default();
         let hosts = all_hosts(context, original).await?;
-        let blueprint = scheduler::copy::rehearsal(original, &hosts, &change).map_err(ApiError::conflict)?;
-        return super::create(context, record, blueprint, None).await.map(|()| Next::Wait);
+        let blueprint = scheduler::copy::rehearsal(original, &hosts, &change)
+            .map_err(|refusal| ApiError::conflict(refusal.to_string()))?;
+        super::create(context, record, blueprint, None).await?;
+        return Ok(Next::Wait);
     };
     let Some(copy) = context.store.project(&layout.name).await? else {
-        return Ok(Next::Cancel("its copy was removed"));
+        return Ok(Next::Cancel(Cancellation::CopyRemoved));
     };
     if is_reconnecting(context, &copy) {
         return Ok(Next::Wait);
@@ -154,8 +153,12 @@ fn is_reconnecting(context: &Context, snapshot: &ProjectSnapshot) -> bool {
 fn proposal(original: &ProjectSnapshot, deployment: &Deployment) -> Proposal {
     let release = |id: &Option<_>| original.releases.get(id.as_ref()?).cloned();
     Proposal {
-        releases: deployment.items.iter().map(|it| (it.service_name.clone(), release(&it.to))).collect(),
-        reloads: deployment.data.reloads.iter().map(|it| it.service.clone()).collect(),
+        releases: deployment
+            .items
+            .iter()
+            .map(|item| (item.service_name.clone(), release(&item.to)))
+            .collect(),
+        reloads: deployment.data.reloads.iter().map(|reload| reload.service.clone()).collect(),
     }
 }
 
@@ -170,64 +173,89 @@ fn failure(deployment: &Deployment) -> Option<String> {
 
 impl Run<'_> {
     async fn step(&mut self) -> Result<Next, ApiError> {
-        let (services, step) = (&self.context.services, self.record.step().0);
-        let deployments =
-            services.store.deployments(Some(self.copy.project.id.clone()), i64::MAX, 50).await?;
-        if let Some(reason) = deployments.iter().find_map(failure) {
-            return Ok(Next::Fail(match step {
-                CopyStep::Deploy | CopyStep::Check => reason,
-                _ if self.record.is_rehearsal() => {
-                    format!("the current release does not start in the copy: {reason}")
-                }
-                _ => reason,
-            }));
+        let (step, _) = self.record.step();
+        if let Some(failure) = self.failed_deployment(step).await? {
+            return Ok(Next::Fail(failure));
         }
-        let entry = audit_entry(self.record, "copy.deploy");
-        Ok(match step {
-            CopyStep::Queue if self.record.is_rehearsal() => Next::Enter(CopyStep::BackUp),
-            CopyStep::Queue => Next::Enter(CopyStep::Restore),
-            CopyStep::BackUp => data::back_up(self).await?,
-            CopyStep::Restore => data::restore(self).await?,
-            _ if self.copy.deployment.is_some() => Next::Wait,
-            CopyStep::Start if services.start_in_copy(&self.copy, &self.layout.started, &entry).await? => {
-                Next::Wait
-            }
-            CopyStep::Start if self.record.is_rehearsal() => Next::Enter(CopyStep::Deploy),
-            CopyStep::Deploy if services.change_copy(&self.copy, &self.layout, &entry).await? => Next::Wait,
-            CopyStep::Start | CopyStep::Deploy => Next::Enter(CopyStep::Check),
+        match step {
+            CopyStep::Queue if self.record.is_rehearsal() => Ok(Next::Enter(CopyStep::BackUp)),
+            // A restore test is given its backups.
+            CopyStep::Queue => Ok(Next::Enter(CopyStep::Restore)),
+            CopyStep::BackUp => data::back_up(self).await,
+            CopyStep::Restore => data::restore(self).await,
+            _ if self.copy.deployment.is_some() => Ok(Next::Wait),
+            CopyStep::Start => self.start_services().await,
+            CopyStep::Deploy => self.deploy_change().await,
             CopyStep::Check => match self.record.purpose.clone() {
                 Purpose::RestoreTest { service, check: Some(command), .. } => {
-                    self.check(&service, &command).await?
+                    self.check(&service, &command).await
                 }
-                _ => self.observe().await?,
+                _ => self.observe().await,
             },
-        })
+        }
+    }
+
+    async fn failed_deployment(&self, step: CopyStep) -> Result<Option<Failure>, StoreError> {
+        let deployments =
+            self.context.store.deployments(Some(self.copy.project.id.clone()), i64::MAX, 50).await?;
+        let Some(cause) = deployments.iter().find_map(failure) else { return Ok(None) };
+        let has_change = matches!(step, CopyStep::Deploy | CopyStep::Check);
+        if self.record.is_rehearsal() && !has_change {
+            return Ok(Some(Failure::CurrentRelease { cause }));
+        }
+        Ok(Some(Failure::Deployment { cause }))
+    }
+
+    async fn start_services(&self) -> Result<Next, ApiError> {
+        let entry = audit_entry(self.record, "copy.deploy");
+        let is_deploying =
+            self.context.services.start_in_copy(&self.copy, &self.layout.started, &entry).await?;
+        if is_deploying {
+            return Ok(Next::Wait);
+        }
+        Ok(Next::Enter(if self.record.is_rehearsal() { CopyStep::Deploy } else { CopyStep::Check }))
+    }
+
+    async fn deploy_change(&self) -> Result<Next, ApiError> {
+        let entry = audit_entry(self.record, "copy.deploy");
+        let is_deploying = self.context.services.change_copy(&self.copy, &self.layout, &entry).await?;
+        Ok(if is_deploying { Next::Wait } else { Next::Enter(CopyStep::Check) })
     }
 
     /// Passes once every service has worked for a while, including those that the change did not touch.
     async fn observe(&self) -> Result<Next, ApiError> {
-        let (now, steady) = (clock::now(), Duration::from_millis(MIN_READY_MS));
-        let elapsed = now.since(self.record.step().1);
+        let now = clock::now();
+        let steady = Duration::from_millis(MIN_READY_MS);
+        let (_, entered_at) = self.record.step();
+        let elapsed = now.since(entered_at);
         let hosts = self.copy.hosts();
-        if hosts.iter().any(|it| self.context.services.live.presence(it) == Presence::Offline) {
-            return Ok(Next::Fail("a host of the copy went offline".to_owned()));
+        if hosts.iter().any(|host| self.context.services.live.presence(host) == Presence::Offline) {
+            return Ok(Next::Fail(Failure::HostOffline));
         }
-        Ok(match scheduler::copy::trouble(&self.copy, now.before(steady)) {
-            None if elapsed >= steady => self.pin_images().await.map(|()| Next::Pass)?,
-            Some(reason) if elapsed >= Duration::from_millis(MIN_DEADLINE_MS) => Next::Fail(reason),
-            _ => Next::Wait,
-        })
+        if let Some(failing) = scheduler::copy::failing_service(&self.copy, now.before(steady)) {
+            if elapsed < Duration::from_millis(MIN_DEADLINE_MS) {
+                return Ok(Next::Wait);
+            }
+            return Ok(Next::Fail(Failure::Service(failing)));
+        }
+        if elapsed < steady {
+            return Ok(Next::Wait);
+        }
+        self.pin_images().await?;
+        Ok(Next::Pass)
     }
 
     /// Makes a waiting deployment run the images that were rehearsed, even if their tags move.
     async fn pin_images(&self) -> Result<(), StoreError> {
         let mut writes = Vec::new();
-        for item in waiting_deployment(self.record, self.original).iter().flat_map(|it| &it.items) {
-            let rehearsed =
-                self.copy.service(&item.service_name).and_then(|it| self.copy.desired(it).release);
-            let Some((id, rehearsed)) = item.to.as_ref().zip(rehearsed) else { continue };
-            let pins = rehearsed.spec.image_pins.clone().into_iter();
-            writes.extend(pins.map(|(scope, digest)| ProjectWrite::PinImage(id.clone(), scope, digest)));
+        let Some(deployment) = waiting_deployment(self.record, self.original) else { return Ok(()) };
+        for item in &deployment.items {
+            let Some(release_id) = &item.to else { continue };
+            let Some(service) = self.copy.service(&item.service_name) else { continue };
+            let Some(rehearsed) = self.copy.desired(service).release else { continue };
+            for (scope, digest) in rehearsed.spec.image_pins.clone() {
+                writes.push(ProjectWrite::PinImage(release_id.clone(), scope, digest));
+            }
         }
         if writes.is_empty() {
             return Ok(());
@@ -241,27 +269,28 @@ impl Run<'_> {
             self.record.task = Some(self.start_check(service, command).await?);
             return Ok(Next::Wait);
         };
-        Ok(match volumes::outcome(self.context, &task).await?.map(volumes::failure) {
-            None => Next::Wait,
-            Some(Some(reason)) => Next::Fail(format!("the check failed: {reason}")),
-            Some(None) => {
-                self.record.output = volumes::last_line(self.context, task).await?;
-                Next::Pass
-            }
-        })
+        let Some(outcome) = volumes::outcome(self.context, &task).await? else { return Ok(Next::Wait) };
+        if let Some(cause) = volumes::failure(outcome) {
+            return Ok(Next::Fail(Failure::Check { cause }));
+        }
+        self.record.output = volumes::last_line(self.context, task).await?;
+        Ok(Next::Pass)
     }
 
     async fn start_check(&self, service: &str, command: &str) -> Result<TaskId, ApiError> {
-        let (services, copy) = (&self.context.services, &self.copy);
-        let replica = copy.service(service).and_then(|it| copy.replicas_of(&it.id).find(|it| it.is_active()));
+        let services = &self.context.services;
+        let copy = &self.copy;
+        let replica = copy
+            .service(service)
+            .and_then(|service| copy.replicas_of(&service.id).find(|replica| replica.is_active()));
         let replica = replica.ok_or_else(|| ApiError::conflict(format!("{service} has no container")))?;
         let host = volumes::require_host(self.context, &replica.host_id).await?;
         if !services.live.supports(&replica.host_id, EXEC_JOBS) {
             let text = format!("the agent on {host} is too old to run the check; see muster hosts upgrade");
             return Err(ApiError::conflict(text));
         }
-        let (id, names) =
-            (hosting_core::services::tasks::new_id()?, [self.layout.name.as_str(), service, "check"]);
+        let id = hosting_core::services::tasks::new_id()?;
+        let names = [self.layout.name.as_str(), service, "check"];
         let mut task = Task::new(id.clone(), TaskKind::Restore, names, &author(self.record), clock::now());
         task.host_id = Some(replica.host_id.clone());
         task.details.timeout_ms = CHECK_TIMEOUT_MS;

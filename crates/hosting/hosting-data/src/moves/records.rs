@@ -7,6 +7,7 @@ use hosting_api::moves::ServiceMove;
 use hosting_model::hosting::VolumePlacement;
 pub(super) use hosting_model::states::MoveState;
 use hosting_store::backups::{Record, Table};
+use hosting_store::tasks::TaskWrite;
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
 use server_base::clock;
@@ -123,30 +124,42 @@ impl Leg {
             down: BTreeSet::new(),
         }
     }
+
+    /// The writes that cancel the latest pass on both hosts.
+    pub(super) fn cancel_pass(&self) -> Vec<TaskWrite> {
+        let Some(pass) = &self.pass else { return Vec::new() };
+        vec![TaskWrite::Cancel(pass.sender.clone()), TaskWrite::Cancel(pass.receiver.clone())]
+    }
 }
 
 impl MoveRecord {
     pub(super) fn stream_id(&self) -> Option<&str> {
-        self.leg.pass.as_ref().map(|it| it.sender.as_str())
+        self.leg.pass.as_ref().map(|pass| pass.sender.as_str())
+    }
+
+    /// How much the latest pass has sent.
+    pub(super) fn sent_bytes(&self, context: &Context) -> u64 {
+        let Some(pass) = &self.leg.pass else { return 0 };
+        match context.moves.relays.get(pass.sender.as_str()) {
+            Some(relay) => relay.received(),
+            None => pass.sent_bytes,
+        }
     }
 
     pub(super) fn view(&self, context: &Context) -> ServiceMove {
-        let (leg, relay) = (&self.leg, self.stream_id().and_then(|it| context.moves.relays.get(it)));
+        let leg = &self.leg;
         ServiceMove {
             id: self.id.clone(),
             project: self.project.clone(),
             service: self.service.clone(),
             services: self.services.iter().cloned().collect(),
-            volumes: leg.volumes.iter().map(|(it, _)| it.spec.name.clone()).collect(),
+            volumes: leg.volumes.iter().map(|(original, _)| original.spec.name.to_string()).collect(),
             from: leg.from.name.clone(),
             to: leg.to.name.clone(),
             returning: self.return_reason.is_some(),
             state: self.state.into(),
-            pass: leg.pass.as_ref().map_or(0, |it| it.number),
-            sent_bytes: relay
-                .map(|it| it.received())
-                .or(leg.pass.as_ref().map(|it| it.sent_bytes))
-                .unwrap_or(0),
+            pass: leg.pass.as_ref().map_or(0, |pass| pass.number),
+            sent_bytes: self.sent_bytes(context),
             size_bytes: self.size_bytes,
             waiting_for: self.waiting_for.clone(),
             downtime_ms: self.downtime_ms,

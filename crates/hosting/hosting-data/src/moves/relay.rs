@@ -51,7 +51,7 @@ impl Relays {
     /// Closes the other streams, which ends their requests.
     pub(super) fn retain(&self, is_needed: impl Fn(&str) -> bool) {
         for (_, relay) in lock(&self.0).extract_if(.., |stream, _| !is_needed(stream)) {
-            relay.buffer.send_modify(|it| it.is_closed = true);
+            relay.buffer.send_modify(|buffer| buffer.is_closed = true);
         }
     }
 }
@@ -65,12 +65,43 @@ pub(super) struct Relay {
 
 #[derive(Debug, Default)]
 struct Buffer {
-    /// Each with its offset.
-    parts: VecDeque<(u64, Bytes)>,
+    parts: VecDeque<Part>,
     received: u64,
     sent: u64,
     is_complete: bool,
     is_closed: bool,
+}
+
+#[derive(Debug)]
+struct Part {
+    start: u64,
+    bytes: Bytes,
+}
+
+impl Part {
+    fn end(&self) -> u64 {
+        self.start + self.bytes.len() as u64
+    }
+}
+
+impl Buffer {
+    fn read(&mut self, offset: u64) -> io::Result<Option<Bytes>> {
+        if self.is_complete && offset == self.received {
+            return Ok(None);
+        }
+        if self.is_closed {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        let Some(part) = self.parts.iter().find(|part| (part.start..part.end()).contains(&offset)) else {
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        };
+        let bytes = part.bytes.slice((offset - part.start) as usize..);
+        self.sent = self.sent.max(part.end());
+        while self.parts.front().is_some_and(|oldest| oldest.end() + REPLAY < self.sent) {
+            self.parts.pop_front();
+        }
+        Ok(Some(bytes))
+    }
 }
 
 impl Relay {
@@ -85,15 +116,17 @@ impl Relay {
 
     /// Adds the new bytes of a part, once there is room. Returns `false` if that is impossible.
     async fn push(&self, offset: u64, part: Bytes, is_last: bool) -> bool {
-        let has_room = |it: &Buffer| it.is_closed || it.received - it.sent < WINDOW;
+        let has_room = |buffer: &Buffer| buffer.is_closed || buffer.received - buffer.sent < WINDOW;
         let _ = self.buffer.subscribe().wait_for(has_room).await.is_ok();
         self.buffer.send_if_modified(|buffer| {
-            let Some(known) = buffer.received.checked_sub(offset).filter(|_| !buffer.is_closed) else {
+            if buffer.is_closed {
                 return false;
-            };
+            }
+            // A part may repeat bytes, but must not leave a gap.
+            let Some(known) = buffer.received.checked_sub(offset) else { return false };
             let new = part.slice(usize::try_from(known).unwrap_or(usize::MAX).min(part.len())..);
             if !new.is_empty() {
-                buffer.parts.push_back((buffer.received, new.clone()));
+                buffer.parts.push_back(Part { start: buffer.received, bytes: new.clone() });
                 buffer.received += new.len() as u64;
             }
             buffer.is_complete |= is_last;
@@ -103,24 +136,10 @@ impl Relay {
 
     /// Waits for the bytes at an offset. Returns `None` at the end of the stream.
     async fn read(&self, offset: u64) -> io::Result<Option<Bytes>> {
-        let is_decided = |it: &Buffer| it.is_closed || it.is_complete || it.received > offset;
+        let is_decided = |buffer: &Buffer| buffer.is_closed || buffer.is_complete || buffer.received > offset;
         let _ = self.buffer.subscribe().wait_for(is_decided).await.is_ok();
         let mut found = Err(io::ErrorKind::ConnectionAborted.into());
-        self.buffer.send_modify(|buffer| {
-            let end = |(start, part): &(u64, Bytes)| start + part.len() as u64;
-            let holding = buffer.parts.iter().find(|it| (it.0..end(it)).contains(&offset)).cloned();
-            match holding.filter(|_| !buffer.is_closed) {
-                Some(held) => {
-                    buffer.sent = buffer.sent.max(end(&held));
-                    found = Ok(Some(held.1.slice((offset - held.0) as usize..)));
-                }
-                None if buffer.is_complete && offset == buffer.received => found = Ok(None),
-                None => {}
-            }
-            while buffer.parts.front().is_some_and(|it| end(it) + REPLAY < buffer.sent) {
-                buffer.parts.pop_front();
-            }
-        });
+        self.buffer.send_modify(|buffer| found = buffer.read(offset));
         found
     }
 }
@@ -135,8 +154,9 @@ async fn receive(
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let (host, offset) = (authenticate_host(&context, &headers).await?, offset(&headers)?);
-    let relay = context.moves.relays.get(&id).filter(|it| it.from == host).ok_or_else(interrupted)?;
+    let host = authenticate_host(&context, &headers).await?;
+    let offset = offset(&headers)?;
+    let relay = context.moves.relays.get(&id).filter(|relay| relay.from == host).ok_or_else(interrupted)?;
     let part = axum::body::to_bytes(body, MAX_PART).await.map_err(|_| ApiError::too_large(MAX_PART))?;
     let mut stopping = context.stopping.clone();
     let is_added = tokio::select! {
@@ -151,8 +171,9 @@ async fn send(
     PathParam(id): PathParam,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (host, start) = (authenticate_host(&context, &headers).await?, offset(&headers)?);
-    let relay = context.moves.relays.get(&id).filter(|it| it.to == host).ok_or_else(interrupted)?;
+    let host = authenticate_host(&context, &headers).await?;
+    let start = offset(&headers)?;
+    let relay = context.moves.relays.get(&id).filter(|relay| relay.to == host).ok_or_else(interrupted)?;
     let parts = stream::try_unfold((relay, start), |(relay, offset)| async move {
         let part = relay.read(offset).await?;
         let next = offset + part.as_ref().map_or(0, Bytes::len) as u64;

@@ -17,10 +17,10 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam, PathParams};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::plan;
+use super::plan::{self, Refusal};
 use super::records::{Cancellation, MoveRecord, MoveState};
 use crate::Context;
 use crate::volumes::{find_for, notify_changed};
@@ -46,22 +46,25 @@ async fn start(
     PathParams((project, service)): PathParams<(String, String)>,
     Body(request): Body<NewMove>,
 ) -> Response {
-    retry_on_conflict(|| try_start(&context, &caller, (&project, &service), &request, dry_run)).await
+    retry_on_conflict(|| try_start(&context, &caller, &project, &service, &request, dry_run)).await
 }
 
 async fn try_start(
     context: &Context,
     caller: &Caller,
-    names: (&str, &str),
+    project: &str,
+    service: &str,
     request: &NewMove,
     dry_run: bool,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    require_no_host_access(&context.store, caller, names.0).await?;
-    Ok(match plan::start(context, caller, names, request, dry_run).await? {
-        (_, Some(record)) => (StatusCode::CREATED, Json(record.view(context))).into_response(),
-        (plan, None) => preview(plan),
-    })
+    require_no_host_access(&context.store, caller, project).await?;
+    let planned = plan::plan(context, caller, project, service, request).await?;
+    if dry_run {
+        return Ok(preview(planned.plan));
+    }
+    let record = planned.start(context, caller).await?;
+    Ok((StatusCode::CREATED, Json(record.view(context))).into_response())
 }
 
 /// Lists moves of services.
@@ -75,8 +78,8 @@ async fn list(
 ) -> Result<Json<ServiceMoveList>, ApiError> {
     let project = query.only(&["project"])?.get("project").map(str::to_owned);
     let mut moves: Vec<MoveRecord> = context.store.records(Filter::Project(project)).await?;
-    moves.retain(|it| caller.can_access_project(&it.project));
-    Ok(Json(ServiceMoveList { items: moves.iter().map(|it| it.view(&context)).collect() }))
+    moves.retain(|record| caller.can_access_project(&record.project));
+    Ok(Json(ServiceMoveList { items: moves.iter().map(|record| record.view(&context)).collect() }))
 }
 
 /// Shows a move.
@@ -106,7 +109,7 @@ async fn cancel(
     caller.require(Role::Operator)?;
     let _changes = context.moves.changes.lock().await;
     let mut record: MoveRecord = find_for(&context, &caller, "move", &id).await?;
-    let (plan, cancellation) = plan_cancellation(&context, &record, request.force)?;
+    let PlannedCancellation { plan, cancellation } = plan_cancellation(&context, &record, request.force)?;
     if dry_run {
         return Ok(preview(plan));
     }
@@ -118,50 +121,47 @@ async fn cancel(
     Ok(Json(record.view(&context)).into_response())
 }
 
+struct PlannedCancellation {
+    plan: Plan,
+    cancellation: Cancellation,
+}
+
 fn plan_cancellation(
     context: &Context,
     record: &MoveRecord,
     force: bool,
-) -> Result<(Plan, Cancellation), ApiError> {
+) -> Result<PlannedCancellation, Refusal> {
     let MoveRecord { id, project, service, leg, .. } = record;
-    let (from, to, live) = (&leg.from.name, &leg.to.name, &context.services.live);
-    let plan = |line: String, destructive: Vec<String>| Plan {
-        project: project.clone(),
-        ..Plan::new(
-            format!("Cancel the move of {project}/{service} to {to}."),
-            destructive.into_iter().map(|text| RiskKind::EarlierData.to(&[service], text)).collect(),
-            [line],
-        )
-    };
+    let from = &leg.from.name;
+    let to = &leg.to.name;
+    let live = &context.services.live;
+    let summary = format!("Cancel the move of {project}/{service} to {to}.");
     let is_reachable = live.supports(&leg.to.id, FEATURE) && !live.is_without_engine(&leg.to.id);
-    let is_in_doubt = match record.state {
+    let may_lose_writes = match record.state {
         MoveState::Starting => !is_reachable,
         _ => record.may_have_switched,
     };
+    if may_lose_writes && !force {
+        let state = if is_reachable { "on hold" } else { "unreachable" };
+        return Err(Refusal::NewerData { from: from.clone(), to: to.clone(), state });
+    }
+    if may_lose_writes {
+        let loss = format!(
+            "{service} returns to the old copy, without later writes on {to}, and runs twice if {to} is still on"
+        );
+        let risks = vec![RiskKind::EarlierData.to(&[service], loss)];
+        let line = format!("~ {service} starts on {from}");
+        let plan = Plan { project: project.clone(), ..Plan::new(summary, risks, [line]) };
+        return Ok(PlannedCancellation { plan, cancellation: Cancellation::Forced });
+    }
     let line = match record.state {
-        MoveState::Copying if !is_in_doubt => format!("= {service} keeps running on {from}"),
-        MoveState::Finishing if !is_in_doubt => format!("~ {service} starts again on {from}"),
-        MoveState::Starting if is_reachable && record.return_reason.is_none() => {
+        MoveState::Copying => format!("= {service} keeps running on {from}"),
+        MoveState::Finishing => format!("~ {service} starts again on {from}"),
+        MoveState::Starting if record.return_reason.is_none() => {
             format!("~ {service} has switched to {to}, and moves back to {from} with its data")
         }
-        _ if is_in_doubt && force => {
-            let loss = format!(
-                "{service} returns to the old copy, without later writes on {to}, and runs twice if {to} is still on"
-            );
-            return Ok((plan(format!("~ {service} starts on {from}"), vec![loss]), Cancellation::Forced));
-        }
-        _ if is_in_doubt => {
-            let state = if is_reachable { "on hold" } else { "unreachable" };
-            return Err(ApiError::conflict(format!(
-                "{to} is {state} and may have newer data than {from}; wait for it, or give that data up with --force"
-            )));
-        }
-        _ => {
-            return Err(ApiError::conflict(format!(
-                "move {id} is {}, and can no longer be cancelled",
-                record.state.as_str()
-            )));
-        }
+        state => return Err(Refusal::TooLateToCancel { id: id.clone(), state }),
     };
-    Ok((plan(line, Vec::new()), Cancellation::Requested))
+    let plan = Plan { project: project.clone(), ..Plan::new(summary, Vec::new(), [line]) };
+    Ok(PlannedCancellation { plan, cancellation: Cancellation::Requested })
 }

@@ -10,8 +10,8 @@ use model::Role;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::Context;
 use crate::volumes::find_for;
@@ -34,10 +34,10 @@ async fn list(
     let query = query.only(&["project", "volume"])?;
     let mut tests: Vec<TestRecord> =
         context.store.records(Filter::Project(query.get("project").map(str::to_owned))).await?;
-    tests.retain(|it| {
-        caller.can_access_project(&it.project) && query.get("volume").is_none_or(|name| it.volume == name)
+    tests.retain(|test| {
+        caller.can_access_project(&test.project) && query.get("volume").is_none_or(|name| test.volume == name)
     });
-    Ok(Json(RestoreTestList { items: tests.iter().map(|it| it.view(&caller)).collect() }))
+    Ok(Json(RestoreTestList { items: tests.iter().map(|test| test.view(&caller)).collect() }))
 }
 
 /// Restores a backup into an isolated copy of its service, and checks it there. Requires the operator role.

@@ -2,18 +2,20 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use host_proto::id::VolumeId;
 use hosting::context::plans::preview;
 use hosting::services::deployment_response;
 use hosting_api::services::Plan;
-use hosting_core::services::deploy::DeployError;
+use hosting_core::services::deploy::{DeployError, render};
 use hosting_core::services::trash;
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{Phase, ProjectSnapshot, VolumePlacement};
-use hosting_store::ProjectWrite;
+use hosting_model::service::{VolumeRole, bind};
 use hosting_store::trash::{Entry, Item};
+use hosting_store::{Consent, ProjectWrite};
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{REPLACED, RESTORING, base_name, retired, switch};
+use scheduler::restore::{OtherVolumes, SwitchRefusal, is_anonymous, retired, switch};
 use scheduler::{HostView, Presence};
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -30,6 +32,43 @@ pub(super) struct Request {
     pub(super) switch: bool,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("its project {project} is in the trash; restore that first: muster trash restore {id}")]
+    ProjectTrashed { project: String, id: String },
+    #[error("{host} no longer has the Docker volume {volume}, so its data does not return")]
+    VolumeGone { host: String, volume: String },
+    #[error("host {0} is offline")]
+    HostOffline(String),
+    #[error(
+        "{name} is a directory; restore its files without --switch, take a backup with muster volumes backup \
+         {project}/{id} --mode stop, and restore that"
+    )]
+    Directory { name: String, project: String, id: VolumeId },
+    #[error("cannot switch to it on {host}: {reason}")]
+    Switch { host: String, reason: Box<SwitchRefusal> },
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        Self::conflict(refusal.to_string())
+    }
+}
+
+/// How a volume returns to its project.
+struct VolumeReturn {
+    plan: Plan,
+    consent: Consent,
+    writes: Vec<ProjectWrite>,
+}
+
+impl VolumeReturn {
+    fn without_switch(volume: VolumePlacement, plan: Plan) -> Self {
+        let consent = Consent::default().detach([&volume.id]);
+        Self { plan, consent, writes: vec![ProjectWrite::RestoreVolume(volume)] }
+    }
+}
+
 pub(super) async fn restore(
     context: &Context,
     caller: &Caller,
@@ -39,12 +78,14 @@ pub(super) async fn restore(
     if request.switch && entry.volume().is_none() {
         return Err(ApiError::parameter("switch", "only a volume can be switched to"));
     }
-    let (project, audit) = (&entry.project, caller.entry("trash.restore", super::object(entry)));
+    let project = &entry.project;
+    let audit = caller.entry("trash.restore", super::object(entry));
     let audit = audit.with(None, Some(serde_json::json!({ "id": entry.id })));
     match &entry.item {
         Item::Volume(volume) => return restore_volume(context, entry, volume, request, audit).await,
-        Item::Backup(it) if request.dry_run => {
-            let (volume, time) = (&it.volume, clock::rfc3339(it.created_at));
+        Item::Backup(trashed) if request.dry_run => {
+            let volume = &trashed.volume;
+            let time = clock::rfc3339(trashed.created_at);
             let summary = format!("Restore the backup of {project}/{volume} of {time:.19}Z from the trash.");
             let line = format!("= no volume changes; to load it: muster volumes restore {}", entry.id);
             return Ok(preview(Plan { project: project.clone(), ..Plan::new(summary, Vec::new(), [line]) }));
@@ -53,7 +94,11 @@ pub(super) async fn restore(
         Item::Project(trashed) => {
             let plan = match context.services.plan_return(entry, trashed).await {
                 Err(DeployError::Refused(refusals)) if request.dry_run => {
-                    return Ok(preview(Plan { project: project.clone(), refusals, ..Plan::default() }));
+                    return Ok(preview(Plan {
+                        project: project.clone(),
+                        refusals: render(&refusals),
+                        ..Plan::default()
+                    }));
                 }
                 plan => plan?,
             };
@@ -75,49 +120,60 @@ async fn restore_volume(
     request: Request,
     audit: AuditEntry,
 ) -> Result<Response, ApiError> {
-    let (project, name, id) = (&entry.project, base_name(&volume.spec.name), volume.project_id.as_str());
+    let project = &entry.project;
+    let name = &volume.spec.name.base;
+    let id = volume.project_id.as_str();
     let _changes = context.backups.changes.lock().await;
     let snapshot = context.store.project(id).await?;
     let is_trashed = context.store.trash_entry(id).await?.is_some();
     let Some(mut snapshot) = snapshot.filter(|_| !is_trashed) else {
-        let text =
-            format!("its project {project} is in the trash; restore that first: muster trash restore {id}");
-        return Err(ApiError::conflict(text));
+        return Err(Refusal::ProjectTrashed { project: project.clone(), id: id.to_owned() }.into());
     };
-    snapshot.volumes.retain(|it| it.id != volume.id);
+    snapshot.volumes.retain(|other| other.id != volume.id);
     let hosts =
         context.services.host_views(&HostViewQuery::project_hosts(&snapshot, true).all_hosts()).await?;
-    let host = hosts.iter().find(|it| it.host.id == volume.host_id).ok_or(StoreError::Missing("host"))?;
-    let is_taken = snapshot.volumes.iter().any(|it| !it.pending_deletion && it.spec.name == name);
-    let is_replaced = volume.spec.name.starts_with(REPLACED);
+    let host = hosts.iter().find(|view| view.host.id == volume.host_id).ok_or(StoreError::Missing("host"))?;
+    let is_taken =
+        snapshot.volumes.iter().any(|other| !other.pending_deletion && other.spec.name.is_live_named(name));
+    let is_replaced = volume.spec.name.is_replaced();
     let summary = format!("Restore volume {project}/{name} on {} from the trash.", host.host.name);
-    let (writes, mut plan) = if request.switch && (is_taken || is_replaced) {
+    let VolumeReturn { mut plan, consent, writes } = if !is_taken && !is_replaced {
+        VolumeReturn::without_switch(volume.clone(), Plan::new(summary, Vec::new(), []))
+    } else if request.switch {
         crate::busy::require_idle(context, &snapshot).await?;
         switch_to(&snapshot, &hosts, host, volume, summary)?
-    } else if is_taken || is_replaced {
+    } else {
         let volume = if is_replaced { volume.clone() } else { retired(&snapshot, volume) };
         let line =
             "= it returns as `replaced`, and no service mounts it; to restart them on it, pass --switch";
-        (vec![ProjectWrite::RestoreVolume(volume)], Plan::new(summary, Vec::new(), [line.to_owned()]))
-    } else {
-        (vec![ProjectWrite::RestoreVolume(volume.clone())], Plan::new(summary, Vec::new(), []))
+        VolumeReturn::without_switch(volume, Plan::new(summary, Vec::new(), [line.to_owned()]))
     };
-    // An inventory leaves out anonymous volumes.
-    let docker_name = trash::volume(entry).map(|it| it.engine_name()).filter(|_| !name.contains(":/"));
-    let inventory = host.inventory.as_ref().filter(|it| !it.truncated);
-    if let Some(missing) = docker_name.filter(|name| inventory.is_some_and(|it| !it.volumes.contains(name))) {
-        let text = format!(
-            "{} no longer has the Docker volume {missing}, so its data does not return",
-            host.host.name
-        );
-        if request.switch { return Err(ApiError::conflict(text)) } else { plan.warnings.push(text) }
+    if let Some(missing) = missing_engine_volume(entry, host) {
+        let gone = Refusal::VolumeGone { host: host.host.name.clone(), volume: missing };
+        // The services would leave their data for an empty volume.
+        if request.switch {
+            return Err(gone.into());
+        }
+        plan.warnings.push(gone.to_string());
     }
     if request.dry_run {
         return Ok(preview(Plan { project: project.clone(), ..plan }));
     }
-    context.services.write_volumes(&snapshot, writes, vec![audit]).await?;
+    context.services.write_volumes(&snapshot, &consent, writes, vec![audit]).await?;
     context.services.live.state_changed(&volume.host_id);
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// The engine's name for an entry's volume, if its host is known to lack it.
+fn missing_engine_volume(entry: &Entry, host: &HostView) -> Option<String> {
+    let trashed = trash::volume(entry)?;
+    let inventory = host.inventory.as_ref()?;
+    // An inventory leaves out anonymous volumes.
+    if inventory.truncated || is_anonymous(&trashed.placement.spec.name.base) {
+        return None;
+    }
+    let name = trashed.engine_name();
+    (!inventory.volumes.contains(&name)).then_some(name)
 }
 
 /// Plans the switch of services to a volume, as after the restore of a backup.
@@ -127,23 +183,26 @@ fn switch_to(
     host: &HostView,
     volume: &VolumePlacement,
     summary: String,
-) -> Result<(Vec<ProjectWrite>, Plan), ApiError> {
+) -> Result<VolumeReturn, Refusal> {
     if host.presence != Presence::Online {
-        return Err(ApiError::conflict(format!("host {} is offline", host.host.name)));
+        return Err(Refusal::HostOffline(host.host.name.clone()));
     }
-    let (name, mut staged) = (base_name(&volume.spec.name), volume.clone());
-    if hosting_model::service::bind::is_directory(name) {
-        return Err(ApiError::conflict(format!(
-            "{name} is a directory; restore its files without --switch, take a backup with muster volumes backup \
-         {}/{} --mode stop, and restore that",
-            snapshot.project.name, volume.id
-        )));
+    let name = &volume.spec.name.base;
+    if bind::is_directory(name) {
+        return Err(Refusal::Directory {
+            name: name.clone(),
+            project: snapshot.project.name.clone(),
+            id: volume.id.clone(),
+        });
     }
-    staged.spec.name = format!("{RESTORING}{name}");
-    let switch = switch(snapshot, hosts, host, &[staged], false).map_err(|reason| {
-        ApiError::conflict(format!("cannot switch to it on {}: {reason}", host.host.name))
-    })?;
-    let (mut writes, mut destructive) = (Vec::new(), Vec::new());
+    let mut staged = volume.clone();
+    staged.spec.name.role = VolumeRole::Restoring;
+    let switch = switch(snapshot, hosts, host, &[staged], OtherVolumes::Refuse)
+        .map_err(|reason| Refusal::Switch { host: host.host.name.clone(), reason: Box::new(reason) })?;
+    let consent =
+        Consent::default().detach(switch.volumes.iter().map(|changed| &changed.id)).forget(&switch.forget);
+    let mut writes = Vec::new();
+    let mut destructive = Vec::new();
     for changed in switch.volumes {
         if changed.id == volume.id {
             let mut restored = volume.clone();
@@ -154,20 +213,18 @@ fn switch_to(
             }
             writes.push(ProjectWrite::RestoreVolume(restored));
         } else {
-            destructive.push(RiskKind::EarlierData.to(
-                &[base_name(&changed.spec.name)],
-                format!(
-                    "volume {} returns to its earlier data; later writes stay in the Docker volume {}",
-                    base_name(&changed.spec.name),
-                    engine_volume_name(snapshot, &changed)
-                ),
-            ));
+            let name = &changed.spec.name.base;
+            let kept = engine_volume_name(snapshot, &changed);
+            let text = format!(
+                "volume {name} returns to its earlier data; later writes stay in the Docker volume {kept}"
+            );
+            destructive.push(RiskKind::EarlierData.to(&[name], text));
             writes.push(ProjectWrite::PutVolume(changed));
         }
     }
     writes.extend(switch.claimed.into_iter().map(ProjectWrite::PutVolume));
     writes.extend(switch.remove.into_iter().map(|id| ProjectWrite::Phase(id, Phase::Removing)));
     writes.extend(switch.forget.into_iter().map(ProjectWrite::DeleteReplica));
-    let lines = switch.services.iter().map(|it| format!("~ {it} restarts on it"));
-    Ok((writes, Plan::new(summary, destructive, lines)))
+    let lines = switch.services.iter().map(|service| format!("~ {service} restarts on it"));
+    Ok(VolumeReturn { plan: Plan::new(summary, destructive, lines), consent, writes })
 }

@@ -14,14 +14,13 @@ use hosting_model::hosting::RiskKind;
 use hosting_model::states::TrashKind;
 use hosting_store::trash::{Entry, Item};
 use model::Role;
-use scheduler::restore::base_name;
 use scheduler::trash::is_scratch;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::{contents, object, time_left};
 use crate::Context;
@@ -47,20 +46,23 @@ async fn list(
     let mut items = Vec::new();
     for entry in context.store.trash().await? {
         let project = &entry.project;
-        if !caller.can_access_project(project)
-            || query.get("project").is_some_and(|it| it != project)
-            || entry.volume().is_some_and(|it| is_scratch(project, it))
-        {
+        if !caller.can_access_project(project) {
+            continue;
+        }
+        if query.get("project").is_some_and(|wanted| wanted != project) {
+            continue;
+        }
+        if entry.volume().is_some_and(|volume| is_scratch(project, volume)) {
             continue;
         }
         let (kind, name, location) = match &entry.item {
-            Item::Volume(it) => (
+            Item::Volume(volume) => (
                 TrashKind::Volume,
-                format!("{project}/{}", base_name(&it.spec.name)),
-                Some(service_json::host_name(&hosts, &it.host_id)),
+                format!("{project}/{}", volume.spec.name.base),
+                Some(service_json::host_name(&hosts, &volume.host_id)),
             ),
-            Item::Backup(it) => {
-                (TrashKind::Backup, format!("{project}/{}", it.volume), Some(it.target.clone()))
+            Item::Backup(backup) => {
+                (TrashKind::Backup, format!("{project}/{}", backup.volume), Some(backup.target.clone()))
             }
             Item::Project(_) => (TrashKind::Project, project.clone(), None),
         };
@@ -69,9 +71,9 @@ async fn list(
             kind: kind.into(),
             name,
             location,
-            size_bytes: entry.backup().and_then(|it| it.size),
+            size_bytes: entry.backup().and_then(|backup| backup.size),
             deleted_at: clock::rfc3339(entry.deleted_at),
-            expires_at: time_left.map(|it| clock::rfc3339(clock::now().after(it))),
+            expires_at: time_left.map(|left| clock::rfc3339(clock::now().after(left))),
             purging: entry.is_purging,
             id: entry.id,
             project: entry.project,
@@ -79,11 +81,15 @@ async fn list(
             deleted_by: entry.deletion.by,
         });
     }
-    Ok(Json(TrashList { items, retention_seconds: context.trash_retention.0.map(|it| it.as_secs()) }))
+    Ok(Json(TrashList {
+        items,
+        retention_seconds: context.trash_retention.0.map(|retention| retention.as_secs()),
+    }))
 }
 
 async fn find(context: &Context, caller: &Caller, id: &str) -> Result<Entry, ApiError> {
-    let found = context.store.trash_entry(id).await?.filter(|it| caller.can_access_project(&it.project));
+    let found =
+        context.store.trash_entry(id).await?.filter(|entry| caller.can_access_project(&entry.project));
     found.ok_or_else(|| ApiError::not_found(format!("{id:.64} is not in the trash; see muster trash list")))
 }
 
@@ -135,21 +141,25 @@ async fn purge(
 }
 
 async fn purge_plan(context: &Context, entry: &Entry) -> Result<Plan, ApiError> {
-    let (all, hosts) = (context.store.trash().await?, service_json::hosts(context).await?);
-    let (project, mut destructive, mut lines) = (&entry.project, Vec::new(), Vec::new());
-    for part in contents(entry, &all).filter(|it| is_restorable(it)) {
+    let all = context.store.trash().await?;
+    let hosts = service_json::hosts(context).await?;
+    let project = &entry.project;
+    let mut destructive = Vec::new();
+    let mut lines = Vec::new();
+    for part in contents(entry, &all).filter(|part| is_restorable(part)) {
         if let Some(volume) = trash::volume(part) {
             let host = service_json::host_name(&hosts, &volume.placement.host_id);
             let name = format!("the Docker volume {} on {host}", volume.engine_name());
-            match volume.is_deletable() {
-                true => destructive.push(
-                    RiskKind::DeletedData
-                        .to(&[&volume.engine_name(), &host], format!("deletes {name} with all its data")),
-                ),
-                false => lines.push(format!("= {name} is external, and is kept")),
+            if volume.is_deletable() {
+                let text = format!("deletes {name} with all its data");
+                destructive.push(RiskKind::DeletedData.to(&[&volume.engine_name(), &host], text));
+            } else {
+                lines.push(format!("= {name} is external, and is kept"));
             }
         } else if let Some(backup) = part.backup() {
-            let (volume, target, time) = (&backup.volume, &backup.target, clock::rfc3339(backup.created_at));
+            let volume = &backup.volume;
+            let target = &backup.target;
+            let time = clock::rfc3339(backup.created_at);
             destructive.push(RiskKind::FewerBackups.to(
                 &[project, volume],
                 format!("deletes the backup of {project}/{volume} of {time:.19}Z from {target}"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hosting_model::hosting::{DeploymentId, DeploymentState};
+use hosting_model::hosting::{Deployment, DeploymentId, DeploymentState};
 use hosting_store::backups::Filter;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -26,21 +26,10 @@ pub(super) async fn expire(context: &Context) -> Result<(), ApiError> {
     for backup in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
         let Some(number) = backup.deployment.filter(|_| backup.finished_at.is_some()) else { continue };
         let deployment = context.store.deployment(DeploymentId(number)).await?;
-        let is_old = clock::now().since(backup.started_at()) > KEPT_FOR;
-        let is_expired = match deployment {
-            Some(it) if !it.state.is_finished() => false,
-            Some(it) if it.state == DeploymentState::Done => {
-                // A failed attempt, or the first dump of an upgrade.
-                let is_linked = it.data.backups.iter().any(|it| it.id.as_ref() == Some(&backup.id));
-                let count = successes.entry((backup.project.clone(), backup.volume.clone())).or_insert(0);
-                *count += u32::from(is_linked);
-                is_old || !is_linked || *count > KEPT_SUCCESSES
-            }
-            _ => is_old,
-        };
-        if is_expired && !is_awaited(context, &backup).await? {
+        let newer = successes.entry((backup.project.clone(), backup.volume.clone())).or_insert(0);
+        if is_expired(&backup, deployment.as_ref(), newer) && !is_awaited(context, &backup).await? {
             let entry = AuditEntry::system(clock::now(), "backup.expire", format!("backup/{}", backup.id));
-            if let Err(error) = backup::delete(context, &backup, entry).await {
+            if let Err(error) = backup::expire(context, &backup, entry).await {
                 tracing::info!(backup = backup.id, "keeping an expired backup for now: {}", error.detail());
             }
         }
@@ -48,8 +37,27 @@ pub(super) async fn expire(context: &Context) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// `successes` counts the volume's backups from before successful deployments, which must come newest first.
+fn is_expired(backup: &BackupRecord, deployment: Option<&Deployment>, successes: &mut u32) -> bool {
+    let is_old = clock::now().since(backup.started_at()) > KEPT_FOR;
+    let Some(deployment) = deployment else { return is_old };
+    if !deployment.state.is_finished() {
+        return false;
+    }
+    if deployment.state != DeploymentState::Done {
+        return is_old;
+    }
+    // No undo uses a failed attempt, or the first dump of an upgrade.
+    if !deployment.data.backups.iter().any(|linked| linked.id.as_ref() == Some(&backup.id)) {
+        return true;
+    }
+    *successes += 1;
+    is_old || *successes > KEPT_SUCCESSES
+}
+
 /// Whether an undo has yet to restore a backup.
 async fn is_awaited(context: &Context, backup: &BackupRecord) -> Result<bool, ApiError> {
-    let deployment = context.store.project(&backup.project).await?.and_then(|it| it.deployment);
-    Ok(deployment.iter().flat_map(|it| &it.data.reloads).any(|it| it.backup.as_ref() == Some(&backup.id)))
+    let Some(snapshot) = context.store.project(&backup.project).await? else { return Ok(false) };
+    let Some(deployment) = &snapshot.deployment else { return Ok(false) };
+    Ok(deployment.data.reloads.iter().any(|reload| reload.backup.as_ref() == Some(&backup.id)))
 }

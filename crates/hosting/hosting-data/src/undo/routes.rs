@@ -5,7 +5,7 @@ use axum::response::Response;
 use hosting::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
 use hosting::context::scope::require_no_host_access;
 use hosting::services::{deployment_response, find, find_deployment, require_own_hosts};
-use hosting_core::services::deploy::Undo;
+use hosting_core::services::deploy::{PlanRefusal, Undo};
 use hosting_model::hosting::LinkedBackup;
 use hosting_model::hosting::RiskKind;
 use model::Role;
@@ -13,8 +13,8 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathParam;
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::Context;
 use crate::volumes::records::BackupRecord;
@@ -62,10 +62,10 @@ async fn try_undo(context: &Context, caller: &Caller, dry_run: bool, id: &str) -
 async fn describe_backups(context: &Context, undo: &mut Undo) -> Result<(), ApiError> {
     for LinkedBackup { volume, id, taken_at, .. } in &undo.backups {
         let Some((id, taken_at)) = id.as_ref().zip(*taken_at) else { continue };
-        if !context.store.record::<BackupRecord>(id).await?.is_some_and(|it| it.is_restorable()) {
-            undo.plan.refusals.push(format!(
-                "backup {id} of volume {volume} has expired or been deleted; see muster trash and muster volumes backups"
-            ));
+        if !context.store.record::<BackupRecord>(id).await?.is_some_and(|backup| backup.is_restorable()) {
+            undo.plan
+                .refusals
+                .push(PlanRefusal::BackupExpired { backup: id.clone(), volume: volume.clone() });
         }
         let time = clock::rfc3339(taken_at);
         undo.plan.destructive.push(RiskKind::EarlierData.to(&[volume, id], format!(

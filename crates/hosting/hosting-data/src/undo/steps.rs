@@ -1,6 +1,5 @@
 //! Carries out a deployment's data steps until a restore takes over. Each can be repeated after a crash.
 
-use axum::response::IntoResponse;
 use host_proto::task::JOBS;
 use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup};
 use hosting_model::hosting::{
@@ -9,7 +8,7 @@ use hosting_model::hosting::{
 use hosting_store::ProjectWrite;
 use hosting_store::backups::Filter;
 use scheduler::Presence;
-use scheduler::data_steps::{is_prepared, isolated_replica, stopped_by_switch};
+use scheduler::data_steps::{IsolatedReplica, is_prepared, isolated_replica, stopped_by_switch};
 use scheduler::restore::users;
 use scheduler::storage::database_service;
 use scheduler::storage::directories::with_directories;
@@ -30,7 +29,35 @@ enum Next {
     /// Store progress within a stage.
     Save(DataSteps),
     Enter(DataSteps),
-    Fail(String),
+    /// The deployment is already rolling back, for a reason of its own.
+    Abandon,
+    Fail(Failure),
+}
+
+/// A `cause` is the stored error of a backup, and a `report` comes from a host.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("{}", .0.detail())]
+    Refused(ApiError),
+    #[error("{service}: {}", .error.detail())]
+    NoHost { service: String, error: ApiError },
+    #[error("{service}: its host went offline")]
+    HostOffline { service: String },
+    #[error("{service}: it does not start for its last dump: {report}")]
+    NotStarted { service: String, report: String },
+    #[error("{service}: volume {volume} must be backed up first, but {cause}")]
+    NoBackupToReload { service: String, volume: String, cause: String },
+    #[error(
+        "{service}: volume {volume} must be backed up first unless x-muster.backup_before_deploy is false, but {cause}"
+    )]
+    NoBackup { service: String, volume: String, cause: String },
+}
+
+/// Whether a database runs without clients, as its last dump requires.
+enum Isolation {
+    Ready,
+    Waiting,
+    Failed(Failure),
 }
 
 struct Steps<'a> {
@@ -48,30 +75,34 @@ pub(super) async fn advance(
     if context.services.is_on_hold(snapshot).await? {
         return Ok(());
     }
-    let (id, mut expected) = (deployment.id, Expected::OneOf(vec![snapshot.project.version]));
-    let (writes, entry) = match (Steps { context, snapshot: &with_directories(snapshot), deployment })
-        .next()
-        .await?
-    {
+    let placed = with_directories(snapshot);
+    let steps = Steps { context, snapshot: &placed, deployment };
+    let mut expected = Expected::OneOf(vec![snapshot.project.version]);
+    let mut writes = Vec::new();
+    let mut entry = None;
+    match steps.next().await? {
         Next::Wait => return Ok(()),
         Next::Save(data) => {
             // A backup has started, and nothing else writes the steps in this stage.
             expected = Expected::Any;
-            (vec![ProjectWrite::Data(id, Box::new(data))], None)
+            writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
         }
         Next::Enter(data) => {
-            let isolated = stopped_by_switch(snapshot, deployment).into_iter();
-            let isolated = restore::replace(isolated.filter(|_| data.stage == DataStage::Dumping));
-            (isolated.chain([ProjectWrite::Data(id, Box::new(data.clone()))]).collect(), None)
+            if data.stage == DataStage::Dumping {
+                writes.extend(restore::replace(stopped_by_switch(snapshot, deployment).into_iter()));
+            }
+            writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
         }
-        Next::Fail(reason) => {
-            let entry = AuditEntry::system(clock::now(), "deployment.fail", format!("deployment/{}", id.0));
+        Next::Abandon => writes = restore::abandon(snapshot, deployment, ""),
+        Next::Fail(failure) => {
+            let reason = failure.to_string();
+            let object = format!("deployment/{}", deployment.id.0);
             let after =
                 serde_json::json!({ "project": snapshot.project.name, "reason": reason.lines().next() });
-            let entry = (deployment.state == DeploymentState::Running).then(|| entry.with(None, Some(after)));
-            (restore::abandon(snapshot, deployment, &reason), entry)
+            entry = Some(AuditEntry::system(clock::now(), "deployment.fail", object).with(None, Some(after)));
+            writes = restore::abandon(snapshot, deployment, &reason);
         }
-    };
+    }
     match restore::write(context, snapshot, expected, writes, entry).await {
         Ok(()) | Err(StoreError::Changed(_)) => Ok(()),
         Err(error) => Err(error.into()),
@@ -79,16 +110,51 @@ pub(super) async fn advance(
 }
 
 /// Turns a refusal into the deployment's failure. Other errors are tried again.
-fn refusal<T>(result: Result<T, ApiError>) -> Result<Result<T, String>, ApiError> {
-    let error = match result {
-        Ok(value) => return Ok(Ok(value)),
-        Err(error) => error,
-    };
-    let detail = error.detail().to_owned();
-    match error.into_response().status().is_client_error() {
-        true => Ok(Err(detail)),
-        false => Err(ApiError::unavailable(detail, super::BUSY_POLL_INTERVAL)),
+fn fail_if_refused(error: ApiError) -> Result<Next, ApiError> {
+    if error.status().is_client_error() {
+        return Ok(Next::Fail(Failure::Refused(error)));
     }
+    Err(error)
+}
+
+const fn is_pending(linked: &LinkedBackup) -> bool {
+    linked.taken_at.is_none() && linked.error.is_none()
+}
+
+fn record_failed_attempt(linked: &mut LinkedBackup, cause: String) {
+    linked.id = None;
+    if linked.attempts >= MAX_ATTEMPTS {
+        linked.error = Some(cause);
+    }
+}
+
+fn failed_required_backup(data: &DataSteps) -> Option<Failure> {
+    let linked = data.backups.iter().find(|linked| linked.is_required && linked.error.is_some())?;
+    let service = linked.service.clone();
+    let volume = linked.volume.clone();
+    let cause = linked.error.clone()?;
+    if data.reloads(&service) {
+        return Some(Failure::NoBackupToReload { service, volume, cause });
+    }
+    Some(Failure::NoBackup { service, volume, cause })
+}
+
+/// The stage that follows once every backup has ended.
+fn after_backups(data: &DataSteps) -> DataSteps {
+    if data.stage == DataStage::Dumping || data.undoes.is_some() {
+        return data.at(DataStage::Copying);
+    }
+    if data.reloads.is_empty() {
+        return data.at(DataStage::Done);
+    }
+    // The first dump has shown that the tools and credentials work, but clients have written since.
+    let mut next = data.at(DataStage::Dumping);
+    for linked in next.backups.iter_mut().filter(|linked| data.reloads(&linked.service)) {
+        linked.id = None;
+        linked.attempts = 0;
+        linked.taken_at = None;
+    }
+    next
 }
 
 impl Steps<'_> {
@@ -98,37 +164,49 @@ impl Steps<'_> {
         if matches!(data.stage, DataStage::Copying | DataStage::Loading) {
             let filter = Filter::Project(Some(snapshot.project.name.clone()));
             let restores: Vec<RestoreRecord> = context.store.records(filter).await?;
-            if restores.iter().any(|it| it.deployment == Some(deployment.id.0)) {
+            if restores.iter().any(|restore| restore.deployment == Some(deployment.id.0)) {
                 return Ok(Next::Wait);
             }
         }
         if deployment.state != DeploymentState::Running {
-            return Ok(Next::Fail(String::new()));
+            return Ok(Next::Abandon);
         }
         if self.is_reconnecting() || !context.services.is_rehearsed(snapshot).await? {
             return Ok(Next::Wait);
         }
-        Ok(match data.stage {
-            DataStage::Preparing if is_prepared(snapshot, deployment) => refusal(self.require_space().await)?
-                .map_or_else(Next::Fail, |()| Next::Enter(data.at(DataStage::BackingUp))),
-            DataStage::BackingUp | DataStage::Dumping => self.back_up().await?,
-            DataStage::Copying => refusal(restore::start_reloads(context, snapshot, deployment).await)?
-                .map_or_else(Next::Fail, |()| Next::Wait),
-            _ => Next::Wait,
-        })
+        match data.stage {
+            DataStage::Preparing if is_prepared(snapshot, deployment) => match self.require_space().await {
+                Ok(()) => Ok(Next::Enter(data.at(DataStage::BackingUp))),
+                Err(error) => fail_if_refused(error),
+            },
+            DataStage::BackingUp | DataStage::Dumping => self.back_up().await,
+            DataStage::Copying => match restore::start_reloads(context, snapshot, deployment).await {
+                Ok(()) => Ok(Next::Wait),
+                Err(error) => fail_if_refused(error),
+            },
+            _ => Ok(Next::Wait),
+        }
     }
 
     /// Whether it is too early to tell if a host with data can run a backup.
     fn is_reconnecting(&self) -> bool {
-        let (data, live) = (&self.deployment.data, &self.context.services.live);
-        let volumes = data.backups.iter().map(|it| &it.volume).chain(data.reloads.iter().map(|it| &it.from));
-        let mut hosts = volumes.filter_map(|it| primary_copy(self.snapshot, it)).map(|it| &it.host_id);
-        hosts.any(|it| live.presence(it) != Presence::Offline && live.has_feature(it, JOBS).is_none())
+        let data = &self.deployment.data;
+        let live = &self.context.services.live;
+        let backed_up = data.backups.iter().map(|linked| &linked.volume);
+        let reloaded = data.reloads.iter().map(|reload| &reload.from);
+        for name in backed_up.chain(reloaded) {
+            let Some(volume) = primary_copy(self.snapshot, name) else { continue };
+            let is_connected = live.has_feature(&volume.host_id, JOBS).is_some();
+            if !is_connected && live.presence(&volume.host_id) != Presence::Offline {
+                return true;
+            }
+        }
+        false
     }
 
     /// An upgraded database needs room for a second copy.
     async fn require_space(&self) -> Result<(), ApiError> {
-        for reload in self.deployment.data.reloads.iter().filter(|it| it.backup.is_none()) {
+        for reload in self.deployment.data.reloads.iter().filter(|reload| reload.backup.is_none()) {
             let Some(volume) = primary_copy(self.snapshot, &reload.from) else { continue };
             let bytes = crate::space::volume_bytes(self.context, self.snapshot, volume).await;
             crate::space::require(self.context, &volume.host_id, bytes.unwrap_or(0)).await?;
@@ -138,121 +216,127 @@ impl Steps<'_> {
 
     async fn back_up(&self) -> Result<Next, ApiError> {
         let mut data = self.deployment.data.clone();
-        for linked in data.backups.iter_mut().filter(|it| it.taken_at.is_none() && it.error.is_none()) {
-            if self.deployment.data.stage == DataStage::Dumping && linked.id.is_none() {
-                match self.is_isolated(linked) {
-                    Ok(true) => {}
-                    Ok(false) => continue,
-                    Err(reason) => return Ok(Next::Fail(format!("{}: {reason}", linked.service))),
+        for linked in &mut data.backups {
+            if !is_pending(linked) {
+                continue;
+            }
+            if let Some(id) = &linked.id {
+                let backup = self.context.store.record(id).await?;
+                self.record_result(linked, backup);
+                continue;
+            }
+            if data.stage == DataStage::Dumping {
+                match self.isolation(linked) {
+                    Isolation::Ready => {}
+                    Isolation::Waiting => continue,
+                    Isolation::Failed(failure) => return Ok(Next::Fail(failure)),
                 }
             }
-            self.advance_backup(linked).await?;
+            self.attempt_backup(linked).await?;
         }
         if data != self.deployment.data {
             return Ok(Next::Save(data));
         }
-        if let Some((linked, error)) =
-            data.backups.iter().find_map(|it| Some((it, it.error.as_ref().filter(|_| it.is_required)?)))
-        {
-            let LinkedBackup { service, volume, .. } = linked;
-            let unless = match data.reloads(service) {
-                true => "",
-                false => " unless x-muster.backup_before_deploy is false",
-            };
-            return Ok(Next::Fail(format!(
-                "{service}: volume {volume} must be backed up first{unless}, but {error}"
-            )));
+        if let Some(failure) = failed_required_backup(&data) {
+            return Ok(Next::Fail(failure));
         }
-        if data.backups.iter().any(|it| it.taken_at.is_none() && it.error.is_none()) {
+        if data.backups.iter().any(is_pending) {
             return Ok(Next::Wait);
         }
-        if data.stage == DataStage::Dumping || data.undoes.is_some() {
-            return Ok(Next::Enter(data.at(DataStage::Copying)));
-        }
-        // The first dump has shown that the tools and credentials work, but clients have written since.
-        for linked in data.backups.iter_mut().filter(|it| self.deployment.data.reloads(&it.service)) {
-            *linked = LinkedBackup { id: None, attempts: 0, taken_at: None, ..linked.clone() };
-        }
-        Ok(Next::Enter(data.at(if data.reloads.is_empty() { DataStage::Done } else { DataStage::Dumping })))
+        Ok(Next::Enter(after_backups(&data)))
     }
 
-    fn is_isolated(&self, linked: &LinkedBackup) -> Result<bool, String> {
-        let host =
-            restore::require_host_of(self.snapshot, &linked.volume).map_err(|it| it.detail().to_owned())?;
-        if self.context.services.live.presence(host) == Presence::Offline {
-            return Err("its host went offline".to_owned());
-        }
-        let replica = isolated_replica(self.snapshot, &linked.service, host, clock::now());
-        replica
-            .map(|it| it.is_some())
-            .map_err(|reason| format!("it does not start for its last dump: {reason}"))
-    }
-
-    async fn advance_backup(&self, linked: &mut LinkedBackup) -> Result<(), ApiError> {
-        let store = &self.context.store;
-        let error = match &linked.id {
-            Some(id) => match store.record::<BackupRecord>(id).await? {
-                Some(backup) if backup.is_restorable() => {
-                    linked.taken_at = Some(backup.started_at());
-                    return Ok(());
-                }
-                Some(backup) if backup.state == BackupState::Running => return Ok(()),
-                Some(backup)
-                    if backup.found_nothing()
-                        && database_service(self.snapshot, &linked.volume).is_none() =>
-                {
-                    *linked =
-                        LinkedBackup { id: None, is_required: false, error: backup.error, ..linked.clone() };
-                    return Ok(());
-                }
-                ended => ended.and_then(|it| it.error).unwrap_or_else(|| "the backup was deleted".to_owned()),
-            },
-            None => {
-                let active: Vec<BackupRecord> = store.records(Filter::Active).await?;
-                let key = (&self.snapshot.project.name, &linked.volume, BackupState::Running);
-                if active.iter().any(|it| (&it.project, &it.volume, it.state) == key) {
-                    return Ok(());
-                }
-                let started = refusal(self.start_backup(linked).await)?;
-                linked.attempts += 1;
-                match started {
-                    Ok(id) => {
-                        linked.id = Some(id);
-                        return Ok(());
-                    }
-                    Err(reason) => reason,
-                }
-            }
+    fn isolation(&self, linked: &LinkedBackup) -> Isolation {
+        let service = linked.service.clone();
+        let host = match restore::require_host_of(self.snapshot, &linked.volume) {
+            Ok(host) => host,
+            Err(error) => return Isolation::Failed(Failure::NoHost { service, error }),
         };
-        linked.id = None;
-        linked.error = Some(error).filter(|_| linked.attempts >= MAX_ATTEMPTS);
+        if self.context.services.live.presence(host) == Presence::Offline {
+            return Isolation::Failed(Failure::HostOffline { service });
+        }
+        match isolated_replica(self.snapshot, &linked.service, host, clock::now()) {
+            IsolatedReplica::Ready(_) => Isolation::Ready,
+            IsolatedReplica::Waiting => Isolation::Waiting,
+            IsolatedReplica::Failed(report) => Isolation::Failed(Failure::NotStarted { service, report }),
+        }
+    }
+
+    fn record_result(&self, linked: &mut LinkedBackup, backup: Option<BackupRecord>) {
+        match backup {
+            Some(backup) if backup.is_restorable() => linked.taken_at = Some(backup.started_at()),
+            Some(backup) if backup.state == BackupState::Running => {}
+            // An empty volume has nothing to lose. That of a database should not be empty.
+            Some(backup)
+                if backup.found_nothing() && database_service(self.snapshot, &linked.volume).is_none() =>
+            {
+                linked.id = None;
+                linked.is_required = false;
+                linked.error = backup.error();
+            }
+            ended => {
+                let cause = ended.and_then(|backup| backup.error());
+                record_failed_attempt(linked, cause.unwrap_or_else(|| "the backup was deleted".to_owned()));
+            }
+        }
+    }
+
+    async fn attempt_backup(&self, linked: &mut LinkedBackup) -> Result<(), ApiError> {
+        // A second backup of the volume would be refused, which would use up an attempt.
+        let active: Vec<BackupRecord> = self.context.store.records(Filter::Active).await?;
+        if active.iter().any(|backup| backup.is_running_for(&self.snapshot.project.name, &linked.volume)) {
+            return Ok(());
+        }
+        let started = self.start_backup(linked).await;
+        linked.attempts += 1;
+        match started {
+            Ok(id) => linked.id = Some(id),
+            Err(error) if error.status().is_client_error() => {
+                record_failed_attempt(linked, error.detail().to_owned())
+            }
+            Err(error) => return Err(error),
+        }
         Ok(())
     }
 
-    /// After a failed dump, the files of a service that does not work are copied, and otherwise a schedule's mode is tried.
+    /// Starts a backup that belongs to the deployment, and returns its ID.
     async fn start_backup(&self, linked: &LinkedBackup) -> Result<String, ApiError> {
         let Self { context, snapshot, deployment } = *self;
-        let (project, volume) = (snapshot.project.name.clone(), linked.volume.clone());
+        let project = snapshot.project.name.clone();
+        let volume = linked.volume.clone();
         let entry = AuditEntry::system(clock::now(), "backup.start", "volume");
-        let is_down = primary_copy(snapshot, &volume)
-            .is_some_and(|it| !users(snapshot, it).any(|it| snapshot.is_working(it)));
         let id = if deployment.data.reloads(&linked.service) {
             backup::start_full_dump(context, snapshot, &volume, entry).await?
-        } else if linked.attempts > 0
-            && (is_down || context.store.scheduled_volumes(&project).await?.contains(&volume))
-        {
-            let options =
-                BackupOptions { mode: is_down.then_some(BackupMode::Stop), ..BackupOptions::default() };
-            backup::start(context, NewBackup { project, volume, options }, entry, false).await?.id
+        } else if let Some(options) = self.fallback_options(linked).await? {
+            backup::start(context, NewBackup { project, volume, options }, entry, backup::Trigger::Request)
+                .await?
+                .id
         } else {
             backup::start_best(context, &project, &volume, entry).await?
         };
         let number = deployment.id.0;
-        let link = move |it: &mut BackupRecord| {
-            it.deployment = Some(number);
+        let link = move |backup: &mut BackupRecord| {
+            backup.deployment = Some(number);
             true
         };
         context.store.change_record(&id, None, link).await?;
         Ok(id)
+    }
+
+    /// Another way to take a backup whose first attempt has failed.
+    async fn fallback_options(&self, linked: &LinkedBackup) -> Result<Option<BackupOptions>, StoreError> {
+        let snapshot = self.snapshot;
+        if linked.attempts == 0 {
+            return Ok(None);
+        }
+        // A service that does not work cannot be dumped, but its files can be copied.
+        if let Some(volume) = primary_copy(snapshot, &linked.volume)
+            && !users(snapshot, volume).any(|replica| snapshot.is_working(replica))
+        {
+            return Ok(Some(BackupOptions { mode: Some(BackupMode::Stop), ..BackupOptions::default() }));
+        }
+        // Without a mode, the schedule's applies.
+        let scheduled = self.context.store.scheduled_volumes(&snapshot.project.name).await?;
+        Ok(scheduled.contains(&linked.volume).then(BackupOptions::default))
     }
 }

@@ -16,8 +16,8 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::{outdated_agent_message, waves};
 use crate::Context;
@@ -57,11 +57,12 @@ async fn upload(
 
 /// The binary with this hash that a host of the published wire format is being upgraded to.
 async fn offered_binary(context: &Context, sha256: &str) -> Result<Option<Binary>, ApiError> {
-    let running = context.store.upgrades(None, 1).await?.pop().filter(|it| it.finished_at.is_none());
-    let Some(Plan { binaries, hosts, .. }) = running.map(|it| it.plan) else { return Ok(None) };
-    let Some(binary) = binaries.into_iter().find(|it| it.sha256 == sha256) else { return Ok(None) };
-    for progress in hosts.iter().filter(|it| waves::is_active(it) && it.arch == binary.arch) {
-        if context.store.host(progress.id.as_str()).await?.is_some_and(|it| it.facts.published_format) {
+    let running =
+        context.store.upgrades(None, 1).await?.pop().filter(|upgrade| upgrade.finished_at.is_none());
+    let Some(Plan { binaries, hosts, .. }) = running.map(|upgrade| upgrade.plan) else { return Ok(None) };
+    let Some(binary) = binaries.into_iter().find(|binary| binary.sha256 == sha256) else { return Ok(None) };
+    for progress in hosts.iter().filter(|host| waves::is_active(host) && host.arch == binary.arch) {
+        if context.store.host(progress.id.as_str()).await?.is_some_and(|host| host.facts.published_format) {
             return Ok(Some(binary));
         }
     }
@@ -108,12 +109,12 @@ async fn start(
     let binaries = binaries(&context, &new).await?;
     let plan = Plan { hosts: hosts(&context, &new).await?, binaries, batch_size, timeout_seconds };
     let busy = || ApiError::conflict("another upgrade is running; see `muster hosts upgrades list`");
-    if context.store.upgrades(None, 1).await?.iter().any(|it| it.finished_at.is_none()) {
+    if context.store.upgrades(None, 1).await?.iter().any(|upgrade| upgrade.finished_at.is_none()) {
         return Err(busy());
     }
     let names: Vec<_> =
-        plan.hosts.iter().filter(|it| it.state == HostState::Pending).map(|it| &it.name).collect();
-    let hashes: Vec<_> = plan.binaries.iter().map(|it| &it.sha256).collect();
+        plan.hosts.iter().filter(|host| host.state == HostState::Pending).map(|host| &host.name).collect();
+    let hashes: Vec<_> = plan.binaries.iter().map(|binary| &binary.sha256).collect();
     let entry =
         caller.entry("host-upgrade.start", "").with(None, Some(json!({ "hosts": names, "sha256": hashes })));
     let mut upgrade = Upgrade {
@@ -144,7 +145,7 @@ async fn binaries(context: &Context, new: &NewHostUpgrade) -> Result<Vec<Binary>
                 "each binary needs an architecture and a SHA-256 in lowercase hexadecimal",
             ));
         }
-        if all.iter().any(|it| it.arch == arch) {
+        if all.iter().any(|known| known.arch == arch) {
             return Err(invalid("binaries", format!("there are two binaries for {arch}")));
         }
         let signature = signature.trim_start_matches('\u{feff}').to_owned();
@@ -167,9 +168,9 @@ async fn hosts(context: &Context, new: &NewHostUpgrade) -> Result<Vec<HostProgre
     let all = context.store.hosts().await?;
     let mut chosen: Vec<&Host> = if new.hosts.is_empty() { all.iter().collect() } else { Vec::new() };
     for name in &new.hosts {
-        let host = all.iter().find(|it| it.name == *name || it.id.as_str() == name);
+        let host = all.iter().find(|host| host.name == *name || host.id.as_str() == name);
         let host = host.ok_or_else(|| ApiError::not_found(format!("there is no host {name}")))?;
-        if !chosen.iter().any(|it| it.id == host.id) {
+        if !chosen.iter().any(|other| other.id == host.id) {
             chosen.push(host);
         }
     }
@@ -178,7 +179,7 @@ async fn hosts(context: &Context, new: &NewHostUpgrade) -> Result<Vec<HostProgre
         let reason = match context.services.live.has_feature(&host.id, FEATURE) {
             None => Some(format!("{name} is not connected")),
             Some(false) => Some(outdated_agent_message(&name, "self-upgrade")),
-            Some(true) => (!new.binaries.iter().any(|it| it.arch == arch))
+            Some(true) => (!new.binaries.iter().any(|known| known.arch == arch))
                 .then(|| format!("{name} needs a binary for {arch}")),
         };
         let state = if reason.is_some() { HostState::Skipped } else { HostState::Pending };
@@ -189,14 +190,14 @@ async fn hosts(context: &Context, new: &NewHostUpgrade) -> Result<Vec<HostProgre
             arch,
             state,
             wave: None,
-            heard_at: 0,
+            heard_at: model::RunningTime::default(),
             from_version,
             to_version: None,
             reason,
         }
     };
     let hosts: Vec<_> = chosen.into_iter().map(progress).collect();
-    let reasons: Vec<_> = hosts.iter().filter_map(|it| it.reason.as_deref()).collect();
+    let reasons: Vec<_> = hosts.iter().filter_map(|host| host.reason.as_deref()).collect();
     match reasons.first() {
         None if hosts.is_empty() => Err(ApiError::conflict("there are no hosts")),
         Some(reason) if !new.hosts.is_empty() || reasons.len() == hosts.len() => {
@@ -248,7 +249,7 @@ async fn cancel(
 
 async fn find(context: &Context, id: &str) -> Result<Upgrade, ApiError> {
     let number = id.parse().unwrap_or(0);
-    let found = context.store.upgrades(Some(number), 1).await?.pop().filter(|it| it.id == number);
+    let found = context.store.upgrades(Some(number), 1).await?.pop().filter(|upgrade| upgrade.id == number);
     found.ok_or_else(|| ApiError::not_found(format!("there is no upgrade {id}")))
 }
 

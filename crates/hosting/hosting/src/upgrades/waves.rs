@@ -29,12 +29,16 @@ pub(super) fn is_active(host: &HostProgress) -> bool {
 
 /// The state of an upgrade that has ended. One that reached no host has failed.
 pub(super) fn outcome(plan: &Plan, cancelled: bool) -> UpgradeState {
-    match (plan.hosts.iter().any(HostProgress::has_failed), cancelled) {
-        (true, _) => UpgradeState::Failed,
-        (false, true) => UpgradeState::Cancelled,
-        (false, false) if plan.hosts.iter().all(|it| it.state == Skipped) => UpgradeState::Failed,
-        (false, false) => UpgradeState::Done,
+    if plan.hosts.iter().any(HostProgress::has_failed) {
+        return UpgradeState::Failed;
     }
+    if cancelled {
+        return UpgradeState::Cancelled;
+    }
+    if plan.hosts.iter().all(|host| host.state == Skipped) {
+        return UpgradeState::Failed;
+    }
+    UpgradeState::Done
 }
 
 /// Applies a host's status response, or the lack of one. Server downtime does not count towards the timeout.
@@ -48,11 +52,11 @@ pub(super) fn observe(
     if !is_active(host) {
         return;
     }
-    let silence = now.since(RunningTime(host.heard_at));
+    let silence = now.since(host.heard_at);
     match response {
         Some(status) => {
             if silence >= HEARTBEAT_INTERVAL || host.state != Started(status.phase) {
-                host.heard_at = now.0;
+                host.heard_at = now;
             }
             host.state = Started(status.phase);
             host.to_version = status.version;
@@ -76,36 +80,54 @@ pub(super) fn step(
     if plan.hosts.iter().any(is_active) {
         return false;
     }
-    let stop = match outcome(plan, cancelled) {
-        UpgradeState::Failed => Some("the upgrade stopped at a failed host"),
-        UpgradeState::Cancelled => Some("the upgrade was cancelled"),
-        _ => None,
-    };
-    // Only a host that switched binaries shows that the new one works.
-    let upgraded = plan.hosts.iter().filter(|it| it.state == Started(Upgraded)).count();
-    let tenth = plan.hosts.iter().filter(|it| it.state != Skipped).count().div_ceil(10);
-    let size = match upgraded {
-        0 => 1,
-        1 => tenth,
-        _ => usize::MAX,
-    };
-    let mut remaining = size.min(plan.batch_size as usize);
-    let wave = plan.hosts.iter().filter_map(|it| it.wave).max().unwrap_or(0) + 1;
-    for host in plan.hosts.iter_mut().filter(|it| it.state == Pending) {
-        match (stop, readiness(host)) {
-            (Some(reason), _) => (host.state, host.reason) = (Skipped, Some(reason.to_owned())),
-            _ if remaining == 0 => break,
-            (None, Readiness::Offline) => (host.state, host.reason) = (Skipped, Some("offline".to_owned())),
-            (None, Readiness::Reconnecting) => {}
-            (None, Readiness::Ready) => {
+    match outcome(plan, cancelled) {
+        UpgradeState::Failed => skip_pending(plan, "the upgrade stopped at a failed host"),
+        UpgradeState::Cancelled => skip_pending(plan, "the upgrade was cancelled"),
+        _ => start_wave(plan, now, readiness),
+    }
+    !plan.hosts.iter().any(|host| host.state == Pending || is_active(host))
+}
+
+fn start_wave(plan: &mut Plan, now: RunningTime, readiness: impl Fn(&HostProgress) -> Readiness) {
+    let mut remaining = wave_size(plan);
+    let wave = plan.hosts.iter().filter_map(|host| host.wave).max().unwrap_or(0) + 1;
+    for host in plan.hosts.iter_mut().filter(|host| host.state == Pending) {
+        if remaining == 0 {
+            break;
+        }
+        match readiness(host) {
+            Readiness::Offline => skip(host, "offline"),
+            Readiness::Reconnecting => {}
+            Readiness::Ready => {
                 host.state = Started(Downloading);
                 host.wave = Some(wave);
-                host.heard_at = now.0;
+                host.heard_at = now;
                 remaining -= 1;
             }
         }
     }
-    !plan.hosts.iter().any(|it| it.state == Pending || is_active(it))
+}
+
+fn wave_size(plan: &Plan) -> usize {
+    // Only a host that switched binaries shows that the new one works.
+    let upgraded = plan.hosts.iter().filter(|host| host.state == Started(Upgraded)).count();
+    let size = match upgraded {
+        0 => 1,
+        1 => plan.hosts.iter().filter(|host| host.state != Skipped).count().div_ceil(10),
+        _ => usize::MAX,
+    };
+    size.min(plan.batch_size as usize)
+}
+
+fn skip_pending(plan: &mut Plan, reason: &str) {
+    for host in plan.hosts.iter_mut().filter(|host| host.state == Pending) {
+        skip(host, reason);
+    }
+}
+
+fn skip(host: &mut HostProgress, reason: &str) {
+    host.state = Skipped;
+    host.reason = Some(reason.to_owned());
 }
 
 #[cfg(test)]
@@ -121,7 +143,7 @@ mod tests {
             arch: String::new(),
             state: Pending,
             wave: None,
-            heard_at: 0,
+            heard_at: RunningTime(0),
             from_version: String::new(),
             to_version: None,
             reason: None,
