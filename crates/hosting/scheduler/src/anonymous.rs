@@ -8,23 +8,33 @@ use host_proto::id::HostId;
 use hosting_model::hosting::{ProjectSnapshot, Replica, Service, VolumePlacement};
 use hosting_model::service::VolumeSpec;
 
-/// The recorded volumes of a replica number, with their mount points.
-fn recorded<'a>(
-    snapshot: &'a ProjectSnapshot,
-    service: &Service,
-    number: u32,
-) -> impl Iterator<Item = (&'a str, &'a VolumePlacement)> + use<'a> {
-    let prefix = format!("{}-{number}:", service.name);
-    snapshot
-        .volumes
-        .iter()
-        .filter(|it| !it.pending_deletion)
-        .filter_map(move |it| Some((crate::moves::mount_name(it).strip_prefix(&prefix)?, it)))
+use crate::moves::mount_name;
+
+/// An anonymous volume that the project has recorded.
+struct RecordedVolume<'a> {
+    mount_point: &'a str,
+    placement: &'a VolumePlacement,
+}
+
+/// The name in the project of a replica's anonymous volume.
+pub(crate) fn name(service: &str, number: u32, mount_point: &str) -> String {
+    format!("{service}-{number}:{mount_point}")
+}
+
+fn recorded<'a>(snapshot: &'a ProjectSnapshot, service: &Service, number: u32) -> Vec<RecordedVolume<'a>> {
+    let prefix = name(&service.name, number, "");
+    let mut volumes = Vec::new();
+    for placement in snapshot.volumes.iter().filter(|volume| !volume.pending_deletion) {
+        if let Some(mount_point) = mount_name(placement).and_then(|name| name.strip_prefix(&prefix)) {
+            volumes.push(RecordedVolume { mount_point, placement });
+        }
+    }
+    volumes
 }
 
 /// The mount points at which the first replica of a service has volumes.
 pub(crate) fn targets<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> BTreeSet<&'a str> {
-    recorded(snapshot, service, 1).map(|(target, _)| target).collect()
+    recorded(snapshot, service, 1).into_iter().map(|volume| volume.mount_point).collect()
 }
 
 /// Engine names of the volumes that a replica inherits, by mount point.
@@ -33,10 +43,15 @@ pub(crate) fn inherited(
     service: &Service,
     replica: &Replica,
 ) -> BTreeMap<String, String> {
-    recorded(snapshot, service, replica.number)
-        .filter(|(_, placement)| placement.host_id == replica.host_id)
-        .filter_map(|(target, placement)| Some((target.to_owned(), placement.spec.engine_name.clone()?.1)))
-        .collect()
+    let mut names = BTreeMap::new();
+    for RecordedVolume { mount_point, placement } in recorded(snapshot, service, replica.number) {
+        if placement.host_id == replica.host_id
+            && let Some(name) = engine_name(&placement.spec)
+        {
+            names.insert(mount_point.to_owned(), name.to_owned());
+        }
+    }
+    names
 }
 
 /// Volumes that a replica reports and that are not recorded.
@@ -45,21 +60,31 @@ pub(crate) fn unrecorded(
     service: &Service,
     replica: &Replica,
 ) -> Vec<VolumeSpec> {
-    let reported = replica.report.iter().flat_map(|it| &it.anonymous_volumes);
-    let specs = reported.map(|(target, name)| VolumeSpec {
-        name: format!("{}-{}:{target}", service.name, replica.number),
-        engine_name: Some((VolumeOrigin::Anonymous, name.clone())),
-        ..VolumeSpec::default()
-    });
-    let engine_name = |spec: &VolumeSpec| spec.engine_name.clone().map(|(_, name)| name);
-    let is_recorded = |spec: &VolumeSpec| {
-        let mut on_host = snapshot.volumes.iter().filter(|it| it.host_id == replica.host_id);
+    let Some(report) = &replica.report else { return Vec::new() };
+    let mut volumes = Vec::new();
+    for (mount_point, engine_name) in &report.anonymous_volumes {
+        let reported = VolumeSpec {
+            engine_name: Some((VolumeOrigin::Anonymous, engine_name.clone())),
+            ..VolumeSpec::named(name(&service.name, replica.number, mount_point))
+        };
+        if !is_recorded(snapshot, &replica.host_id, &reported) {
+            volumes.push(reported);
+        }
+    }
+    volumes
+}
+
+fn is_recorded(snapshot: &ProjectSnapshot, host: &HostId, reported: &VolumeSpec) -> bool {
+    for volume in snapshot.volumes.iter().filter(|volume| volume.host_id == *host) {
+        if volume.spec.name == reported.name && !volume.pending_deletion {
+            return true;
+        }
         // A restore renames a volume that a departing replica still reports.
-        on_host.any(|it| {
-            engine_name(&it.spec) == engine_name(spec) || (it.spec.name == spec.name && !it.pending_deletion)
-        })
-    };
-    specs.filter(|spec| !is_recorded(spec)).collect()
+        if engine_name(&volume.spec) == engine_name(reported) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the host that has the anonymous volumes of a replica number.
@@ -70,30 +95,41 @@ pub fn volume_host<'a>(
 ) -> Option<&'a HostId> {
     let running = snapshot
         .replicas_of(&service.id)
-        .find(|it| it.number == number && it.is_active() && it.has_container());
-    match running {
-        Some(replica) => has_volumes(replica).then_some(&replica.host_id),
-        None => {
-            recorded(snapshot, service, number).max_by_key(|(_, it)| it.created_at).map(|(_, it)| &it.host_id)
-        }
+        .find(|replica| replica.number == number && replica.is_active() && replica.has_container());
+    if let Some(replica) = running {
+        return reports_volumes(replica).then_some(&replica.host_id);
     }
+    let newest =
+        recorded(snapshot, service, number).into_iter().max_by_key(|volume| volume.placement.created_at)?;
+    Some(&newest.placement.host_id)
 }
 
 /// Whether any replica of a service has an anonymous volume. Such a replica must stop before its successor starts.
 pub fn in_use(snapshot: &ProjectSnapshot, service: &Service) -> bool {
-    // A host reports no volumes for a replica that it is removing.
-    let had_volumes =
-        |it: &Replica| !it.is_active() && recorded(snapshot, service, it.number).next().is_some();
-    snapshot.replicas_of(&service.id).any(|it| has_volumes(it) || had_volumes(it))
+    for replica in snapshot.replicas_of(&service.id) {
+        if reports_volumes(replica) {
+            return true;
+        }
+        // A host reports no volumes for a replica that it is removing.
+        if !replica.is_active() && !recorded(snapshot, service, replica.number).is_empty() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Whether a replica has this volume mounted.
 pub fn is_mounted(snapshot: &ProjectSnapshot, volume: &VolumeSpec) -> bool {
-    let mut names =
-        snapshot.replicas.iter().flat_map(|it| &it.report).flat_map(|it| it.anonymous_volumes.values());
-    volume.engine_name.as_ref().is_some_and(|(_, name)| names.any(|it| it == name))
+    let Some(name) = engine_name(volume) else { return false };
+    let mut reports = snapshot.replicas.iter().flat_map(|replica| &replica.report);
+    reports.any(|report| report.anonymous_volumes.values().any(|mounted| mounted == name))
 }
 
-fn has_volumes(replica: &Replica) -> bool {
-    replica.report.as_ref().is_some_and(|it| !it.anonymous_volumes.is_empty())
+fn reports_volumes(replica: &Replica) -> bool {
+    replica.report.as_ref().is_some_and(|report| !report.anonymous_volumes.is_empty())
+}
+
+fn engine_name(volume: &VolumeSpec) -> Option<&str> {
+    let (_, name) = volume.engine_name.as_ref()?;
+    Some(name)
 }

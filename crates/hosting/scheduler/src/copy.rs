@@ -1,19 +1,23 @@
 //! Decides what runs in an isolated copy of a project, and which changes must be rehearsed. [`isolate`] cuts one service
 //! off from everything outside the copy.
 
+mod findings;
 mod isolate;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hosting_model::hosting::{HostMode, ProjectSnapshot, Release, Replica, Service};
-use hosting_model::service::{ANY_HOST, JobSpec, Rehearse};
+pub use findings::{CopyNote, CopyRefusal, Exclusion, FailingService};
+use hosting_model::database::Database;
+use hosting_model::hosting::{HostMode, ProjectSnapshot, Release, Replica};
+use hosting_model::service::{ANY_HOST, HostAccess, JobSpec, Rehearse};
 use isolate::{Isolated, isolate};
+use model::RunningTime;
 use model::scope::COPY_INFIX;
 
 use crate::hash::spec_hash;
-use crate::host_view::{HostView, Presence};
+use crate::host_view::{HostView, Presence, find_view};
 use crate::readiness::failure_reason;
-use crate::storage::Database;
+use crate::storage::current_release;
 
 /// Hexadecimal digits in the random part of a copy's name, and in its checksum.
 const RANDOM_LEN: usize = 6;
@@ -31,7 +35,8 @@ fn with_checksum(name: &str) -> String {
 /// The copy for which a volume with this engine name was created.
 pub fn owner_of_volume(engine_name: &str) -> Option<String> {
     let rest = engine_name.strip_prefix("muster-")?;
-    let name = with_checksum(rest.get(..rest.find(COPY_INFIX)? + COPY_INFIX.len() + RANDOM_LEN)?);
+    let checksum_start = rest.find(COPY_INFIX)? + COPY_INFIX.len() + RANDOM_LEN;
+    let name = with_checksum(rest.get(..checksum_start)?);
     rest.strip_prefix(&name)?.starts_with('-').then_some(name)
 }
 
@@ -44,6 +49,12 @@ pub struct Proposal {
     pub reloads: BTreeSet<String>,
 }
 
+impl Proposal {
+    fn deploys(&self, service: &str) -> bool {
+        self.releases.get(service).is_some_and(Option::is_some)
+    }
+}
+
 /// The releases of a copy. Each has the IDs and the container hash of its original.
 #[derive(Debug, Clone, Default)]
 pub struct Blueprint {
@@ -54,41 +65,56 @@ pub struct Blueprint {
     /// What is deployed then; `None` removes a service.
     pub changes: BTreeMap<String, Option<Release>>,
     /// How the copy differs from the project.
-    pub notes: Vec<String>,
+    pub notes: Vec<CopyNote>,
 }
+
+/// Releases by the name of their service.
+type Releases<'a> = BTreeMap<&'a str, &'a Release>;
 
 /// Whether a project's changes must be rehearsed. The current releases count, so one deployment cannot both drop the
 /// requirement and make a change.
 pub fn requires_rehearsal(snapshot: &ProjectSnapshot) -> bool {
-    let releases = |it: &Service| {
-        current(snapshot, it).into_iter().chain(snapshot.desired(it).release).collect::<Vec<_>>()
-    };
-    snapshot.services.iter().any(|it| it.current.is_some())
-        && snapshot.services.iter().flat_map(releases).any(|it| it.spec.rehearse == Rehearse::Required)
+    let is_first_deployment = snapshot.services.iter().all(|service| service.current.is_none());
+    if is_first_deployment {
+        return false;
+    }
+    let current = snapshot.services.iter().filter_map(|service| current_release(snapshot, service));
+    let desired = snapshot.services.iter().filter_map(|service| snapshot.desired(service).release);
+    current.chain(desired).any(|release| release.spec.rehearse == Rehearse::Required)
 }
 
 /// Whether `next` would run something that none of the `proven` releases has run. A restart, a new replica count and a
 /// rollback do not.
 pub fn is_unproven<'a>(next: &Release, mut proven: impl Iterator<Item = &'a Release>) -> bool {
-    let has_replicas = |it: &Release| it.spec.scale.count() > 0;
-    let proves = |it: &Release| {
-        (&it.spec.container, &it.files) == (&next.spec.container, &next.files)
-            && it.spec.image_pins.iter().all(|(scope, pin)| next.spec.image_pins.get(scope) == Some(pin))
-            && next.spec.jobs.iter().all(|(name, job)| !job.pre_deploy || has_job(it, name, job))
-            && (has_replicas(it) || !has_replicas(next))
-    };
-    next.spec.rehearse != Rehearse::Skip
-        && !next.spec.is_collector()
-        && (has_replicas(next) || next.spec.jobs.values().any(|it| it.pre_deploy))
-        && !proven.any(proves)
+    if next.spec.rehearse == Rehearse::Skip || next.spec.is_collector() {
+        return false;
+    }
+    let runs_something = has_replicas(next) || next.spec.jobs.values().any(|job| job.pre_deploy);
+    runs_something && !proven.any(|earlier| proves(earlier, next))
+}
+
+/// Whether an earlier release has run all that `next` would.
+fn proves(earlier: &Release, next: &Release) -> bool {
+    if earlier.spec.container != next.spec.container || earlier.files != next.files {
+        return false;
+    }
+    // The same tag can stand for another image.
+    if earlier.spec.image_pins.iter().any(|(scope, pin)| next.spec.image_pins.get(scope) != Some(pin)) {
+        return false;
+    }
+    // A release without replicas has never started its container.
+    if has_replicas(next) && !has_replicas(earlier) {
+        return false;
+    }
+    next.spec.jobs.iter().filter(|(_, job)| job.pre_deploy).all(|(name, job)| has_job(earlier, name, job))
+}
+
+fn has_replicas(release: &Release) -> bool {
+    release.spec.scale.count() > 0
 }
 
 fn has_job(release: &Release, name: &str, job: &JobSpec) -> bool {
-    release.spec.jobs.get(name).is_some_and(|it| it.pre_deploy && it.command == job.command)
-}
-
-fn current<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Option<&'a Release> {
-    snapshot.releases.get(service.current.as_ref()?)
+    release.spec.jobs.get(name).is_some_and(|own| own.pre_deploy && own.command == job.command)
 }
 
 /// Whether a host can take a copy's containers.
@@ -96,35 +122,58 @@ pub fn is_usable(view: &HostView) -> bool {
     view.presence == Presence::Online && view.host.mode == HostMode::Normal
 }
 
-/// Isolates a release. An image that may exist only on its service's host keeps it there.
-fn isolated(
+struct IsolatedRelease {
+    release: Release,
+    removed_access: Vec<HostAccess>,
+}
+
+fn isolate_release(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     service: &str,
     release: &Release,
-) -> Result<(Release, Vec<String>), String> {
-    let Isolated { mut spec, lacks } = isolate(&snapshot.project.name, service, &release.spec)?;
-    if spec.container.image.digest().is_none() && !spec.image_pins.contains_key(ANY_HOST) {
-        let replicas = snapshot.replicas_of(&release.service_id).filter(|it| it.is_active());
-        let first = replicas.min_by_key(|it| it.number).map(|it| &it.host_id);
-        let host = hosts.iter().find(|it| Some(&it.host.id) == first && is_usable(it));
-        spec.placement.host = host.map(|it| it.host.name.clone()).or(spec.placement.host);
+) -> Result<IsolatedRelease, Exclusion> {
+    let Isolated { mut spec, removed_access } = isolate(&snapshot.project.name, service, &release.spec)?;
+    // An image that may exist only on its service's host keeps the copy there.
+    let may_be_local = spec.container.image.digest().is_none() && !spec.image_pins.contains_key(ANY_HOST);
+    if may_be_local && let Some(view) = usable_host_of(snapshot, hosts, release) {
+        spec.placement.host = Some(view.host.name.clone());
     }
-    Ok((Release { spec, ..release.clone() }, lacks))
+    Ok(IsolatedRelease { release: Release { spec, ..release.clone() }, removed_access })
+}
+
+/// The host of a service's first replica, if it can take a copy.
+fn usable_host_of<'a>(
+    snapshot: &ProjectSnapshot,
+    hosts: &'a [HostView],
+    release: &Release,
+) -> Option<&'a HostView> {
+    let active = snapshot.replicas_of(&release.service_id).filter(|replica| replica.is_active());
+    let first = active.min_by_key(|replica| replica.number)?;
+    find_view(hosts, &first.host_id).filter(|view| is_usable(view))
 }
 
 /// A copy of one service, without its dependencies.
-pub fn restore_test(snapshot: &ProjectSnapshot, hosts: &[HostView], name: &str) -> Result<Blueprint, String> {
-    let release = snapshot.service(name).and_then(|it| current(snapshot, it));
-    let release = release.ok_or_else(|| format!("{} has no service {name}", snapshot.project.name))?;
-    let refusal = |reason: String| format!("{name} cannot be isolated, because {reason}");
-    let (mut release, lacks) = isolated(snapshot, hosts, name, release).map_err(refusal)?;
+pub fn restore_test(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    name: &str,
+) -> Result<Blueprint, CopyRefusal> {
+    let Some(current) = snapshot.service(name).and_then(|service| current_release(snapshot, service)) else {
+        return Err(CopyRefusal::UnknownService {
+            project: snapshot.project.name.clone(),
+            service: name.to_owned(),
+        });
+    };
+    let refusal = |cause| CopyRefusal::CannotIsolate { service: name.to_owned(), cause };
+    let IsolatedRelease { mut release, removed_access } =
+        isolate_release(snapshot, hosts, name, current).map_err(refusal)?;
     if let Some(other) = release.spec.container.engine.joined_services().next() {
-        return Err(refusal(format!("it shares a namespace with {other}")));
+        return Err(refusal(Exclusion::SharesNamespace { service: other.to_owned() }));
     }
     release.spec.jobs.clear();
     let mut copy = Blueprint { started: [name.to_owned()].into(), ..Blueprint::default() };
-    copy.note_lacks(name, &lacks);
+    copy.note_removed_access(name, removed_access);
     copy.current.insert(name.to_owned(), release);
     Ok(copy)
 }
@@ -134,111 +183,175 @@ pub fn rehearsal(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     change: &Proposal,
-) -> Result<Blueprint, String> {
-    let running = snapshot.services.iter().filter_map(|it| Some((it.name.as_str(), current(snapshot, it)?)));
-    let running: BTreeMap<_, _> = running.collect();
-    let mut latest = running.clone();
-    latest.extend(change.releases.iter().filter_map(|(name, it)| Some((name.as_str(), it.as_ref()?))));
-    latest.retain(|_, it| !it.spec.is_collector());
+) -> Result<Blueprint, CopyRefusal> {
+    let mut releases = latest_releases(snapshot, change);
     let mut copy = Blueprint::default();
-    for (name, reason) in left_out(&snapshot.project.name, &latest, change)? {
-        copy.notes.push(format!("{name} is left out, because {reason}"));
-        latest.remove(name);
+    for (name, cause) in exclusions(&snapshot.project.name, &releases, change) {
+        let service = name.to_owned();
+        if change.deploys(name) && cause != Exclusion::Skipped {
+            return Err(CopyRefusal::CannotRehearse { service, cause });
+        }
+        copy.notes.push(CopyNote::LeftOut { service, cause });
+        releases.remove(name);
     }
-    for (name, release) in latest {
-        let (mut next, lacks) = isolated(snapshot, hosts, name, release)?;
-        copy.note_lacks(name, &lacks);
+    for (name, latest) in releases {
+        let current = snapshot.service(name).and_then(|service| current_release(snapshot, service));
+        let next = isolate_release(snapshot, hosts, name, latest)
+            .map_err(|cause| CopyRefusal::CannotRehearse { service: name.to_owned(), cause })?;
+        copy.note_removed_access(name, next.removed_access);
         // A dump is loaded straight into the new version.
-        let before = if change.reloads.contains(name) { Some(release) } else { running.get(name).copied() };
-        if let Some((mut before, _)) = before.and_then(|it| isolated(snapshot, hosts, name, it).ok()) {
-            before.spec.jobs.clear();
-            copy.add_current(snapshot, name, before);
+        let is_reloaded = change.reloads.contains(name);
+        let initial = if is_reloaded { Some(latest) } else { current };
+        if let Some(initial) = initial
+            && let Ok(initial) = isolate_release(snapshot, hosts, name, initial)
+        {
+            copy.add_current(snapshot, name, initial.release);
         }
-        if change.reloads.contains(name) {
-            copy.notes.push(format!("{name} is upgraded by loading the dump into its new version"));
+        if is_reloaded {
+            copy.notes.push(CopyNote::Reloaded { service: name.to_owned() });
         }
-        let Some(target) = change.releases.get(name) else { continue };
-        let same = running.get(name).filter(|it| it.container_hash == next.container_hash);
-        next.spec.jobs.retain(|name, job| !same.is_some_and(|it| has_job(it, name, job)));
-        if target.is_some() || copy.current.contains_key(name) {
-            copy.changes.insert(name.to_owned(), target.is_some().then_some(next));
+        let is_removed = change.releases.get(name).is_some_and(Option::is_none);
+        if change.deploys(name) {
+            copy.changes.insert(name.to_owned(), Some(without_finished_jobs(next.release, current)));
+        } else if is_removed && copy.current.contains_key(name) {
+            copy.changes.insert(name.to_owned(), None);
         }
     }
-    match copy.changes.is_empty() {
-        true => Err("nothing to rehearse: no service in the copy would change".to_owned()),
-        false => Ok(copy),
+    if copy.changes.is_empty() {
+        return Err(CopyRefusal::NothingChanges);
     }
+    Ok(copy)
 }
 
-/// The services that a rehearsal does without, each with the reason. One that needs host access is there only if the
-/// change needs it, because it would probably fail without that access.
-fn left_out<'a>(
-    project: &str,
-    releases: &BTreeMap<&'a str, &'a Release>,
-    change: &Proposal,
-) -> Result<BTreeMap<&'a str, String>, String> {
-    let changes = |name: &str| change.releases.get(name).is_some_and(Option::is_some);
-    let mut needed: BTreeSet<&str> = BTreeSet::new();
-    let mut queue: Vec<&str> = releases.keys().copied().filter(|it| changes(it)).collect();
-    while let Some(name) = queue.pop() {
-        if let Some(spec) = releases.get(name).map(|it| &it.spec).filter(|_| needed.insert(name)) {
-            queue.extend(spec.depends_on.iter().map(|it| it.service.as_str()));
-            queue.extend(spec.container.engine.joined_services());
+/// Each service's next release, or else its current one.
+fn latest_releases<'a>(snapshot: &'a ProjectSnapshot, change: &'a Proposal) -> Releases<'a> {
+    let mut releases = Releases::new();
+    for service in &snapshot.services {
+        if let Some(current) = current_release(snapshot, service) {
+            releases.insert(&service.name, current);
         }
     }
-    let mut reasons = BTreeMap::new();
-    for (name, Release { spec, .. }) in releases {
-        let is_needed = needed.contains(name) || Database::of(&spec.container).is_some();
-        let reason = match isolate(project, name, spec) {
-            _ if spec.rehearse == Rehearse::Skip => "it has x-muster.rehearse: skip".to_owned(),
-            Err(reason) => reason,
-            Ok(it) if !it.lacks.is_empty() && !is_needed => format!("it needs {}", it.lacks.join(", ")),
-            Ok(_) => continue,
-        };
-        reasons.insert(*name, reason);
+    for (name, next) in &change.releases {
+        if let Some(next) = next {
+            releases.insert(name, next);
+        }
     }
-    while let Some((name, other)) = releases.iter().find_map(|(name, it)| {
-        let other = it.spec.container.engine.joined_services().find(|it| reasons.contains_key(it))?;
-        (!reasons.contains_key(name)).then_some((*name, other))
-    }) {
-        reasons.insert(name, format!("it shares a namespace with {other}"));
+    releases.retain(|_, release| !release.spec.is_collector());
+    releases
+}
+
+/// Drops the jobs that the current release has already run with the same container.
+fn without_finished_jobs(mut next: Release, current: Option<&Release>) -> Release {
+    if let Some(current) = current
+        && current.container_hash == next.container_hash
+    {
+        next.spec.jobs.retain(|name, job| !has_job(current, name, job));
     }
-    let is_skipped = |name: &str| releases.get(name).is_some_and(|it| it.spec.rehearse == Rehearse::Skip);
-    if let Some((name, reason)) = reasons.iter().find(|(name, _)| changes(name) && !is_skipped(name)) {
-        return Err(format!(
-            "{name} cannot be isolated, because {reason}; leave it out with x-muster.rehearse: skip"
-        ));
+    next
+}
+
+/// The services that a rehearsal does without.
+fn exclusions<'a>(project: &str, releases: &Releases<'a>, change: &Proposal) -> BTreeMap<&'a str, Exclusion> {
+    let needed = needed_services(releases, change);
+    let mut excluded = BTreeMap::new();
+    for (&name, release) in releases {
+        if let Err(cause) = check_inclusion(project, name, release, &needed) {
+            excluded.insert(name, cause);
+        }
     }
-    Ok(reasons)
+    while let Some(join) = broken_join(releases, &excluded) {
+        excluded.insert(join.service, Exclusion::SharesNamespace { service: join.joined.to_owned() });
+    }
+    excluded
+}
+
+/// The services that a change deploys, and all that they depend on.
+fn needed_services<'a>(releases: &Releases<'a>, change: &Proposal) -> BTreeSet<&'a str> {
+    let mut needed = BTreeSet::new();
+    let mut queue: Vec<_> = releases.keys().copied().filter(|name| change.deploys(name)).collect();
+    while let Some(name) = queue.pop() {
+        let Some(&release) = releases.get(name) else { continue };
+        if needed.insert(name) {
+            queue.extend(release.spec.depends_on.iter().map(|dependency| dependency.service.as_str()));
+            queue.extend(release.spec.container.engine.joined_services());
+        }
+    }
+    needed
+}
+
+fn check_inclusion(
+    project: &str,
+    service: &str,
+    release: &Release,
+    needed: &BTreeSet<&str>,
+) -> Result<(), Exclusion> {
+    if release.spec.rehearse == Rehearse::Skip {
+        return Err(Exclusion::Skipped);
+    }
+    let access = isolate(project, service, &release.spec)?.removed_access;
+    // It would probably fail without its host access, so it is there only if the change needs it.
+    let is_needed = needed.contains(service) || Database::of(&release.spec.container).is_some();
+    if !access.is_empty() && !is_needed {
+        return Err(Exclusion::NeedsHostAccess { access });
+    }
+    Ok(())
+}
+
+struct NamespaceJoin<'a> {
+    service: &'a str,
+    joined: &'a str,
+}
+
+/// The first service in the copy that joins a namespace of an excluded one.
+fn broken_join<'a>(
+    releases: &Releases<'a>,
+    excluded: &BTreeMap<&str, Exclusion>,
+) -> Option<NamespaceJoin<'a>> {
+    for (&service, &release) in releases {
+        for joined in release.spec.container.engine.joined_services() {
+            if excluded.contains_key(joined) && !excluded.contains_key(service) {
+                return Some(NamespaceJoin { service, joined });
+            }
+        }
+    }
+    None
 }
 
 impl Blueprint {
-    fn note_lacks(&mut self, service: &str, lacks: &[String]) {
-        self.notes
-            .extend((!lacks.is_empty()).then(|| format!("{service} runs without {}", lacks.join(", "))));
+    fn note_removed_access(&mut self, service: &str, access: Vec<HostAccess>) {
+        if !access.is_empty() {
+            self.notes.push(CopyNote::WithoutHostAccess { service: service.to_owned(), access });
+        }
     }
 
-    /// A service that is down stays down until the change, which may be its fix.
-    fn add_current(&mut self, snapshot: &ProjectSnapshot, name: &str, release: Release) {
-        if release.spec.scale.count() > 0 {
-            match snapshot.replicas_of(&release.service_id).any(|it| snapshot.is_working(it)) {
-                true => drop(self.started.insert(name.to_owned())),
-                false => self.notes.push(format!("{name} is down, so its current release is not started")),
+    fn add_current(&mut self, snapshot: &ProjectSnapshot, name: &str, mut release: Release) {
+        release.spec.jobs.clear();
+        if has_replicas(&release) {
+            if snapshot.replicas_of(&release.service_id).any(|replica| snapshot.is_working(replica)) {
+                self.started.insert(name.to_owned());
+            } else {
+                // A service that is down stays down until the change, which may be its fix.
+                self.notes.push(CopyNote::Down { service: name.to_owned() });
             }
         }
         self.current.insert(name.to_owned(), release);
     }
 }
 
-/// Describes a service of a copy that should work and does not.
-pub fn trouble(snapshot: &ProjectSnapshot, since: model::RunningTime) -> Option<String> {
-    let is_steady = |it: &Replica| snapshot.is_working(it) && it.last_restart().is_none_or(|at| at < since);
-    let mut services = snapshot.services.iter().filter(|it| snapshot.desired(it).count > 0);
-    let service = services.find(|it| !snapshot.replicas_of(&it.id).any(is_steady))?;
-    let report =
-        snapshot.replicas_of(&service.id).filter(|it| it.is_active()).find_map(|it| it.report.as_ref());
-    let reason = report.map_or_else(|| "it has no container".to_owned(), failure_reason);
-    Some(format!("{}: {reason}", service.name))
+/// The first service of a copy that has no replica which works, and has not restarted since this time.
+pub fn failing_service(snapshot: &ProjectSnapshot, since: RunningTime) -> Option<FailingService> {
+    let is_steady = |replica: &Replica| {
+        snapshot.is_working(replica) && replica.last_restart().is_none_or(|restart| restart < since)
+    };
+    for service in &snapshot.services {
+        if snapshot.desired(service).count == 0 || snapshot.replicas_of(&service.id).any(is_steady) {
+            continue;
+        }
+        let mut active = snapshot.replicas_of(&service.id).filter(|replica| replica.is_active());
+        let report = active.find_map(|replica| replica.report.as_ref());
+        return Some(FailingService { service: service.name.clone(), reported: report.map(failure_reason) });
+    }
+    None
 }
 
 #[cfg(test)]

@@ -1,20 +1,22 @@
 //! Holds a deployment's services back while its data steps are pending. [`plan`] chooses the steps, and the server's
 //! data features carry them out.
 
+mod findings;
 mod plan;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub use findings::{DataRefusal, DataWarning, ReloadObstacle};
 use host_proto::id::{HostId, ServiceId};
 use host_proto::report::ReplicaState;
 use hosting_model::hosting::{
     DataStage, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica,
 };
 use model::RunningTime;
-pub use plan::{DataInputs, DataPlan, plan, reload_of};
+pub use plan::{DataInputs, DataPlan, VersionCorrection, plan, reload_of};
 
-use crate::mobility::uses;
+use crate::mobility::uses_volume;
 use crate::readiness::{Verdict, evaluate, evaluate_prepared};
 use crate::step::{Change, Step};
 
@@ -23,66 +25,96 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The deployment in progress, if its data steps are pending.
 pub fn pending(snapshot: &ProjectSnapshot) -> Option<&Deployment> {
-    snapshot.deployment.as_ref().filter(|it| it.data.is_pending())
+    snapshot.deployment.as_ref().filter(|deployment| deployment.data.is_pending())
 }
 
 /// Whether a container runs without a network, because a dump is taken from it or loaded into its volume.
 pub fn is_isolated(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
-    let is_dumped =
-        |it: &Deployment| snapshot.service_of(replica).is_some_and(|own| it.data.isolates(&own.name));
-    let mut loading = snapshot.volumes.iter().filter(|it| it.spec.isolated && it.host_id == replica.host_id);
-    loading.any(|it| uses(snapshot, replica, &it.spec.name)) || pending(snapshot).is_some_and(is_dumped)
+    let mut loading =
+        snapshot.volumes.iter().filter(|volume| volume.spec.isolated && volume.host_id == replica.host_id);
+    if loading.any(|volume| uses_volume(snapshot, replica, &volume.spec.name)) {
+        return true;
+    }
+    let Some(deployment) = pending(snapshot) else { return false };
+    snapshot.service_of(replica).is_some_and(|service| deployment.data.isolates(&service.name))
 }
 
-/// Returns the isolated replica of a service on a host once it can run a dump or restore command, or why it never will.
+/// Whether an isolated replica can run a dump or restore command.
+#[derive(Debug, Clone)]
+pub enum IsolatedReplica<'a> {
+    Ready(&'a Replica),
+    Waiting,
+    /// It never will, for the reason in its host's report.
+    Failed(String),
+}
+
+/// Finds the isolated replica of a service on a host.
 pub fn isolated_replica<'a>(
     snapshot: &'a ProjectSnapshot,
     service: &str,
     host: &HostId,
     now: RunningTime,
-) -> Result<Option<&'a Replica>, String> {
-    let mut replicas = snapshot.service(service).into_iter().flat_map(|it| snapshot.replicas_of(&it.id));
-    let replica = replicas.find(|it| it.host_id == *host && it.is_active());
-    let Some((replica, release)) = replica.and_then(|it| Some((it, snapshot.release_of(it)?))) else {
-        return Ok(None);
-    };
-    let is_prepared = replica.phase == Phase::Preparing;
-    match if is_prepared { evaluate_prepared(replica, release, now) } else { evaluate(replica, release, now) }
-    {
-        Verdict::Ready if !is_prepared => Ok(Some(replica)),
+) -> IsolatedReplica<'a> {
+    let Some(service) = snapshot.service(service) else { return IsolatedReplica::Waiting };
+    let replica =
+        snapshot.replicas_of(&service.id).find(|replica| replica.host_id == *host && replica.is_active());
+    let Some(replica) = replica else { return IsolatedReplica::Waiting };
+    let Some(release) = snapshot.release_of(replica) else { return IsolatedReplica::Waiting };
+    let is_started = replica.phase != Phase::Preparing;
+    let verdict =
+        if is_started { evaluate(replica, release, now) } else { evaluate_prepared(replica, release, now) };
+    match verdict {
+        Verdict::Ready if is_started => IsolatedReplica::Ready(replica),
         // Its health check may need data or a network that it does not have.
-        Verdict::Failed(_) if replica.state() == ReplicaState::Unhealthy => Ok(Some(replica)),
-        Verdict::Failed(reason) => Err(reason),
-        Verdict::Ready | Verdict::Pending { .. } => Ok(None),
+        Verdict::Failed(_) if replica.state() == ReplicaState::Unhealthy => IsolatedReplica::Ready(replica),
+        Verdict::Failed(reason) => IsolatedReplica::Failed(reason),
+        Verdict::Ready | Verdict::Pending { .. } => IsolatedReplica::Waiting,
     }
 }
 
 /// Whether the target release of each reloaded service has a container, and so its host has the image.
 pub fn is_prepared(snapshot: &ProjectSnapshot, deployment: &Deployment) -> bool {
-    let is_made = |it: &Replica| {
-        it.phase == Phase::Serving
-            || (it.is_pending() && it.has_container() && it.state() != ReplicaState::Failed)
-    };
-    deployment.items.iter().filter(|it| it.from != it.to && deployment.data.reloads(&it.service_name)).all(
-        |item| {
-            let target = item.to.as_ref().and_then(|id| snapshot.releases.get(id));
-            target.is_none_or(|target| {
-                let is_target = |it: &&Replica| {
-                    snapshot.release_of(it).is_some_and(|it| it.container_hash == target.container_hash)
-                };
-                let mut replicas = snapshot.replicas_of(&item.service_id).filter(is_target);
-                target.spec.scale.count() == 0 || replicas.any(is_made)
-            })
-        },
-    )
+    let mut reloaded = deployment.items.iter().filter(|item| deployment.data.reloads(&item.service_name));
+    reloaded.all(|item| is_item_prepared(snapshot, item))
+}
+
+fn is_item_prepared(snapshot: &ProjectSnapshot, item: &DeploymentItem) -> bool {
+    let Some(target) = item.to.as_ref().and_then(|id| snapshot.releases.get(id)) else { return true };
+    if item.from == item.to || target.spec.scale.count() == 0 {
+        return true;
+    }
+    snapshot
+        .replicas_of(&item.service_id)
+        .any(|replica| runs_target(snapshot, item, replica) && is_created(replica))
+}
+
+/// Whether a replica has the container of an item's target release.
+fn runs_target(snapshot: &ProjectSnapshot, item: &DeploymentItem, replica: &Replica) -> bool {
+    let container_hash = |id| snapshot.releases.get(id).map(|release| &release.container_hash);
+    container_hash(&replica.release_id) == item.to.as_ref().and_then(container_hash)
+}
+
+fn is_created(replica: &Replica) -> bool {
+    if replica.phase == Phase::Serving {
+        return true;
+    }
+    replica.is_pending() && replica.has_container() && replica.state() != ReplicaState::Failed
+}
+
+fn item_of<'a>(deployment: &'a Deployment, service: &ServiceId) -> Option<&'a DeploymentItem> {
+    deployment.items.iter().find(|item| item.service_id == *service)
+}
+
+fn is_reloaded(deployment: &Deployment, service: &ServiceId) -> bool {
+    item_of(deployment, service).is_some_and(|item| deployment.data.reloads(&item.service_name))
 }
 
 /// What a deployment's data steps are doing. Continues "waiting for".
 pub(crate) fn describe(deployment: &Deployment) -> String {
     let data = &deployment.data;
-    let backups = data.backups.iter().filter(|it| it.taken_at.is_none() && it.error.is_none());
-    let backups = backups.map(|it| it.volume.as_str()).collect::<Vec<_>>().join(", ");
-    let reloads = data.reloads.iter().map(|it| it.service.as_str()).collect::<Vec<_>>().join(", ");
+    let unfinished = data.backups.iter().filter(|backup| backup.taken_at.is_none() && backup.error.is_none());
+    let backups = unfinished.map(|backup| backup.volume.as_str()).collect::<Vec<_>>().join(", ");
+    let reloads = data.reloads.iter().map(|reload| reload.service.as_str()).collect::<Vec<_>>().join(", ");
     match data.stage {
         DataStage::Preparing => format!("the container of {reloads} to be made"),
         DataStage::BackingUp if backups.is_empty() => "its backups".to_owned(),
@@ -97,24 +129,35 @@ pub(crate) fn describe(deployment: &Deployment) -> String {
 
 /// The services that stay on their current release, with what they wait for.
 pub(crate) fn held(deployment: &Deployment) -> BTreeMap<ServiceId, String> {
-    let data = &deployment.data;
-    // A release that stays has nothing to prepare, and its failure on the current data must not fail an undo.
-    let runs_target = |it: &DeploymentItem| {
-        let is_due =
-            data.stage == DataStage::Loading || (data.stage == DataStage::Preparing && it.from != it.to);
-        is_due && data.reloads(&it.service_name)
-    };
-    let items = deployment.items.iter().filter(|it| !runs_target(it));
-    items.map(|it| (it.service_id.clone(), describe(deployment))).collect()
+    let items = deployment.items.iter().filter(|item| !may_run_target(deployment, item));
+    items.map(|item| (item.service_id.clone(), describe(deployment))).collect()
 }
 
-/// The items of the deployment in progress that a rollback reverts. A release stays with the data that it switched to.
+fn may_run_target(deployment: &Deployment, item: &DeploymentItem) -> bool {
+    if !deployment.data.reloads(&item.service_name) {
+        return false;
+    }
+    match deployment.data.stage {
+        // A release that stays has nothing to prepare, and its failure on the current data must not fail an undo.
+        DataStage::Preparing => item.from != item.to,
+        DataStage::Loading => true,
+        _ => false,
+    }
+}
+
+/// The items of the deployment in progress that a rollback reverts.
 pub fn revertible_items(snapshot: &ProjectSnapshot) -> Vec<DeploymentItem> {
-    let Some(Deployment { items, data, .. }) = &snapshot.deployment else { return Vec::new() };
-    let is_switched = |it: &&DeploymentItem| {
-        data.stage == DataStage::Switched && (data.undoes.is_some() || data.reloads(&it.service_name))
-    };
-    items.iter().filter(|it| !is_switched(it)).cloned().collect()
+    let Some(deployment) = &snapshot.deployment else { return Vec::new() };
+    deployment.items.iter().filter(|item| is_revertible(deployment, item)).cloned().collect()
+}
+
+/// A release stays with the data that it switched to. In an undo, that holds for every service.
+fn is_revertible(deployment: &Deployment, item: &DeploymentItem) -> bool {
+    let data = &deployment.data;
+    if data.stage != DataStage::Switched {
+        return true;
+    }
+    data.undoes.is_none() && !data.reloads(&item.service_name)
 }
 
 /// Runs `decide` for a project, and withholds the changes that its deployment's data steps do not allow.
@@ -124,40 +167,59 @@ pub(crate) fn restrain(
     decide: impl Fn(&ProjectSnapshot) -> Step,
 ) -> Step {
     let Some(deployment) = &snapshot.deployment else { return decide(snapshot) };
-    match (deployment.state, deployment.data.stage) {
-        (_, DataStage::Done) | (DeploymentState::Running, DataStage::Switched) => decide(snapshot),
-        (_, DataStage::Switched) => roll_back_rest(snapshot, deployment, decide),
-        (DeploymentState::Running, _) => {
+    let is_running = deployment.state == DeploymentState::Running;
+    match deployment.data.stage {
+        DataStage::Done => decide(snapshot),
+        DataStage::Switched if is_running => decide(snapshot),
+        DataStage::Switched => roll_back_rest(snapshot, deployment, decide),
+        _ if is_running => {
             let mut step = decide(snapshot);
-            step.changes.retain_mut(|change| allow(snapshot, deployment, change));
+            step.changes.retain(|change| is_allowed(snapshot, deployment, change));
+            if deployment.data.stage == DataStage::Preparing {
+                only_prepare_reloads(deployment, &mut step.changes);
+            }
             step
         }
         // The previous releases must find their previous volumes.
         _ => {
-            let wait = |it: &DeploymentItem| (it.service_id.clone(), "its volumes to be put back".to_owned());
-            let pending_reasons = deployment.items.iter().map(wait).collect();
-            Step { pending_reasons, requeue_at: Some(now.after(POLL_INTERVAL)), ..Step::default() }
+            let mut step = Step { requeue_at: Some(now.after(POLL_INTERVAL)), ..Step::default() };
+            for item in &deployment.items {
+                step.pending_reasons.insert(item.service_id.clone(), "its volumes to be put back".to_owned());
+            }
+            step
         }
     }
 }
 
-fn allow(snapshot: &ProjectSnapshot, deployment: &Deployment, change: &mut Change) -> bool {
-    let data = &deployment.data;
-    let item = |id: &ServiceId| deployment.items.iter().find(|it| it.service_id == *id);
-    let reloads = |id: &ServiceId| item(id).is_some_and(|it| data.reloads(&it.service_name));
-    match (data.stage, change) {
-        (_, Change::Deployment { state: DeploymentState::Done, .. })
-        | (_, Change::Item { outcome: ItemOutcome::Done, .. }) => false,
-        (DataStage::Preparing, Change::Add { service_id, phase, .. }) if reloads(service_id) => {
+/// The new container of a reloaded service is created, but must not start on the old data.
+fn only_prepare_reloads(deployment: &Deployment, changes: &mut [Change]) {
+    for change in changes {
+        if let Change::Add { service_id, phase, .. } = change
+            && is_reloaded(deployment, service_id)
+        {
             *phase = Phase::Preparing;
-            true
         }
-        (DataStage::Preparing, Change::Phase { replica_id, phase: Phase::Starting | Phase::Draining }) => {
-            !snapshot.replica(replica_id).is_some_and(|it| reloads(&it.service_id))
+    }
+}
+
+/// Whether a change may happen while data steps are pending.
+fn is_allowed(snapshot: &ProjectSnapshot, deployment: &Deployment, change: &Change) -> bool {
+    let data = &deployment.data;
+    let is_preparing = data.stage == DataStage::Preparing;
+    let is_loading_undo = data.stage == DataStage::Loading && data.undoes.is_some();
+    match change {
+        Change::Deployment { state: DeploymentState::Done, .. }
+        | Change::Item { outcome: ItemOutcome::Done, .. } => false,
+        // A reloaded service keeps its old replica until the switch.
+        Change::Phase { replica_id, phase: Phase::Starting | Phase::Draining } if is_preparing => {
+            let Some(replica) = snapshot.replica(replica_id) else { return true };
+            !is_reloaded(deployment, &replica.service_id)
         }
-        // An undo has stopped these, because their code does not belong to the data that is loaded.
-        (DataStage::Loading, Change::Add { service_id, .. }) if data.undoes.is_some() => item(service_id)
-            .is_none_or(|it| reloads(service_id) || is_needed_to_load(snapshot, deployment, it)),
+        // An undo has stopped the other services, because their code does not belong to the data that is loaded.
+        Change::Add { service_id, .. } if is_loading_undo => {
+            let Some(item) = item_of(deployment, service_id) else { return true };
+            data.reloads(&item.service_name) || is_needed_to_load(snapshot, deployment, item)
+        }
         _ => true,
     }
 }
@@ -168,8 +230,10 @@ pub(crate) fn is_needed_to_load(
     deployment: &Deployment,
     item: &DeploymentItem,
 ) -> bool {
-    let mut loaders = deployment.data.reloads.iter();
-    loaders.any(|it| crate::jobs::dependencies(snapshot, &it.service).contains(item.service_name.as_str()))
+    let mut reloads = deployment.data.reloads.iter();
+    reloads.any(|reload| {
+        crate::jobs::dependencies(snapshot, &reload.service).contains(item.service_name.as_str())
+    })
 }
 
 /// Rolls back the services that have not switched. The deployment then counts as failed, because the others stay.
@@ -178,8 +242,9 @@ fn roll_back_rest(
     deployment: &Deployment,
     decide: impl Fn(&ProjectSnapshot) -> Step,
 ) -> Step {
-    let (reverted, mut rest, mut kept) = (revertible_items(snapshot), deployment.clone(), Vec::new());
-    for item in rest.items.iter_mut().filter(|it| !reverted.contains(it)) {
+    let mut rest = deployment.clone();
+    let mut kept = Vec::new();
+    for item in rest.items.iter_mut().filter(|item| !is_revertible(deployment, item)) {
         item.from.clone_from(&item.to);
         kept.push(item.service_name.clone());
     }
@@ -197,17 +262,17 @@ fn roll_back_rest(
 /// The replicas that stop when a deployment switches volumes: those of the reloaded services and, in an undo, those
 /// whose code is undone.
 pub fn stopped_by_switch<'a>(snapshot: &'a ProjectSnapshot, deployment: &Deployment) -> Vec<&'a Replica> {
-    let data = &deployment.data;
-    let stops = |replica: &&Replica| {
-        let Some(item) = deployment.items.iter().find(|it| it.service_id == replica.service_id) else {
-            return false;
-        };
-        let hash = |id| snapshot.releases.get(id).map(|it| &it.container_hash);
-        let is_undone = data.undoes.is_some()
-            && hash(&replica.release_id) != item.to.as_ref().and_then(hash)
-            && !snapshot.is_completed(replica)
-            && !is_needed_to_load(snapshot, deployment, item);
-        replica.phase != Phase::Removing && (is_undone || data.reloads(&item.service_name))
-    };
-    snapshot.replicas.iter().filter(stops).collect()
+    snapshot.replicas.iter().filter(|replica| stops_at_switch(snapshot, deployment, replica)).collect()
+}
+
+fn stops_at_switch(snapshot: &ProjectSnapshot, deployment: &Deployment, replica: &Replica) -> bool {
+    let Some(item) = item_of(deployment, &replica.service_id) else { return false };
+    if replica.phase == Phase::Removing {
+        return false;
+    }
+    if deployment.data.reloads(&item.service_name) {
+        return true;
+    }
+    let is_undone = deployment.data.undoes.is_some() && !runs_target(snapshot, item, replica);
+    is_undone && !snapshot.is_completed(replica) && !is_needed_to_load(snapshot, deployment, item)
 }

@@ -9,10 +9,12 @@ use host_proto::desired::VolumeKind;
 use host_proto::id::HostId;
 use host_proto::message::OrphanedVolume;
 use hosting_model::hosting::{ProjectSnapshot, Release};
-use hosting_model::service::{MountSource, VolumeSpec};
+use hosting_model::service::{Scale, VolumeSpec, bind};
 
 use crate::desired::volume_name;
 use crate::host_view::{HostView, Presence};
+use crate::restore::replaced_copies;
+use crate::storage::{copies_of, existing_volume_host, mounted_volume};
 
 /// The result of looking for a leftover copy of a volume that is about to be created.
 #[derive(Debug, Clone)]
@@ -26,66 +28,109 @@ pub enum Leftover<'a> {
 }
 
 /// Why a volume cannot be created yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VolumeBlocked {
-    pub reason: String,
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum VolumeBlocked {
+    #[error(
+        "{host} has the volume {name} and {other_host} has {other_name}, both unknown to this server; remove \
+         the unwanted one (docker volume rm) so that the other is adopted"
+    )]
+    SeveralLeftovers { host: String, name: String, other_host: String, other_name: String },
+    #[error("volume {volume} exists on {}; choose one with x-muster.placement.host", .hosts.join(" and "))]
+    OnSeveralHosts { volume: String, hosts: Vec<String> },
+    #[error(
+        "{host} has the volume {name}, unknown to this server, and unknown containers that may write to it; \
+         run muster hosts set {host} --adopting=false to remove them so that the volume can be adopted"
+    )]
+    UnknownWriters { host: String, name: String },
+    #[error(
+        "{host} has the volume {name}, unknown to this server, and containers that may write to it are being \
+         removed; try again shortly"
+    )]
+    RemovingWriters { host: String, name: String },
+    #[error(
+        "{host} may have data in an unknown volume {volume}, because the server's data is older than its \
+         state, and its wire format cannot list volumes; check docker volume ls there, then run muster hosts \
+         set {host} --adopting=false"
+    )]
+    CannotListVolumes { host: String, volume: String },
+    #[error(
+        "{host} {cause}, and may have data in an unknown volume {volume}, because the server's data is older \
+         than the state of {host}; wait for the host, or proceed without that data (muster hosts set {host} \
+         --adopting=false)"
+    )]
+    AwaitingReport { host: String, volume: String, cause: MissingReport },
+}
+
+/// Why a host has not reported its volumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum MissingReport {
+    #[error("is offline")]
+    Offline,
+    #[error("has not connected yet")]
+    NotConnected,
+    #[error("has no reachable container engine")]
+    EngineDown,
+    #[error("has not reported its volumes yet")]
+    Pending,
+}
+
+impl VolumeBlocked {
     /// Whether the condition resolves by itself.
-    pub transient: bool,
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::RemovingWriters { .. } => true,
+            Self::AwaitingReport { cause, .. } => {
+                matches!(cause, MissingReport::NotConnected | MissingReport::Pending)
+            }
+            Self::SeveralLeftovers { .. }
+            | Self::OnSeveralHosts { .. }
+            | Self::UnknownWriters { .. }
+            | Self::CannotListVolumes { .. } => false,
+        }
+    }
 }
 
 /// Looks for a leftover copy of a volume that the project has not placed. `hosts` must contain all hosts.
 pub fn find_leftover<'a>(snapshot: &ProjectSnapshot, volume: &str, hosts: &'a [HostView]) -> Leftover<'a> {
-    let mut candidates =
-        hosts.iter().flat_map(|view| leftovers_on(snapshot, volume, view).map(move |it| (view, it)));
-    let first = candidates.next();
-    if let (Some((view, one)), Some((next, other))) = (first, candidates.next()) {
-        let reason = format!(
-            "{} has the volume {} and {} has {}, both unknown to this server; remove the unwanted one \
-             (docker volume rm) so that the other is adopted",
-            view.host.name, one.name, next.host.name, other.name
-        );
-        return Leftover::Blocked(VolumeBlocked { reason, transient: false });
+    let mut candidates = Vec::new();
+    for view in hosts {
+        for orphan in view.leftover_volumes.iter().flatten() {
+            if is_leftover_of(snapshot, volume, orphan) {
+                candidates.push((view, orphan));
+            }
+        }
     }
-    // A host that has not reported yet may have another copy, unless a restore has already left its copy behind.
-    let is_left_behind = |view: &HostView| {
-        let mut local = snapshot.volumes.iter().filter(|it| it.host_id == view.host.id);
-        view.presence == Presence::Offline
-            && local.any(|it| it.spec.name.strip_prefix(crate::restore::REPLACED) == Some(volume))
-    };
-    if let Some(blocked) =
-        hosts.iter().filter(|it| !is_left_behind(it)).find_map(|view| awaiting_report(volume, view))
-    {
+    if let [(view, orphan), (other_view, other_orphan), ..] = candidates[..] {
+        return Leftover::Blocked(VolumeBlocked::SeveralLeftovers {
+            host: view.host.name.clone(),
+            name: orphan.name.clone(),
+            other_host: other_view.host.name.clone(),
+            other_name: other_orphan.name.clone(),
+        });
+    }
+    // A host that has not reported yet may have another copy.
+    if let Some(blocked) = hosts.iter().find_map(|view| awaiting_report(snapshot, volume, view)) {
         return Leftover::Blocked(blocked);
     }
-    let Some((view, one)) = first else { return Leftover::Absent };
+    let Some((view, orphan)) = candidates.pop() else { return Leftover::Absent };
     if view.unknown == 0 {
-        return Leftover::Found(view, one);
+        return Leftover::Found(view, orphan);
     }
-    let (host, name) = (&view.host.name, &one.name);
-    let prefix = format!("{host} has the volume {name}, unknown to this server, and");
-    let reason = match view.host.adopting {
-        true => format!(
-            "{prefix} unknown containers that may write to it; run muster hosts set {host} --adopting=false \
-             to remove them so that the volume can be adopted"
-        ),
-        false => {
-            format!("{prefix} containers that may write to it are being removed; try again shortly")
-        }
-    };
-    Leftover::Blocked(VolumeBlocked { reason, transient: !view.host.adopting })
+    let host = view.host.name.clone();
+    let name = orphan.name.clone();
+    if view.host.adopting {
+        return Leftover::Blocked(VolumeBlocked::UnknownWriters { host, name });
+    }
+    Leftover::Blocked(VolumeBlocked::RemovingWriters { host, name })
 }
 
-/// Returns a host's leftover volumes with this name that were created for this host.
-fn leftovers_on<'a>(
-    snapshot: &ProjectSnapshot,
-    volume: &str,
-    view: &'a HostView,
-) -> impl Iterator<Item = &'a OrphanedVolume> {
-    view.leftover_volumes.iter().flatten().filter(move |it| {
-        let matches_name =
-            it.host_id.is_none() && it.name == volume_name(&snapshot.project.name, volume, &it.volume_id);
-        matches_name && snapshot.volumes.iter().all(|placement| placement.id != it.volume_id)
-    })
+fn is_leftover_of(snapshot: &ProjectSnapshot, volume: &str, orphan: &OrphanedVolume) -> bool {
+    // It was created when the machine was a different host.
+    if orphan.host_id.is_some() {
+        return false;
+    }
+    orphan.name == volume_name(&snapshot.project.name, volume, &orphan.volume_id)
+        && snapshot.volumes.iter().all(|placement| placement.id != orphan.volume_id)
 }
 
 /// Finds a volume of this name that was created on the machine when it was a different host. It is never adopted.
@@ -94,49 +139,45 @@ pub fn from_other_host<'a>(
     volume: &str,
     leftovers: &'a [OrphanedVolume],
 ) -> Option<&'a OrphanedVolume> {
-    let mut others = leftovers.iter().filter(|it| it.host_id.is_some());
-    others.find(|it| it.name == volume_name(project, volume, &it.volume_id))
+    leftovers.iter().find(|orphan| {
+        orphan.host_id.is_some() && orphan.name == volume_name(project, volume, &orphan.volume_id)
+    })
 }
 
 /// Blocks creation while a host that may have unknown volumes has not reported them.
-fn awaiting_report(volume: &str, view: &HostView) -> Option<VolumeBlocked> {
-    let is_silent = view.leftover_volumes.is_none() || view.engine_down;
-    if !(view.host.adopting && is_silent) {
+fn awaiting_report(snapshot: &ProjectSnapshot, volume: &str, view: &HostView) -> Option<VolumeBlocked> {
+    let has_reported = view.leftover_volumes.is_some() && !view.engine_down;
+    if !view.host.adopting || has_reported {
         return None;
     }
-    let name = &view.host.name;
-    if view.host.facts.published_format {
-        let reason = format!(
-            "{name} may have data in an unknown volume {volume}, because the server's data is older than its state, \
-             and its wire format cannot list volumes; check docker volume ls there, then run muster hosts set \
-             {name} --adopting=false"
-        );
-        return Some(VolumeBlocked { reason, transient: false });
+    // A restore has already left this host's copy behind.
+    if view.presence == Presence::Offline
+        && replaced_copies(snapshot, volume).any(|copy| copy.host_id == view.host.id)
+    {
+        return None;
     }
-    let (state, transient) = match view.presence {
-        Presence::Offline => ("is offline", false),
-        Presence::Awaited => ("has not connected yet", true),
-        Presence::Online if view.engine_down => ("has no reachable container engine", false),
-        Presence::Online => ("has not reported its volumes yet", true),
+    let host = view.host.name.clone();
+    let volume = volume.to_owned();
+    if view.host.facts.published_format {
+        return Some(VolumeBlocked::CannotListVolumes { host, volume });
+    }
+    let cause = match view.presence {
+        Presence::Offline => MissingReport::Offline,
+        Presence::Awaited => MissingReport::NotConnected,
+        Presence::Online if view.engine_down => MissingReport::EngineDown,
+        Presence::Online => MissingReport::Pending,
     };
-    let reason = format!(
-        "{name} {state}, and may have data in an unknown volume {volume}, because the server's data is \
-         older than the state of {name}; wait for the host, or proceed without that data (muster hosts \
-         set {name} --adopting=false)"
-    );
-    Some(VolumeBlocked { reason, transient })
+    Some(VolumeBlocked::AwaitingReport { host, volume, cause })
 }
 
 /// Returns a release's volumes that the project has not placed, limited to local directories that are not created per
 /// host.
 pub fn new_volumes<'a>(snapshot: &'a ProjectSnapshot, release: &'a Release) -> impl Iterator<Item = &'a str> {
-    release.spec.container.mounts.iter().filter_map(|mount| {
-        let MountSource::Volume { volume, .. } = &mount.source else { return None };
-        let exists = snapshot.volumes.iter().any(|it| it.spec.name == *volume && !it.pending_deletion);
+    release.spec.container.mounts.iter().filter_map(mounted_volume).filter(|&volume| {
+        let is_placed = copies_of(snapshot, volume).next().is_some();
+        let is_per_host = volume == bind::UPLOAD_VOLUME || release.spec.scale == Scale::Global;
         let kind = release.spec.shared.volume(volume).map(VolumeSpec::kind);
-        let per_host = volume == hosting_model::service::bind::UPLOAD_VOLUME
-            || release.spec.scale == hosting_model::service::Scale::Global;
-        (!exists && !per_host && kind == Some(VolumeKind::Directory)).then_some(volume.as_str())
+        !is_placed && !is_per_host && kind == Some(VolumeKind::Directory)
     })
 }
 
@@ -149,13 +190,13 @@ pub(crate) fn existing_volume_hosts<'a>(
 ) -> Result<BTreeMap<&'a str, &'a HostId>, VolumeBlocked> {
     let mut locations = BTreeMap::new();
     for volume in new_volumes(snapshot, release) {
-        match find_leftover(snapshot, volume, hosts) {
-            Leftover::Absent => {
-                let existing = crate::storage::existing_volume_host(snapshot, release, volume, hosts)?;
-                locations.extend(existing.map(|view| (volume, &view.host.id)));
-            }
-            Leftover::Found(view, _) => drop(locations.insert(volume, &view.host.id)),
+        let holder = match find_leftover(snapshot, volume, hosts) {
+            Leftover::Absent => existing_volume_host(snapshot, release, volume, hosts)?,
+            Leftover::Found(view, _) => Some(view),
             Leftover::Blocked(blocked) => return Err(blocked),
+        };
+        if let Some(view) = holder {
+            locations.insert(volume, &view.host.id);
         }
     }
     Ok(locations)

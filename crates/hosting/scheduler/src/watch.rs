@@ -15,7 +15,7 @@ use hosting_model::hosting::{
 use model::RunningTime;
 
 use crate::canary::Canary;
-use crate::host_view::{HostView, Presence};
+use crate::host_view::{HostView, Presence, find_view};
 use crate::jobs::dependencies;
 use crate::readiness::{ERROR_GRACE_MS, failure_reason};
 use crate::step::Change;
@@ -57,6 +57,13 @@ pub enum Finding<'a> {
     Failed(&'a DeploymentItem, String),
 }
 
+/// A replica's current failure.
+struct Failure {
+    began_at: RunningTime,
+    /// When it fails the deployment, unless the replica has recovered.
+    counts_at: RunningTime,
+}
+
 impl<'a> WatchInputs<'a> {
     /// Judges the deployment.
     pub fn judge(&self) -> Finding<'a> {
@@ -66,10 +73,11 @@ impl<'a> WatchInputs<'a> {
             (DeploymentState::Failed, Some(_)) => return self.recovery(),
             _ => return Finding::Quiet,
         };
-        let (mut watch, mut rechecks) = (self.deployment.watch.clone(), Vec::new());
+        let mut watch = self.deployment.watch.clone();
+        let mut rechecks = Vec::new();
         for item in &self.deployment.items {
-            let mut troubled = self.watched(item).filter(|it| self.is_troubled(it)).peekable();
-            if troubled.peek().is_none() {
+            let troubled = self.troubled(item);
+            if troubled.is_empty() {
                 continue;
             }
             rechecks.push(self.now.after(EXCUSE_INTERVAL));
@@ -82,14 +90,17 @@ impl<'a> WatchInputs<'a> {
                 continue;
             }
             for replica in troubled {
-                let failure = self.failure(replica, self.ready_at(item, replica).max(excused_until));
-                match failure.filter(|(began_at, _)| *began_at < until).zip(replica.report.as_ref()) {
-                    Some(((_, due), report)) if self.now >= due => {
-                        return Finding::Failed(item, failure_reason(report));
-                    }
-                    Some(((_, due), _)) => rechecks.push(due),
-                    None => {}
+                let judged_from = self.ready_at(item, replica).max(excused_until);
+                let Some(failure) = self.failure(replica, judged_from) else { continue };
+                let Some(report) = &replica.report else { continue };
+                // The overtime is only for failures that began during the watch.
+                if failure.began_at >= until {
+                    continue;
                 }
+                if self.now >= failure.counts_at {
+                    return Finding::Failed(item, failure_reason(report));
+                }
+                rechecks.push(failure.counts_at);
             }
         }
         if watch != self.deployment.watch {
@@ -120,8 +131,8 @@ impl<'a> WatchInputs<'a> {
     /// the service that failed no longer runs its release.
     fn recovery(&self) -> Finding<'a> {
         let items = &self.deployment.items;
-        let failed = items.iter().find(|it| matches!(it.outcome, ItemOutcome::Failed(_)));
-        let Some(failed) = failed.filter(|it| self.watched(it).next().is_some()) else {
+        let failed = items.iter().find(|item| matches!(item.outcome, ItemOutcome::Failed(_)));
+        let Some(failed) = failed.filter(|item| !self.watched(item).is_empty()) else {
             return match self.snapshot.deployment {
                 // That deployment may roll back to the release.
                 Some(_) => Finding::Quiet,
@@ -129,13 +140,13 @@ impl<'a> WatchInputs<'a> {
             };
         };
         let mut due = RunningTime(0);
-        for replica in items.iter().flat_map(|it| self.watched(it)) {
+        for replica in items.iter().flat_map(|item| self.watched(item)) {
             if !self.is_up(replica) || replica.crash_loop_since(self.now).is_some() {
                 return Finding::Recheck(self.now.after(WATCH_PERIOD));
             }
             due = due.max(replica.state_since().after(WATCH_PERIOD));
         }
-        if self.now < due || items.iter().any(|it| self.has_outage(it)) {
+        if self.now < due || items.iter().any(|item| self.has_outage(item)) {
             return Finding::Recheck(due.max(self.now.after(EXCUSE_INTERVAL)));
         }
         Finding::Changed(vec![
@@ -149,110 +160,148 @@ impl<'a> WatchInputs<'a> {
     }
 
     fn service(&self, item: &DeploymentItem) -> Option<&'a Service> {
-        self.snapshot.services.iter().find(|it| it.id == item.service_id)
+        self.snapshot.services.iter().find(|service| service.id == item.service_id)
     }
 
-    /// Returns an item's target release, if it has other containers than the previous one.
-    fn new_release(&self, item: &DeploymentItem) -> Option<&'a Release> {
-        let from = self.release(item.from.as_ref());
-        self.release(item.to.as_ref())
-            .filter(|to| from.is_none_or(|it| it.container_hash != to.container_hash))
+    /// An item's target release, if its replicas say something about this deployment.
+    fn watched_release(&self, item: &DeploymentItem) -> Option<&'a Release> {
+        let to = self.release(item.to.as_ref())?;
+        if to.spec.one_shot || to.spec.is_collector() {
+            return None;
+        }
+        // The deployment did not change its containers.
+        if self.release(item.from.as_ref()).is_some_and(|from| from.container_hash == to.container_hash) {
+            return None;
+        }
+        // A later deployment replaces them.
+        let desired = self.snapshot.desired(self.service(item)?).release?;
+        if desired.container_hash != to.container_hash {
+            return None;
+        }
+        Some(to)
     }
 
     /// When a service's canary began to get requests, if it is still running.
     fn canary_start(&self, item: &DeploymentItem) -> Option<RunningTime> {
-        Canary::of(self.snapshot, &item.service_id).and(item.canary.first()?.started_at)
+        Canary::of(self.snapshot, &item.service_id)?;
+        item.canary.first()?.started_at
     }
 
     fn ready_at(&self, item: &DeploymentItem, replica: &Replica) -> RunningTime {
-        self.canary_start(item).map_or(replica.phase_since, |it| it.max(replica.phase_since))
+        self.canary_start(item).map_or(replica.phase_since, |start| start.max(replica.phase_since))
     }
 
-    /// The replicas that run an item's new containers and get traffic, unless a later deployment replaces them.
-    fn watched(&self, item: &'a DeploymentItem) -> impl Iterator<Item = &'a Replica> + use<'a> {
-        let snapshot = self.snapshot;
-        let hash_of = |release: Option<&'a Release>| release.map(|it| &it.container_hash);
-        let desired = hash_of(self.service(item).and_then(|it| snapshot.desired(it).release));
-        let hash = hash_of(self.new_release(item).filter(|it| !it.spec.one_shot && !it.spec.is_collector()))
-            .filter(|it| Some(*it) == desired);
+    /// The replicas that run an item's new containers and get traffic.
+    fn watched(&self, item: &'a DeploymentItem) -> Vec<&'a Replica> {
+        let Some(target) = self.watched_release(item) else { return Vec::new() };
         let is_canary = self.canary_start(item).is_some();
-        snapshot.replicas_of(&item.service_id).filter(move |it| {
-            (it.phase == Phase::Serving || (is_canary && it.phase == Phase::Starting))
-                && hash.is_some()
-                && hash_of(snapshot.release_of(it)) == hash
-        })
+        let mut watched = Vec::new();
+        for replica in self.snapshot.replicas_of(&item.service_id) {
+            let Some(release) = self.snapshot.release_of(replica) else { continue };
+            let gets_traffic =
+                replica.phase == Phase::Serving || (is_canary && replica.phase == Phase::Starting);
+            if gets_traffic && release.container_hash == target.container_hash {
+                watched.push(replica);
+            }
+        }
+        watched
+    }
+
+    /// The watched replicas that are down, or have restarted since they became ready.
+    fn troubled(&self, item: &'a DeploymentItem) -> Vec<&'a Replica> {
+        let mut replicas = self.watched(item);
+        replicas.retain(|replica| !self.is_up(replica) || has_restarted_since(replica, replica.phase_since));
+        replicas
     }
 
     /// Whether a replica is ready, or has completed and was meant to.
     fn is_up(&self, replica: &Replica) -> bool {
-        let has_completed = |it: &Release| replica.is_completed(it) && !it.spec.update.replaces_running;
-        replica.is_ready() || self.snapshot.release_of(replica).is_some_and(has_completed)
+        if replica.is_ready() {
+            return true;
+        }
+        let Some(release) = self.snapshot.release_of(replica) else { return false };
+        replica.is_completed(release) && !release.spec.update.replaces_running
     }
 
-    fn is_troubled(&self, replica: &Replica) -> bool {
-        !self.is_up(replica) || replica.last_restart().is_some_and(|at| at >= replica.phase_since)
-    }
-
-    /// Returns when a replica's current failure began and when it counts. Anything before `from` is ignored.
-    fn failure(&self, replica: &Replica, from: RunningTime) -> Option<(RunningTime, RunningTime)> {
+    /// Anything before `from` is ignored.
+    fn failure(&self, replica: &Replica, from: RunningTime) -> Option<Failure> {
         if let Some(began_at) = replica.crash_loop_after(from, self.now) {
             // A burst of restarts, as after a reboot or a brief outage elsewhere, is over by then.
-            let due = began_at.after(RECOVERY_GRACE);
-            if replica.state() == ReplicaState::Restarting || replica.last_restart() >= Some(due) {
-                return Some((began_at, due));
+            let counts_at = began_at.after(RECOVERY_GRACE);
+            if replica.state() == ReplicaState::Restarting || has_restarted_since(replica, counts_at) {
+                return Some(Failure { began_at, counts_at });
             }
         }
-        let report = replica.report.as_ref().filter(|_| !self.is_up(replica))?;
+        if self.is_up(replica) {
+            return None;
+        }
+        let report = replica.report.as_ref()?;
         let exited_by_itself =
-            report.oom_killed || report.exit_code.is_some_and(|it| !EXTERNAL_STOPS.contains(&it));
+            report.oom_killed || report.exit_code.is_some_and(|code| !EXTERNAL_STOPS.contains(&code));
         let grace = match report.state {
             ReplicaState::Unhealthy => UNHEALTHY_GRACE,
             ReplicaState::Exited if exited_by_itself => Duration::from_millis(ERROR_GRACE_MS),
             _ => return None,
         };
         let began_at = replica.state_since().max(from);
-        Some((began_at, began_at.after(grace)))
+        Some(Failure { began_at, counts_at: began_at.after(grace) })
     }
 
     fn is_host_up(&self, replica: &Replica) -> bool {
-        self.hosts.iter().any(|view| {
-            view.host.id == replica.host_id
-                && view.presence == Presence::Online
-                && !view.engine_down
-                && view.host.mode != HostMode::Maintenance
-        })
+        let Some(view) = find_view(self.hosts, &replica.host_id) else { return false };
+        view.presence == Presence::Online && !view.engine_down && view.host.mode != HostMode::Maintenance
     }
 
     /// Whether a host explains the trouble of every troubled replica, or hides the state of all replicas.
     fn has_outage(&self, item: &'a DeploymentItem) -> bool {
-        let (troubled, others): (Vec<_>, Vec<_>) = self.watched(item).partition(|it| self.is_troubled(it));
-        let relevant = if troubled.is_empty() { others } else { troubled };
-        !relevant.is_empty() && relevant.iter().all(|it| !self.is_host_up(it))
+        let troubled = self.troubled(item);
+        let relevant = if troubled.is_empty() { self.watched(item) } else { troubled };
+        !relevant.is_empty() && relevant.iter().all(|replica| !self.is_host_up(replica))
     }
 
-    /// Whether a service that this one needs is down. Compose files often omit `depends_on`, so every service that
-    /// stores data or has yet to start in this deployment counts. One that is watched is judged by itself instead.
+    /// Whether a service that this one needs is down. One that is watched is judged by itself instead.
     fn has_failing_dependency(&self, item: &DeploymentItem) -> bool {
-        let snapshot = self.snapshot;
-        let declared = dependencies(snapshot, &item.service_name);
-        let is_needed = |other: &&Service| {
-            let desired = snapshot.desired(other);
-            let is_deployed = self.deployment.items.iter().any(|it| it.service_id == other.id);
-            let is_implied = desired.count > 0
-                && (is_deployed || desired.release.is_some_and(|it| stores_data(snapshot, other, it)))
-                && !dependencies(snapshot, &other.name).contains(item.service_name.as_str());
-            other.id != item.service_id && (declared.contains(other.name.as_str()) || is_implied)
-        };
-        let works = |it: &Replica| {
-            self.is_host_up(it) && snapshot.is_working(it) && it.crash_loop_since(self.now).is_none()
-        };
-        let is_judged = |other: &Service| {
-            let own = self.deployment.items.iter().filter(|it| it.service_id == other.id);
-            own.flat_map(|it| self.watched(it)).any(|it| self.is_host_up(it))
-        };
-        let mut needed = snapshot.services.iter().filter(is_needed);
-        needed.any(|other| !snapshot.replicas_of(&other.id).any(works) && !is_judged(other))
+        let mut needed = self.snapshot.services.iter().filter(|other| self.needs(item, other));
+        needed.any(|other| !self.works(other) && !self.is_judged(other))
     }
+
+    fn needs(&self, item: &DeploymentItem, other: &Service) -> bool {
+        let snapshot = self.snapshot;
+        if other.id == item.service_id {
+            return false;
+        }
+        if dependencies(snapshot, &item.service_name).contains(other.name.as_str()) {
+            return true;
+        }
+        let desired = snapshot.desired(other);
+        let is_dependent = dependencies(snapshot, &other.name).contains(item.service_name.as_str());
+        if desired.count == 0 || is_dependent {
+            return false;
+        }
+        // Compose files often omit `depends_on`, so every service that stores data or has yet to start in this
+        // deployment counts.
+        self.item_of(other).is_some()
+            || desired.release.is_some_and(|release| stores_data(snapshot, other, release))
+    }
+
+    fn item_of(&self, service: &Service) -> Option<&'a DeploymentItem> {
+        self.deployment.items.iter().find(|item| item.service_id == service.id)
+    }
+
+    fn works(&self, service: &Service) -> bool {
+        let mut reachable = self.snapshot.replicas_of(&service.id).filter(|replica| self.is_host_up(replica));
+        reachable
+            .any(|replica| self.snapshot.is_working(replica) && replica.crash_loop_since(self.now).is_none())
+    }
+
+    fn is_judged(&self, service: &Service) -> bool {
+        let Some(item) = self.item_of(service) else { return false };
+        self.watched(item).iter().any(|replica| self.is_host_up(replica))
+    }
+}
+
+fn has_restarted_since(replica: &Replica, since: RunningTime) -> bool {
+    replica.last_restart().is_some_and(|restart| restart >= since)
 }
 
 /// Whether a service writes to a volume or a host directory.

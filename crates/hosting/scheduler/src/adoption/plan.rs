@@ -7,10 +7,11 @@ use std::path::Path;
 use host_proto::desired::{OriginalContainer, Takeover, VolumeOrigin, is_sha256};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use hosting_model::ImageRef;
-use hosting_model::hosting::{Adoption, ProjectSnapshot};
-use hosting_model::hosting::{Risk, RiskKind};
+use hosting_model::hosting::{Adoption, ProjectSnapshot, Risk, RiskKind};
 use hosting_model::service::{Mount, MountSource, Restart, ServiceSpec, VolumeSpec, bind};
 
+use super::{AdoptionRefusal, Unreachable};
+use crate::anonymous;
 use crate::desired::engine_volume_name;
 use crate::host_view::HostView;
 
@@ -40,143 +41,140 @@ pub struct AdoptionPlan {
 }
 
 /// Plans an adoption, or returns the reason for refusing it.
-pub fn plan(snapshot: &ProjectSnapshot, request: &Request<'_>) -> Result<AdoptionPlan, String> {
-    let inventory = inventory(snapshot, request.view)?;
-    let (host, name) = (&request.view.host, request.compose_project);
-    let containers: Vec<_> = inventory.project_containers(name).collect();
-    let labelled = containers.iter().map(|(_, it)| it.directory.as_str()).find(|it| !it.is_empty());
-    let originals = containers.iter().map(|(container, compose)| original(request, container, compose));
-    let originals = originals.collect::<Result<Vec<_>, _>>()?;
-    let running: Vec<&str> = originals.iter().filter(|it| it.running).map(|it| it.name.as_str()).collect();
-    let stops = RiskKind::ForeignContainers.to(
-        &[&host.name, name],
-        format!("stops {} on {}; if the deployment fails, they run again", running.join(", "), host.name),
-    );
-    let mut adopted = AdoptionPlan {
-        destructive: Vec::from_iter((!running.is_empty()).then_some(stops)),
-        volumes: Vec::new(),
-        adoption: Adoption {
-            host_id: host.id.clone(),
-            compose_project: name.to_owned(),
-            directory: request.directory.or(labelled).unwrap_or_default().to_owned(),
-            paths: BTreeMap::new(),
-            pending: Some(Takeover { id: request.id.clone(), stop: true, containers: originals }),
-        },
-    };
-    for (container, compose) in &containers {
-        let Some(spec) = request.services.get(compose.service.as_str()) else { continue };
-        adopted.destructive.extend(
-            differences(spec, container, compose)
-                .map(|text| RiskKind::ForeignContainers.to(&[&container.name], text)),
-        );
-        for old in &container.mounts {
-            adopted.adopt_mount(spec, (container, compose), old)?;
+pub fn plan(snapshot: &ProjectSnapshot, request: &Request<'_>) -> Result<AdoptionPlan, AdoptionRefusal> {
+    let inventory = check_preconditions(snapshot, request.view)?;
+    let containers: Vec<_> = inventory
+        .project_containers(request.compose_project)
+        .map(|(container, compose)| ComposeContainer { container, compose })
+        .collect();
+    let mut plan = AdoptionPlan::new(request, &containers)?;
+    for &original in &containers {
+        let Some(spec) = request.services.get(original.compose.service.as_str()) else { continue };
+        plan.destructive.extend(difference(spec, original));
+        for mount in &original.container.mounts {
+            plan.adopt_mount(spec, original, mount)?;
         }
     }
-    request.services.values().for_each(|spec| adopted.adopt_unmounted_volumes(spec, inventory));
-    if containers.is_empty() && adopted.volumes.is_empty() && request.directory.is_none() {
-        return Err(format!(
-            "{0} has no Docker Compose project {name}; see muster hosts show {0}, or pass --directory if it has no containers",
-            host.name
-        ));
+    for spec in request.services.values() {
+        plan.adopt_unmounted_volumes(spec, inventory);
     }
-    request.services.values().try_for_each(|spec| adopted.adopt_unmounted_paths(spec))?;
-    let absent = request.services.keys().filter(|name| containers.iter().all(|(_, it)| it.service != **name));
-    adopted.destructive.extend(absent.map(|it| {
-        RiskKind::EmptyVolume
-            .to(&[it], format!("{it} has no container, so any anonymous volume of it starts empty"))
-    }));
-    adopted.skip_known(snapshot)?;
-    Ok(adopted)
+    if containers.is_empty() && plan.volumes.is_empty() && request.directory.is_none() {
+        return Err(AdoptionRefusal::NotFound {
+            host: request.view.host.name.clone(),
+            project: request.compose_project.to_owned(),
+        });
+    }
+    for (&service, spec) in &request.services {
+        plan.adopt_unmounted_paths(spec)?;
+        if containers.iter().all(|original| original.compose.service != service) {
+            let text = format!("{service} has no container, so any anonymous volume of it starts empty");
+            plan.destructive.push(RiskKind::EmptyVolume.to(&[service], text));
+        }
+    }
+    plan.skip_known(snapshot)?;
+    Ok(plan)
 }
 
-fn inventory<'a>(snapshot: &ProjectSnapshot, view: &'a HostView) -> Result<&'a Inventory, String> {
-    let (host, project) = (&view.host.name, &snapshot.project.name);
-    if let Some(reason) = view.presence.unknown_reason(host, view.engine_down) {
-        return Err(reason);
+/// A container of the Compose project, with what its labels say.
+#[derive(Clone, Copy)]
+struct ComposeContainer<'a> {
+    container: &'a ForeignContainer,
+    compose: &'a ComposeService,
+}
+
+/// Returns the host's inventory, if the project and the host allow an adoption.
+fn check_preconditions<'a>(
+    snapshot: &ProjectSnapshot,
+    view: &'a HostView,
+) -> Result<&'a Inventory, AdoptionRefusal> {
+    if let Some(unreachable) = Unreachable::of(view) {
+        return Err(AdoptionRefusal::HostUnreachable(unreachable));
     }
+    let project = snapshot.project.name.clone();
     if super::pending(snapshot).is_some() {
-        return Err(format!(
-            "an adoption of {project} is in progress; see muster deployments list --project {project}"
-        ));
+        return Err(AdoptionRefusal::InProgress { project });
     }
     if snapshot.deployment.is_some() || snapshot.containers().next().is_some() {
-        return Err(format!(
-            "Muster already runs a project {project}; remove it, or adopt under another name with --project"
-        ));
+        return Err(AdoptionRefusal::AlreadyRunning { project });
     }
-    let allows_host_access = view.host.facts.docker.as_ref().is_some_and(|it| it.host_access == Some(true));
-    match &view.inventory {
-        None => Err(format!(
-            "{host} has not reported its containers; upgrade its agent with muster hosts upgrade"
-        )),
-        Some(inventory) if inventory.truncated => {
-            Err(format!("{host} has too many containers or volumes to report; prune unused ones"))
-        }
-        Some(_) if view.host.adopting => Err(format!(
-            "{host} stops no containers after a server restore; run muster hosts set {host} --adopting=false"
-        )),
-        Some(_) if !allows_host_access => Err(format!(
-            "adoption stops containers and uses directories on {host}, which needs host access; run on that host: \
-             sudo muster agent host-access allow (it takes effect within 30 s)"
-        )),
-        Some(inventory) => Ok(inventory),
+    let host = view.host.name.clone();
+    let Some(inventory) = &view.inventory else { return Err(AdoptionRefusal::NoInventory { host }) };
+    if inventory.truncated {
+        return Err(AdoptionRefusal::TruncatedInventory { host });
     }
+    if view.host.adopting {
+        return Err(AdoptionRefusal::HostOnHold { host });
+    }
+    // A takeover is the only time that a host touches containers without Muster's labels.
+    let allows_host_access =
+        view.host.facts.docker.as_ref().is_some_and(|docker| docker.host_access == Some(true));
+    if !allows_host_access {
+        return Err(AdoptionRefusal::NoHostAccess { host });
+    }
+    Ok(inventory)
 }
 
-fn original(
+/// What the host needs to stop the containers, and to restore them.
+fn originals(
     request: &Request<'_>,
-    container: &ForeignContainer,
-    compose: &ComposeService,
-) -> Result<OriginalContainer, String> {
-    let (name, service) = (&container.name, &compose.service);
-    if container.running && !request.services.contains_key(service.as_str()) {
-        return Err(format!(
-            "container {name} runs the service {service}, which these files do not define; add its --file or --profile, or stop it"
-        ));
+    containers: &[ComposeContainer<'_>],
+) -> Result<Vec<OriginalContainer>, AdoptionRefusal> {
+    let is_project_up = containers.iter().any(|original| original.container.running);
+    let mut originals = Vec::new();
+    for ComposeContainer { container, compose } in containers {
+        let name = container.name.clone();
+        let service = compose.service.clone();
+        let spec = request.services.get(service.as_str());
+        if container.running && spec.is_none() {
+            return Err(AdoptionRefusal::UndefinedService { container: name, service });
+        }
+        let has_run_once = is_project_up && !container.running && compose.restart == "no";
+        let would_restart = spec.is_some_and(|spec| !spec.can_complete() && spec.scale.count() > 0);
+        if has_run_once && would_restart {
+            return Err(AdoptionRefusal::WouldRestart { container: name, service });
+        }
+        // A failed adoption must put the policy back.
+        if compose.restart.is_empty() {
+            return Err(AdoptionRefusal::UnknownRestartPolicy { container: name });
+        }
+        originals.push(OriginalContainer {
+            id: container.id.clone(),
+            name,
+            running: container.running,
+            restart: compose.restart.clone(),
+            stage: dependency_depth(&request.services, &compose.service, &mut BTreeMap::new()),
+        });
     }
-    let others_run = request
-        .view
-        .inventory
-        .iter()
-        .flat_map(|it| it.project_containers(&compose.project))
-        .any(|(it, _)| it.running);
-    let restarts =
-        request.services.get(service.as_str()).is_some_and(|it| !it.can_complete() && it.scale.count() > 0);
-    if others_run && !container.running && compose.restart == "no" && restarts {
-        return Err(format!(
-            "container {name} has exited, but Muster would keep restarting {service}; if it runs once, set restart: \"no\", \
-             otherwise start or remove the container"
-        ));
-    }
-    if compose.restart.is_empty() {
-        return Err(format!("the restart policy of container {name} is unknown; try again shortly"));
-    }
-    Ok(OriginalContainer {
-        id: container.id.clone(),
-        name: name.clone(),
-        running: container.running,
-        restart: compose.restart.clone(),
-        stage: dependency_depth(&request.services, service, &mut BTreeMap::new()),
-    })
+    Ok(originals)
 }
 
 /// Warns about a container that the files do not replace, or replace with another image, which suggests missing flags
 /// or variables.
-fn differences(spec: &ServiceSpec, container: &ForeignContainer, compose: &ComposeService) -> Option<String> {
-    let (name, service, image) = (&container.name, &compose.service, &spec.container.image);
+fn difference(spec: &ServiceSpec, original: ComposeContainer<'_>) -> Option<Risk> {
+    let ComposeContainer { container, compose } = original;
+    let name = &container.name;
+    let service = &compose.service;
+    let risk = |text| Some(RiskKind::ForeignContainers.to(&[name], text));
     if compose.number > spec.scale.count() {
-        return container
-            .running
-            .then(|| format!("{name} is not replaced; set deploy.replicas of {service} to keep it"));
+        if !container.running {
+            return None;
+        }
+        return risk(format!("{name} is not replaced; set deploy.replicas of {service} to keep it"));
     }
     if !container.running && spec.container.restart == Restart::UnlessCompleted {
-        return Some(format!("{name} has exited; {service} runs again, as with docker compose up"));
+        return risk(format!("{name} has exited; {service} runs again, as with docker compose up"));
     }
-    // The engine lists an image by its id once the tag has moved, and a built image gets a new name.
-    let old = container.image.parse::<ImageRef>().ok().filter(|_| !container.image.starts_with("sha256:"))?;
-    (old.repository() == image.repository() && old.short() != image.short())
-        .then(|| format!("{name} runs {}, but the files say {}", old.short(), image.short()))
+    // The engine lists an image by its ID once the tag has moved.
+    if container.image.starts_with("sha256:") {
+        return None;
+    }
+    let old = container.image.parse::<ImageRef>().ok()?;
+    let new = &spec.container.image;
+    // A built image gets a new name, so only tags are compared.
+    if old.repository() != new.repository() || old.short() == new.short() {
+        return None;
+    }
+    risk(format!("{name} runs {}, but the files say {}", old.short(), new.short()))
 }
 
 /// Returns a service's depth in the dependency graph. The loader has already rejected cycles.
@@ -188,83 +186,141 @@ fn dependency_depth<'a>(
     if let Some(stage) = cache.get(name) {
         return *stage;
     }
-    let dependencies = services.get(name).into_iter().flat_map(|it| &it.depends_on);
-    let depth = dependencies.map(|it| dependency_depth(services, &it.service, cache) + 1).max().unwrap_or(0);
+    let Some(&spec) = services.get(name) else { return 0 };
+    let mut depth = 0;
+    for dependency in &spec.depends_on {
+        depth = depth.max(dependency_depth(services, &dependency.service, cache) + 1);
+    }
     cache.insert(name, depth);
     depth
 }
 
+/// A volume that binds a host path has two entries in the inventory. A volume mount is matched with the name, and any
+/// other mount with the path. Returns whether `old` is the entry that does not apply.
+fn is_duplicate_entry(container: &ForeignContainer, old: &StorageMount, new: Option<&Mount>) -> bool {
+    let entries = container.mounts.iter().filter(|mount| mount.target == old.target).count();
+    let wants_name = new.is_some_and(|mount| {
+        matches!(mount.source, MountSource::Volume { .. }) && mount.bind_subpath().is_none()
+    });
+    let has_name = old.storage.volume.is_some();
+    entries > 1 && wants_name != has_name
+}
+
 impl AdoptionPlan {
+    /// A plan that stops the containers, and has yet to adopt their data.
+    fn new(request: &Request<'_>, containers: &[ComposeContainer<'_>]) -> Result<Self, AdoptionRefusal> {
+        let host = &request.view.host;
+        let originals = originals(request, containers)?;
+        let running: Vec<_> = originals
+            .iter()
+            .filter(|original| original.running)
+            .map(|original| original.name.as_str())
+            .collect();
+        let mut destructive = Vec::new();
+        if !running.is_empty() {
+            let text = format!(
+                "stops {} on {}; if the deployment fails, they run again",
+                running.join(", "),
+                host.name
+            );
+            destructive.push(RiskKind::ForeignContainers.to(&[&host.name, request.compose_project], text));
+        }
+        let labelled_directory = containers
+            .iter()
+            .map(|original| original.compose.directory.as_str())
+            .find(|path| !path.is_empty());
+        let adoption = Adoption {
+            host_id: host.id.clone(),
+            compose_project: request.compose_project.to_owned(),
+            directory: request.directory.or(labelled_directory).unwrap_or_default().to_owned(),
+            paths: BTreeMap::new(),
+            pending: Some(Takeover { id: request.id.clone(), stop: true, containers: originals }),
+        };
+        Ok(Self { adoption, volumes: Vec::new(), destructive })
+    }
+
     /// Adopts one mount. The container's actual mounts are authoritative, regardless of Compose's naming rules when it
     /// was created.
     fn adopt_mount(
         &mut self,
         spec: &ServiceSpec,
-        (container, compose): (&ForeignContainer, &ComposeService),
+        original: ComposeContainer<'_>,
         old: &StorageMount,
-    ) -> Result<(), String> {
-        let new = spec.container.mounts.iter().find(|it| Path::new(&it.target) == Path::new(&old.target));
-        let subpath = new.and_then(Mount::bind_subpath);
-        // A volume that binds a host path has two entries: a relative bind mount uses the path, and a volume mount uses
-        // the name.
-        let listed_twice = container.mounts.iter().filter(|it| it.target == old.target).count() > 1;
-        let wants_name =
-            subpath.is_none() && new.is_some_and(|it| matches!(it.source, MountSource::Volume { .. }));
-        if listed_twice && wants_name != old.storage.volume.is_some() {
+    ) -> Result<(), AdoptionRefusal> {
+        let new =
+            spec.container.mounts.iter().find(|mount| Path::new(&mount.target) == Path::new(&old.target));
+        if is_duplicate_entry(original.container, old, new) {
             return Ok(());
         }
-        let same = match (new.map(|it| &it.source), &old.storage.volume, subpath) {
-            (_, None, Some(subpath)) => {
-                *self.adoption.paths.entry(subpath.to_owned()).or_insert_with(|| old.storage.path.clone())
-                    == old.storage.path
-            }
-            (Some(MountSource::Volume { volume, .. }), Some(name), None) => {
-                spec.shared.volume(volume).is_some_and(|declared| self.adopt_volume(declared, name))
-            }
-            (Some(MountSource::HostPath { path, .. }), _, _) => Storage::host_path(path) == old.storage,
-            (None, Some(name), _) if is_sha256(name) => {
-                self.volumes.push(VolumeSpec {
-                    name: format!("{}-{}:{}", compose.service, compose.number, old.target),
-                    // Like every adopted volume, Muster must not delete it.
-                    engine_name: Some((VolumeOrigin::Named, name.clone())),
-                    ..VolumeSpec::default()
-                });
-                true
-            }
-            _ => false,
+        let is_adopted = match new {
+            Some(new) => self.adopt_storage(spec, new, &old.storage),
+            None => self.adopt_anonymous_volume(original.compose, old),
         };
-        if same || old.read_only || !old.storage.holds_data() {
+        let has_data = !old.read_only && old.storage.holds_data();
+        if is_adopted || !has_data {
             return Ok(());
         }
-        let mounts = format!("{} mounts {} at {}", container.name, old.storage, old.target);
+        let container = &original.container.name;
         if new.is_some() {
-            return Err(format!(
-                "{mounts}, but the files mount something else there; use the files and variables that it runs with"
-            ));
+            return Err(AdoptionRefusal::DifferentMount {
+                container: container.clone(),
+                storage: old.storage.clone(),
+                target: old.target.clone(),
+            });
         }
-        self.destructive.push(
-            RiskKind::UnusedData
-                .to(&[&container.name, &old.target], format!("{mounts}, which is kept but not used")),
-        );
+        let text =
+            format!("{container} mounts {} at {}, which is kept but not used", old.storage, old.target);
+        self.destructive.push(RiskKind::UnusedData.to(&[container, &old.target], text));
         Ok(())
+    }
+
+    /// Makes a mount in the files show this storage. Returns `false` if it stands for other storage.
+    fn adopt_storage(&mut self, spec: &ServiceSpec, mount: &Mount, storage: &Storage) -> bool {
+        if let Some(subpath) = mount.bind_subpath() {
+            if storage.volume.is_some() {
+                return false;
+            }
+            let path = self.adoption.paths.entry(subpath.to_owned()).or_insert_with(|| storage.path.clone());
+            return *path == storage.path;
+        }
+        match &mount.source {
+            MountSource::Volume { volume, .. } => {
+                let Some(name) = &storage.volume else { return false };
+                let Some(declared) = spec.shared.volume(volume) else { return false };
+                self.adopt_volume(declared, name)
+            }
+            MountSource::HostPath { path, .. } => Storage::host_path(path) == *storage,
+            _ => false,
+        }
+    }
+
+    /// Returns `false` if the mount is not an anonymous volume.
+    fn adopt_anonymous_volume(&mut self, compose: &ComposeService, mount: &StorageMount) -> bool {
+        let Some(name) = mount.storage.volume.as_ref().filter(|name| is_sha256(name)) else { return false };
+        self.volumes.push(VolumeSpec {
+            // Like every adopted volume, Muster must not delete it.
+            engine_name: Some((VolumeOrigin::Named, name.clone())),
+            ..VolumeSpec::named(anonymous::name(&compose.service, compose.number, &mount.target))
+        });
+        true
     }
 
     /// Maps the declared volume to this Docker volume. Returns `false` if it is already mapped to another.
     fn adopt_volume(&mut self, declared: &VolumeSpec, name: &str) -> bool {
-        if self.volumes.iter().all(|it| it.name != declared.name) {
+        if self.volumes.iter().all(|volume| volume.name != declared.name) {
             let engine_name = declared.engine_name.clone().or(Some((VolumeOrigin::Named, name.to_owned())));
             self.volumes.push(VolumeSpec { engine_name, ..declared.clone() });
         }
-        self.volumes.iter().any(|it| {
-            it.name == declared.name && it.engine_name.as_ref().is_some_and(|(_, existing)| existing == name)
-        })
+        let adopted = self.volumes.iter().find(|volume| volume.name == declared.name);
+        adopted.and_then(|volume| volume.engine_name.as_ref()).is_some_and(|(_, mapped)| mapped == name)
     }
 
-    fn adopt_unmounted_paths(&mut self, spec: &ServiceSpec) -> Result<(), String> {
+    fn adopt_unmounted_paths(&mut self, spec: &ServiceSpec) -> Result<(), AdoptionRefusal> {
         for subpath in spec.container.mounts.iter().filter_map(Mount::bind_subpath) {
-            let path = self.adoption.host_path(subpath).or_else(|| self.adoption.in_directory(subpath)).ok_or_else(|| {
-                format!("no container shows where {} is; pass the project's absolute path on the host with --directory", bind::relative_path(subpath))
-            })?;
+            let Some(path) = self.adoption.host_path(subpath).or_else(|| self.adoption.in_directory(subpath))
+            else {
+                return Err(AdoptionRefusal::UnknownDirectory { path: bind::relative_path(subpath) });
+            };
             self.adoption.paths.insert(subpath.to_owned(), path);
         }
         Ok(())
@@ -272,9 +328,11 @@ impl AdoptionPlan {
 
     /// Finds volumes that no container mounts, as after `docker compose down`, by Compose's naming rules.
     fn adopt_unmounted_volumes(&mut self, spec: &ServiceSpec, inventory: &Inventory) {
-        for declared in spec.shared.volumes.iter().filter(|it| !bind::is_bind_volume(&it.name)) {
-            let default = || format!("{}_{}", self.adoption.compose_project, declared.name);
-            let name = declared.engine_name.clone().map_or_else(default, |(_, name)| name);
+        for declared in spec.shared.volumes.iter().filter(|volume| !bind::is_bind_volume(&volume.name.base)) {
+            let name = match &declared.engine_name {
+                Some((_, name)) => name.clone(),
+                None => format!("{}_{}", self.adoption.compose_project, declared.name),
+            };
             if inventory.volumes.contains(&name) {
                 self.adopt_volume(declared, &name);
             }
@@ -283,23 +341,21 @@ impl AdoptionPlan {
 
     /// Skips volumes that the project already has, because a removed project keeps its volumes. Fails if one has
     /// different data under the same key.
-    fn skip_known(&mut self, snapshot: &ProjectSnapshot) -> Result<(), String> {
-        for placement in &snapshot.volumes {
-            let Some(at) = self.volumes.iter().position(|it| it.name == placement.spec.name) else {
+    fn skip_known(&mut self, snapshot: &ProjectSnapshot) -> Result<(), AdoptionRefusal> {
+        for known in &snapshot.volumes {
+            let Some(index) = self.volumes.iter().position(|volume| volume.name == known.spec.name) else {
                 continue;
             };
-            let name = self.volumes.remove(at).engine_name.map(|(_, name)| name);
-            if placement.pending_deletion
-                || placement.host_id != self.adoption.host_id
-                || name != Some(engine_volume_name(snapshot, placement))
-            {
-                let (project, key) = (&snapshot.project.name, &placement.spec.name);
-                return Err(format!(
-                    "project {project} has other data for volume {key}, in the Docker volume {}, which may be newer \
-                     than that of Docker Compose; to run on it, stop the Compose project and use muster deploy, or \
-                     keep it and adopt under another name with --project",
-                    engine_volume_name(snapshot, placement)
-                ));
+            let adopted = self.volumes.remove(index);
+            let engine_name = engine_volume_name(snapshot, known);
+            let is_same_data = known.host_id == self.adoption.host_id
+                && adopted.engine_name.is_some_and(|(_, name)| name == engine_name);
+            if !is_same_data || known.pending_deletion {
+                return Err(AdoptionRefusal::OtherData {
+                    project: snapshot.project.name.clone(),
+                    volume: known.spec.name.to_string(),
+                    engine_name,
+                });
             }
         }
         Ok(())

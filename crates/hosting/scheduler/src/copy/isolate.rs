@@ -1,12 +1,13 @@
 //! Turns a service's specification into one that reaches nothing outside its copy, and that nothing outside reaches.
 
 use host_proto::desired::{VolumeKind, host_capabilities, is_time_zone_mount};
+use hosting_model::database::Database;
 use hosting_model::service::{
-    Attachment, ContainerSpec, DEFAULT_NETWORK, EngineOverrides, Mount, MountSource, NetworkSpec, Rehearse,
-    Scale, ServiceSpec, SharedResources, VolumeSpec, bind,
+    Attachment, ContainerSpec, DEFAULT_NETWORK, EngineOverrides, HostAccess, Mount, MountSource, NetworkSpec,
+    Rehearse, Scale, ServiceSpec, SharedResources, VolumeSpec, bind,
 };
 
-use crate::storage::Database;
+use super::Exclusion;
 
 /// A container with a resolver of its own is refused external names by the host, and then asks that resolver. This one
 /// is the container itself.
@@ -15,31 +16,23 @@ const RESOLVER: &str = "127.0.0.1";
 #[derive(Debug)]
 pub(super) struct Isolated {
     pub(super) spec: ServiceSpec,
-    /// The host access that was taken away, named as in a Compose file.
-    pub(super) lacks: Vec<String>,
+    pub(super) removed_access: Vec<HostAccess>,
 }
 
 /// Fails, with the reason, if the service would be useless in a copy. Every field is named, so that a new one must be
 /// considered here.
-pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> Result<Isolated, String> {
-    let mut container = original.container.clone();
-    let mut lacks = remove_host_access(&mut container)?;
-    let volumes = original.shared.volumes.iter().map(|it| VolumeSpec {
-        name: it.name.clone(),
-        options: if it.driver.is_none() && it.kind() == VolumeKind::Memory {
-            it.options.clone()
-        } else {
-            [].into()
-        },
-        ..VolumeSpec::default()
-    });
-    let networks = original.shared.networks.iter();
-    let networks =
-        networks.map(|it| NetworkSpec { name: it.name.clone(), internal: true, ..NetworkSpec::default() });
-    let mut shared = SharedResources { networks: networks.collect(), volumes: volumes.collect() };
-    if container.volume_names().contains(bind::DATA_VOLUME) && shared.volume(bind::DATA_VOLUME).is_none() {
-        shared.volumes.push(VolumeSpec { name: bind::DATA_VOLUME.to_owned(), ..VolumeSpec::default() });
+pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> Result<Isolated, Exclusion> {
+    if let Some(mode) = original.container.engine.network_mode() {
+        let stays_inside = mode == "none" || mode.starts_with("service:");
+        if !stays_inside {
+            return Err(Exclusion::NetworkMode { mode: mode.to_owned() });
+        }
     }
+    let mut container = original.container.clone();
+    let mut removed_access = remove_host_paths(&mut container);
+    removed_access.extend(remove_host_options(&mut container));
+    removed_access.dedup();
+    let shared = private_resources(&original.shared, &container);
     if container.engine.network_mode().is_none() {
         confine_networks(&mut container, &original.shared, project, service);
     }
@@ -47,9 +40,10 @@ pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> R
     container.labels.clear();
     container.telemetry = None;
     let mut jobs = original.jobs.clone();
-    jobs.retain(|_, it| it.pre_deploy);
-    jobs.values_mut().for_each(|it| it.schedule = None);
-    lacks.dedup();
+    jobs.retain(|_, job| job.pre_deploy);
+    for job in jobs.values_mut() {
+        job.schedule = None;
+    }
     let mut spec = ServiceSpec {
         format: original.format,
         container,
@@ -71,37 +65,64 @@ pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> R
     };
     spec.placement.spread = None;
     spec.update.backup = Some(false);
-    Ok(Isolated { spec, lacks })
+    Ok(Isolated { spec, removed_access })
 }
 
-/// Returns what was removed. A read-only bind mount goes too, because it can hold a socket. A database
-/// gets a directory of the copy in place of its host path.
-fn remove_host_access(container: &mut ContainerSpec) -> Result<Vec<String>, String> {
-    let database = Database::of(container);
-    let targets = container.mounts.iter().map(|it| it.target.as_str());
-    let data = database.and_then(|it| it.data_mount(targets)).map(str::to_owned);
-    let mut lacks = Vec::new();
+/// Networks and volumes with the same keys, and without any name, driver or option that could lead to the originals.
+fn private_resources(original: &SharedResources, container: &ContainerSpec) -> SharedResources {
+    let mut shared = SharedResources::default();
+    for network in &original.networks {
+        shared.networks.push(NetworkSpec {
+            name: network.name.clone(),
+            internal: true,
+            ..NetworkSpec::default()
+        });
+    }
+    for volume in &original.volumes {
+        let mut private = VolumeSpec::named(&volume.name.base);
+        let is_tmpfs = volume.driver.is_none() && volume.kind() == VolumeKind::Memory;
+        if is_tmpfs {
+            private.options.clone_from(&volume.options);
+        }
+        shared.volumes.push(private);
+    }
+    if container.volume_names().contains(bind::DATA_VOLUME) && shared.volume(bind::DATA_VOLUME).is_none() {
+        shared.volumes.push(VolumeSpec::named(bind::DATA_VOLUME));
+    }
+    shared
+}
+
+/// Returns what was removed.
+fn remove_host_paths(container: &mut ContainerSpec) -> Vec<HostAccess> {
+    let targets = container.mounts.iter().map(|mount| mount.target.as_str());
+    let data_target =
+        Database::of(container).and_then(|database| database.data_mount(targets)).map(str::to_owned);
+    let mut removed = Vec::new();
     for mount in std::mem::take(&mut container.mounts) {
         match &mount.source {
-            MountSource::HostPath { path, .. } if data.as_ref() == Some(&mount.target) => {
+            // A database gets a directory of the copy in place of its host path.
+            MountSource::HostPath { path, .. } if data_target.as_ref() == Some(&mount.target) => {
                 let subpath = Some(format!("{}{path}", bind::HOST_ROOT));
                 container
                     .mounts
                     .push(Mount { subpath, ..Mount::relative(".", mount.target.clone(), mount.read_only) });
             }
+            // A read-only bind mount goes too, because it can hold a socket.
             MountSource::HostPath { path, .. } if !is_time_zone_mount(path, mount.read_only) => {
-                lacks.push(format!("bind mount {path}"));
+                removed.push(HostAccess::Path(path.clone()));
             }
             _ => container.mounts.push(Mount { propagation: None, ..mount }),
         }
     }
+    removed
+}
+
+/// Returns what was removed.
+fn remove_host_options(container: &mut ContainerSpec) -> Vec<HostAccess> {
     let engine = &mut container.engine;
     // The default driver keeps the log of a failure readable.
     engine.host_config.remove("LogConfig");
-    if let Some(mode) = engine.network_mode().filter(|it| *it != "none" && !it.starts_with("service:")) {
-        return Err(format!("it has network_mode: {mode}"));
-    }
-    lacks.extend(engine.host_access());
+    let mut removed: Vec<_> = engine.host_access().into_iter().map(HostAccess::Option).collect();
     engine.host_config.retain(|field, value| {
         let host_config = [(field.clone(), value.clone())].into();
         EngineOverrides { host_config, ..Default::default() }.host_access().is_empty()
@@ -110,9 +131,9 @@ fn remove_host_access(container: &mut ContainerSpec) -> Result<Vec<String>, Stri
         let config = [(field.clone(), value.clone())].into();
         EngineOverrides { config, ..Default::default() }.host_access().is_empty()
     });
-    lacks.extend(host_capabilities(&container.security.cap_add));
-    container.security.cap_add.retain(|it| host_capabilities([it]).is_empty());
-    Ok(lacks)
+    removed.extend(host_capabilities(&container.security.cap_add).into_iter().map(HostAccess::Option));
+    container.security.cap_add.retain(|capability| host_capabilities([capability]).is_empty());
+    removed
 }
 
 /// Drops fixed addresses and external names. The service keeps the names that include its project's name.
@@ -123,11 +144,11 @@ fn confine_networks(container: &mut ContainerSpec, shared: &SharedResources, pro
     }
     for attachment in &mut container.networks {
         attachment.ipv4_address = None;
-        let network = shared.network(&attachment.network).map(|it| it.global_name(project));
-        attachment.aliases.extend(network.map(|it| format!("{service}.{it}")));
-        attachment
-            .aliases
-            .extend([format!("{project}-{service}-1"), format!("{service}.{project}.internal")]);
+        if let Some(network) = shared.network(&attachment.network) {
+            attachment.aliases.push(format!("{service}.{}", network.global_name(project)));
+        }
+        attachment.aliases.push(format!("{project}-{service}-1"));
+        attachment.aliases.push(format!("{service}.{project}.internal"));
         attachment.aliases.sort();
         attachment.aliases.dedup();
     }

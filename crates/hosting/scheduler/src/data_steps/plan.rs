@@ -3,18 +3,24 @@
 use std::collections::BTreeSet;
 
 use host_proto::id::ReleaseId;
-use hosting_model::hosting::{DataStage, DataSteps, LinkedBackup, ProjectSnapshot, Release, Reload, Service};
+use hosting_model::database::{
+    Database, data_target, format_change, is_client, is_version_unknown, mount_at,
+};
+use hosting_model::hosting::{
+    DataStage, DataSteps, LinkedBackup, ProjectSnapshot, Release, Reload, Risk, RiskKind, Service,
+};
 use hosting_model::service::backup::{BackupPolicy, Mode};
-use hosting_model::service::{Mount, MountSource, Pull, Scale, bind};
+use hosting_model::service::{Pull, Scale, bind};
 
+use super::{DataRefusal, DataWarning, ReloadObstacle};
+use crate::anonymous;
 use crate::storage::directories::with_directories;
-use crate::storage::major_version::{MajorChange, data_target, is_client, major_change_of, mount_at};
+use crate::storage::major_version::{MajorChange, major_change_of};
 use crate::storage::{
-    Database, Declared, data_volumes, database_in, database_service, declared, primary_copy, writes_data,
+    current_release, data_volumes, database_in, database_service, declared, mounted_volume, primary_copy,
+    writes_data,
 };
 use crate::watch::rollback::has_same_image;
-
-const IN_PLACE: &str = "or upgrade its files yourself and set x-muster.major_upgrade: in_place";
 
 /// A deployment to plan.
 #[derive(Debug, Clone, Copy)]
@@ -32,237 +38,297 @@ pub struct DataInputs<'a> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DataPlan {
     pub steps: DataSteps,
-    /// The services whose change of major version is not a reload, each with the line to print instead.
-    pub corrections: Vec<(String, Option<String>)>,
-    pub warnings: Vec<String>,
-    pub refusals: Vec<String>,
+    pub corrections: Vec<VersionCorrection>,
+    pub warnings: Vec<DataWarning>,
+    pub refusals: Vec<DataRefusal>,
+}
+
+/// Replaces what the storage review says about a service's major version, which it knows only from the images.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VersionCorrection {
+    pub service: String,
+    /// The line to print instead, if any.
+    pub risk: Option<Risk>,
+}
+
+impl DataPlan {
+    fn correct_version(&mut self, service: &str, text: Option<String>) {
+        let risk = text.map(|text| RiskKind::MajorVersion.to(&[service], text));
+        self.corrections.push(VersionCorrection { service: service.to_owned(), risk });
+    }
+
+    /// Whether a volume is already backed up or replaced.
+    fn has_step_for(&self, volume: &str) -> bool {
+        self.steps.backups.iter().any(|backup| backup.volume == volume)
+            || self.steps.reloads.iter().any(|reload| reload.into == volume)
+    }
+}
+
+/// A running service's change of release.
+#[derive(Clone, Copy)]
+struct Update<'a> {
+    service: &'a Service,
+    from: &'a Release,
+    to: &'a Release,
 }
 
 /// Adds to `steps`, which has the reloads of an undo.
 pub fn plan(inputs: &DataInputs<'_>, steps: DataSteps) -> DataPlan {
     let inputs = &DataInputs { snapshot: &with_directories(inputs.snapshot), ..*inputs };
     let mut plan = DataPlan { steps, ..DataPlan::default() };
-    for (service, to) in inputs.targets {
-        inputs.plan_version(&mut plan, service, to);
-    }
-    let has_migration =
-        plan.steps.undoes.is_none() && inputs.targets.iter().any(|(it, to)| inputs.migrates(it, to));
-    for service in &inputs.snapshot.services {
-        let Some(from) =
-            inputs.current(service).filter(|it| !plan.steps.reloads(&service.name) && !is_client(&it.spec))
-        else {
-            continue;
-        };
-        let to = inputs.targets.iter().find(|(it, _)| it.id == service.id).map(|(_, to)| *to);
-        let is_database = data_volumes(inputs.snapshot, &service.name)
-            .iter()
-            .any(|it| database_service(inputs.snapshot, it) == Some(&service.name))
-            || (Database::of(&from.spec.container).is_some() && writes_data(inputs.snapshot, from));
-        let release = to.unwrap_or(from);
-        let is_at_risk = match is_database || release.spec.update.backup == Some(true) {
-            true => has_migration || to.is_some_and(|to| may_change_image(from, to)),
-            false => has_migration && to.is_some_and(|to| inputs.migrates(service, to)),
-        };
-        if is_at_risk {
-            inputs.plan_backups(&mut plan, service, release, is_database);
+    for &(service, to) in inputs.targets {
+        if let Some(from) = current_release(inputs.snapshot, service) {
+            inputs.plan_version(&mut plan, Update { service, from, to });
         }
     }
-    plan.steps.stage = match (plan.steps.reloads.is_empty(), plan.steps.backups.is_empty()) {
-        (false, _) => DataStage::Preparing,
-        (true, false) => DataStage::BackingUp,
-        (true, true) => DataStage::Done,
-    };
+    inputs.plan_backups(&mut plan);
+    plan.steps.stage = first_stage(&plan.steps);
     plan
 }
 
-/// A release without pins resolves its tag again when it is pulled.
+fn first_stage(steps: &DataSteps) -> DataStage {
+    if !steps.reloads.is_empty() {
+        return DataStage::Preparing;
+    }
+    if !steps.backups.is_empty() {
+        return DataStage::BackingUp;
+    }
+    DataStage::Done
+}
+
 fn may_change_image(from: &Release, to: &Release) -> bool {
+    if from.container_hash == to.container_hash {
+        return false;
+    }
+    // A release without pins resolves its tag again when it is pulled.
     let is_pulled = to.spec.container.pull == Pull::Always && to.spec.image_pins.is_empty();
-    from.container_hash != to.container_hash && (is_pulled || !has_same_image(from, to))
+    is_pulled || !has_same_image(from, to)
+}
+
+fn has_one_replica(release: &Release) -> bool {
+    release.spec.scale.count() == 1 && release.spec.scale != Scale::Global
 }
 
 /// The reload that gives a service's target release the data of a backup of `volume`. It also retires the anonymous
 /// volume of a database whose image has its `VOLUME` elsewhere.
 pub fn reload_of(snapshot: &ProjectSnapshot, service: &Service, volume: &str, backup: String) -> Reload {
-    let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
-    let from = current
-        .filter(|_| primary_copy(&with_directories(snapshot), volume).is_none())
-        .and_then(|it| volume_at(service, it, &data_target(&it.spec, &Database::of(&it.spec.container)?)));
-    let from = from.unwrap_or_else(|| volume.to_owned());
+    let mut from = volume.to_owned();
+    if primary_copy(&with_directories(snapshot), volume).is_none()
+        && let Some(current) = current_database_volume(snapshot, service)
+    {
+        from = current;
+    }
     Reload { service: service.name.clone(), from, into: volume.to_owned(), backup: Some(backup) }
+}
+
+fn current_database_volume(snapshot: &ProjectSnapshot, service: &Service) -> Option<String> {
+    let release = current_release(snapshot, service)?;
+    let database = Database::of(&release.spec.container)?;
+    volume_at(service, release, &data_target(&release.spec, &database))
 }
 
 /// The name of the volume or directory at a mount point.
 fn volume_at(service: &Service, release: &Release, target: &str) -> Option<String> {
-    let mount = mount_at(&release.spec, target);
-    if let Some(directory) = mount.and_then(Mount::directory) {
-        return Some(directory);
-    }
-    match mount.map(|it| &it.source) {
-        None => Some(format!("{}-1:{target}", service.name)),
-        Some(MountSource::Volume { volume, .. }) => Some(volume.clone()),
-        Some(_) => None,
-    }
+    let Some(mount) = mount_at(&release.spec, target) else {
+        return Some(anonymous::name(&service.name, 1, target));
+    };
+    mount.directory().or_else(|| mounted_volume(mount).map(str::to_owned))
 }
 
 impl<'a> DataInputs<'a> {
-    fn current(&self, service: &Service) -> Option<&'a Release> {
-        self.snapshot.releases.get(service.current.as_ref()?)
+    fn target(&self, service: &Service) -> Option<&'a Release> {
+        let &(_, release) = self.targets.iter().find(|(changed, _)| changed.id == service.id)?;
+        Some(release)
     }
 
     /// Whether a release runs a pre-deploy job, or is a one-shot service, which is how Compose files run migrations.
     fn migrates(&self, service: &Service, to: &Release) -> bool {
-        let current = self.current(service);
-        let runs_again = to.spec.one_shot
-            && to.spec.scale.count() > 0
-            && current.is_none_or(|it| it.container_hash != to.container_hash);
-        let mut jobs = to.spec.jobs.iter();
-        runs_again || jobs.any(|job| crate::jobs::is_required(current, to, self.deployed, job))
+        let current = current_release(self.snapshot, service);
+        let has_new_container = current.is_none_or(|current| current.container_hash != to.container_hash);
+        if to.spec.one_shot && to.spec.scale.count() > 0 && has_new_container {
+            return true;
+        }
+        to.spec.jobs.iter().any(|job| crate::jobs::is_required(current, to, self.deployed, job))
     }
 
-    /// Muster stops a service for a backup only if it has been asked to back that service up.
-    fn plan_backups(&self, plan: &mut DataPlan, service: &Service, release: &Release, is_database: bool) {
-        let (name, spec) = (&service.name, &release.spec);
-        if !spec.update.backup.unwrap_or(spec.backup != Some(BackupPolicy::Off)) {
-            return;
+    fn is_database(&self, service: &Service, release: &Release) -> bool {
+        if Database::of(&release.spec.container).is_some() && writes_data(self.snapshot, release) {
+            return true;
         }
-        let is_asked = spec.update.backup == Some(true) || spec.backup_schedule().is_some();
-        let mut is_covered = false;
-        for mut volume in data_volumes(self.snapshot, name) {
-            // A schedule may cover all relative bind mounts at once.
-            let is_part = bind::is_directory(&volume)
-                && !volume.starts_with('/')
-                && self.scheduled.contains(bind::DATA_VOLUME);
-            if is_part && !is_asked && !self.scheduled.contains(&volume) {
-                bind::DATA_VOLUME.clone_into(&mut volume);
-            }
-            let is_required = is_asked || self.scheduled.contains(&volume);
-            let is_possible = is_required || database_in(self.snapshot, &volume).is_some();
-            if !is_possible || primary_copy(self.snapshot, &volume).is_none() {
+        let volumes = data_volumes(self.snapshot, &service.name);
+        volumes.iter().any(|volume| database_service(self.snapshot, volume) == Some(&service.name))
+    }
+
+    fn is_working(&self, service: &Service) -> bool {
+        self.snapshot.replicas_of(&service.id).any(|replica| self.snapshot.is_working(replica))
+    }
+
+    /// Backs up the services whose data the deployment may change.
+    fn plan_backups(&self, plan: &mut DataPlan) {
+        // An undo restores data that its releases' jobs have already migrated.
+        let has_migration = plan.steps.undoes.is_none()
+            && self.targets.iter().any(|(service, to)| self.migrates(service, to));
+        for service in &self.snapshot.services {
+            let Some(from) = current_release(self.snapshot, service) else { continue };
+            if plan.steps.reloads(&service.name) || is_client(&from.spec) {
                 continue;
             }
-            is_covered = true;
-            let steps = &mut plan.steps;
-            if steps.backups.iter().all(|it| it.volume != volume)
-                && steps.reloads.iter().all(|it| it.into != volume)
-            {
-                let mode = declared(self.snapshot).get(&volume).map(Declared::mode);
-                let is_plain =
-                    !self.scheduled.contains(&volume) && database_in(self.snapshot, &volume).is_none();
-                if mode.map_or(is_plain, |it| it == Mode::Stop) {
-                    plan.warnings.push(format!(
-                        "{name} is stopped while `{volume}` is backed up first; to avoid that, set \
-                         x-muster.backup.mode: live or x-muster.backup_before_deploy: false"
-                    ));
-                }
-                let service = name.clone();
-                steps.backups.push(LinkedBackup { service, volume, is_required, ..LinkedBackup::default() });
+            let to = self.target(service);
+            let spec = &to.unwrap_or(from).spec;
+            let allows_backup = spec.update.backup.unwrap_or(spec.backup != Some(BackupPolicy::Off));
+            if !allows_backup {
+                continue;
             }
-        }
-        if is_database && !is_covered {
-            plan.warnings.push(format!(
-                "{name}: its data is not backed up first, so this deployment cannot be undone; keep it in a volume \
-                 with x-muster.backup, or set x-muster.backup_before_deploy: false"
-            ));
+            let is_database = self.is_database(service, from);
+            let is_at_risk = if is_database || spec.update.backup == Some(true) {
+                // The migration of any service can reach a database.
+                has_migration || to.is_some_and(|to| may_change_image(from, to))
+            } else {
+                has_migration && to.is_some_and(|to| self.migrates(service, to))
+            };
+            if !is_at_risk {
+                continue;
+            }
+            let backups = self.possible_backups(service, to.unwrap_or(from));
+            if is_database && backups.is_empty() {
+                plan.warnings.push(DataWarning::NotBackedUp { service: service.name.clone() });
+            }
+            for backup in backups {
+                self.add_backup(plan, backup);
+            }
         }
     }
 
-    fn plan_version(&self, plan: &mut DataPlan, service: &Service, to: &Release) {
-        let name = &service.name;
-        let Some(from) = self.current(service) else { return };
-        let Some(change) = major_change_of(self.snapshot, service, from, to) else {
-            if let Some(line) = other_format(name, from, to).filter(|_| writes_data(self.snapshot, from)) {
-                return plan.corrections.push((name.clone(), Some(line)));
+    fn possible_backups(&self, service: &Service, release: &Release) -> Vec<LinkedBackup> {
+        let is_declared =
+            release.spec.update.backup == Some(true) || release.spec.backup_schedule().is_some();
+        let mut backups = Vec::new();
+        for volume in data_volumes(self.snapshot, &service.name) {
+            let volume = if is_declared { volume } else { self.scheduled_name(volume) };
+            let is_required = is_declared || self.scheduled.contains(&volume);
+            // Muster stops a service for a backup only if it has been asked to back that service up. A dump needs no stop.
+            if !is_required && database_in(self.snapshot, &volume).is_none() {
+                continue;
             }
-            return plan.warnings.extend(unknown_version(name, from, to));
-        };
-        if plan.steps.reloads(name) {
-            return plan.corrections.push((name.clone(), None));
+            if primary_copy(self.snapshot, &volume).is_some() {
+                let service = service.name.clone();
+                backups.push(LinkedBackup { service, volume, is_required, ..LinkedBackup::default() });
+            }
         }
-        let heading = change.heading(name);
-        plan.refusals.extend(change.misplaced_mount(&to.spec).map(|reason| format!("{heading}: {reason}")));
+        backups
+    }
+
+    /// A schedule may cover all relative bind mounts at once, under the name of their common volume.
+    fn scheduled_name(&self, volume: String) -> String {
+        let is_relative = bind::is_directory(&volume) && !volume.starts_with('/');
+        if is_relative && !self.scheduled.contains(&volume) && self.scheduled.contains(bind::DATA_VOLUME) {
+            return bind::DATA_VOLUME.to_owned();
+        }
+        volume
+    }
+
+    fn add_backup(&self, plan: &mut DataPlan, backup: LinkedBackup) {
+        if plan.has_step_for(&backup.volume) {
+            return;
+        }
+        if self.backup_stops_service(&backup.volume) {
+            plan.warnings.push(DataWarning::StoppedForBackup {
+                service: backup.service.clone(),
+                volume: backup.volume.clone(),
+            });
+        }
+        plan.steps.backups.push(backup);
+    }
+
+    fn backup_stops_service(&self, volume: &str) -> bool {
+        match declared(self.snapshot).get(volume) {
+            Some(schedule) => schedule.mode() == Mode::Stop,
+            None => !self.scheduled.contains(volume) && database_in(self.snapshot, volume).is_none(),
+        }
+    }
+
+    fn plan_version(&self, plan: &mut DataPlan, update: Update<'_>) {
+        let service = update.service.name.clone();
+        let Some(change) = major_change_of(self.snapshot, update.service, update.from, update.to) else {
+            return self.review_other_change(plan, update);
+        };
+        // An undo already gives it data of the version that it returns to.
+        if plan.steps.reloads(&service) {
+            return plan.correct_version(&service, None);
+        }
+        if let Some(mount) = change.misplaced_mount(&update.to.spec) {
+            let change = Box::new(change.clone());
+            plan.refusals.push(DataRefusal::MisplacedMount { service: service.clone(), change, mount });
+        }
         if !change.reloads {
             return;
         }
-        let is_working = self.snapshot.replicas_of(&service.id).any(|it| self.snapshot.is_working(it));
-        if !is_working
-            && change.to < change.from
-            && self.deployed.contains(&to.id)
-            && from.spec.scale.count() > 0
-        {
-            // The way back from a version that never started on these files.
-            let in_place = MajorChange { reloads: false, ..change.clone() };
-            return plan.corrections.push((name.clone(), Some(in_place.describe(name))));
+        if self.reverts_failed_upgrade(update, &change) {
+            let in_place = MajorChange { reloads: false, ..change };
+            return plan.correct_version(&service, Some(in_place.describe(&service)));
         }
-        match self.reload(&plan.steps, service, [from, to], &change, is_working) {
+        match self.reload(&plan.steps, update, &change) {
             Ok(reload) => {
-                let (service, volume) = (name.clone(), reload.from.clone());
+                let volume = reload.from.clone();
                 let backup = LinkedBackup { service, volume, is_required: true, ..LinkedBackup::default() };
                 plan.steps.backups.push(backup);
                 plan.steps.reloads.push(reload);
             }
-            Err(reason) => plan.refusals.push(format!("{heading} needs a dump and reload, but {reason}")),
+            Err(obstacle) => {
+                plan.refusals.push(DataRefusal::CannotReload { service, change: Box::new(change), obstacle });
+            }
         }
+    }
+
+    /// Whether this is the way back from a version that never started on these files.
+    fn reverts_failed_upgrade(&self, update: Update<'_>, change: &MajorChange) -> bool {
+        let is_down = update.from.spec.scale.count() > 0 && !self.is_working(update.service);
+        is_down && change.to < change.from && self.deployed.contains(&update.to.id)
     }
 
     fn reload(
         &self,
         steps: &DataSteps,
-        service: &Service,
-        [from, to]: [&Release; 2],
+        update: Update<'_>,
         change: &MajorChange,
-        is_working: bool,
-    ) -> Result<Reload, String> {
-        let volumes =
-            volume_at(service, from, &change.targets[0]).zip(volume_at(service, to, &change.targets[1]));
-        let volumes = volumes.filter(|(it, _)| database_in(self.snapshot, it).is_some());
-        let is_single = |it: &Release| it.spec.scale.count() == 1 && it.spec.scale != Scale::Global;
-        match volumes {
-            _ if steps.undoes.is_some() => {
-                Err("there is no backup of it from before; roll it back first".to_owned())
-            }
-            _ if !is_working => Err(format!("it is not running; start it, {IN_PLACE}")),
-            _ if !is_single(from) || !is_single(to) => {
-                Err(format!("it does not have one replica; scale it, {IN_PLACE}"))
-            }
-            None => Err(format!("its data has no volume to itself; move it to a named volume, {IN_PLACE}")),
-            Some((from, into)) => Ok(Reload { service: service.name.clone(), from, into, backup: None }),
+    ) -> Result<Reload, ReloadObstacle> {
+        let service = update.service;
+        if steps.undoes.is_some() {
+            return Err(ReloadObstacle::UndoWithoutBackup);
+        }
+        if !self.is_working(service) {
+            return Err(ReloadObstacle::NotRunning);
+        }
+        if !has_one_replica(update.from) || !has_one_replica(update.to) {
+            return Err(ReloadObstacle::NotOneReplica);
+        }
+        let from = volume_at(service, update.from, &change.old_target).ok_or(ReloadObstacle::NoOwnVolume)?;
+        let into = volume_at(service, update.to, &change.new_target).ok_or(ReloadObstacle::NoOwnVolume)?;
+        // The new volume gets only what the dump has.
+        if database_in(self.snapshot, &from).is_none() {
+            return Err(ReloadObstacle::NoOwnVolume);
+        }
+        Ok(Reload { service: service.name.clone(), from, into, backup: None })
+    }
+
+    /// Names a change of a database's image that Muster has no upgrade for.
+    fn review_other_change(&self, plan: &mut DataPlan, update: Update<'_>) {
+        let Update { service, from, to } = update;
+        let name = &service.name;
+        if let Some(change) = format_change(&from.spec, &to.spec)
+            && writes_data(self.snapshot, from)
+        {
+            let text = format!(
+                "{name}: changes from {change} on the same files, which it may not read or may damage"
+            );
+            return plan.correct_version(name, Some(text));
+        }
+        if is_version_unknown(&from.spec, &to.spec) {
+            plan.warnings.push(DataWarning::UnknownVersion {
+                service: name.clone(),
+                from: from.spec.container.image.short(),
+                to: to.spec.container.image.short(),
+            });
         }
     }
-}
-
-/// Names a change to a server that may not read the same files, and that Muster has no upgrade for.
-fn other_format(service: &str, from: &Release, to: &Release) -> Option<String> {
-    let (old, new) = (Database::of(&from.spec.container)?, Database::of(&to.spec.container)?);
-    let source = |release: &Release, database| {
-        mount_at(&release.spec, &data_target(&release.spec, database)).map(|it| it.source.clone())
-    };
-    let postgres = |it: &Release| {
-        it.spec
-            .container
-            .image
-            .tag()?
-            .split(['-', '.'])
-            .find_map(|it| it.strip_prefix("pg")?.parse::<u32>().ok())
-    };
-    let is_other_engine =
-        old.is_stock_image && new.is_stock_image && old.engine != new.engine && !new.engine.dumps_archive();
-    let change = match postgres(from).zip(postgres(to)) {
-        _ if is_client(&to.spec) || source(from, &old) != source(to, &new) => return None,
-        Some((old, new)) if old != new => format!("PostgreSQL {old} to {new}"),
-        _ if is_other_engine => format!("{} to {}", old.engine.title(), new.engine.title()),
-        _ => return None,
-    };
-    Some(format!("{service}: changes from {change} on the same files, which it may not read or may damage"))
-}
-
-/// Warns of a change between a tag with a version and one such as `latest`.
-fn unknown_version(service: &str, from: &Release, to: &Release) -> Option<String> {
-    let (old, new) = (Database::of(&from.spec.container)?, Database::of(&to.spec.container)?);
-    let is_unknown =
-        old.major.is_some() != new.major.is_some() && !new.engine.dumps_archive() && !is_client(&to.spec);
-    is_unknown.then(|| {
-        let (old, new) = (from.spec.container.image.short(), to.spec.container.image.short());
-        format!("{service}: cannot tell whether {old} to {new} is a major upgrade; use tags with a version")
-    })
 }

@@ -3,72 +3,93 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host_proto::id::HostId;
-use hosting_model::hosting::RiskKind;
+use hosting_model::database::{Database, is_auxiliary, is_client};
 use hosting_model::hosting::{ProjectSnapshot, Service};
-use hosting_model::service::ServiceSpec;
 use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
 
-use super::database::{Database, embeds_database, holds_database, is_other};
-use super::directories::with_directories;
-use super::major_version::is_client;
-use super::review::{Findings, Proposed, deployed};
 use super::schedules::{DataMount, all_mounts, current_releases, data_mounts, database_service};
+use crate::restore::{ServiceRelease, is_anonymous};
 
 /// The mounts of a service that a backup should cover: the data of a database's image, or else all that it writes.
 fn covered_mounts<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Vec<DataMount<'a>> {
     let mut mounts = all_mounts(snapshot);
-    mounts.retain(|it| it.service == service);
-    let database = mounts.first().and_then(|it| Database::of(&it.release.spec.container));
-    if let Some(database) = database
-        && let Some(target) = database.data_mount(mounts.iter().map(|it| it.target))
+    mounts.retain(|mount| mount.service == service);
+    let Some(first) = mounts.first() else { return mounts };
+    let Some(database) = Database::of(&first.release.spec.container) else { return mounts };
+    // Any other image may be an app with a database inside, whose other files are data too.
+    if database.is_stock_image
+        && let Some(target) = data_mount_point(&database, &mounts)
     {
-        mounts.retain(|it| it.target == target || !database.is_stock_image);
+        mounts.retain(|mount| mount.target == target);
     }
     mounts
 }
 
+fn data_mount_point<'a>(database: &Database, mounts: &[DataMount<'a>]) -> Option<&'a str> {
+    database.data_mount(mounts.iter().map(|mount| mount.target))
+}
+
 /// The volumes and directories that hold a service's data.
 pub fn data_volumes(snapshot: &ProjectSnapshot, service: &str) -> BTreeSet<String> {
-    covered_mounts(snapshot, service)
-        .iter()
-        .filter(|it| !it.is_excluded())
-        .map(|it| it.name().to_owned())
-        .collect()
+    let mounts = covered_mounts(snapshot, service);
+    mounts.iter().filter(|mount| !mount.is_excluded()).map(|mount| mount.name().to_owned()).collect()
 }
 
 /// The volume with the files of a service's recognised database.
 pub fn database_volume(snapshot: &ProjectSnapshot, service: &str) -> Option<String> {
     let mounts = covered_mounts(snapshot, service);
-    let target = Database::of(&mounts.first()?.release.spec.container)?
-        .data_mount(mounts.iter().map(|it| it.target))?;
-    mounts.iter().find(|it| it.target == target).map(|it| it.name().to_owned())
+    let database = Database::of(&mounts.first()?.release.spec.container)?;
+    let target = data_mount_point(&database, &mounts)?;
+    let mount = mounts.iter().find(|mount| mount.target == target)?;
+    Some(mount.name().to_owned())
 }
 
-/// The database whose dump covers a whole volume, with its service and mount point.
-pub fn database_in<'a>(
-    snapshot: &'a ProjectSnapshot,
-    volume: &str,
-) -> Option<(&'a Service, Database, &'a str)> {
+/// A database whose dump covers a whole volume.
+#[derive(Debug, Clone)]
+pub struct VolumeDatabase<'a> {
+    pub service: &'a Service,
+    pub database: Database,
+    /// Where the service mounts the volume.
+    pub mount_point: &'a str,
+}
+
+/// The database whose dump covers a whole volume.
+pub fn database_in<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<VolumeDatabase<'a>> {
     let mut mounts = data_mounts(snapshot);
-    mounts.retain(|it| it.is_in(volume));
-    mounts.iter().find_map(|mount| {
-        let mut database = Database::of(&mount.release.spec.container).filter(|it| it.can_reload)?;
-        let mut others = current_releases(snapshot).filter(|it| it.0.name != mount.service);
-        if others.any(|(_, it)| database.shares_state_with(&it.spec.container)) {
-            return None;
+    mounts.retain(|mount| mount.is_in(volume));
+    for mount in &mounts {
+        let Some(mut database) = reloadable_database(snapshot, mount) else { continue };
+        // Relative bind mounts share one volume, and a restored dump would leave the others empty.
+        if !mounts.iter().all(|other| belongs_to_database(mount, other)) {
+            continue;
         }
+        // A directory is backed up as a volume of its own, in which the files are at the top.
         if mount.volume != Some(volume) {
             database.subpaths.clear();
         }
-        let own = covered_mounts(snapshot, mount.service);
-        let target = database.data_mount(own.iter().map(|it| it.target)).filter(|it| *it == mount.target)?;
-        // Relative bind mounts share one volume, and a restored dump would leave the others empty.
-        let is_covered = |it: &DataMount<'_>| {
-            it.subpath == mount.subpath || (it.service == mount.service && is_other(it.target))
-        };
-        mounts.iter().all(is_covered).then_some((snapshot.service(mount.service)?, database, target))
-    })
+        let service = snapshot.service(mount.service)?;
+        return Some(VolumeDatabase { service, database, mount_point: mount.target });
+    }
+    None
+}
+
+/// The database that keeps its files in this mount, if its dump alone restores it.
+fn reloadable_database(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> Option<Database> {
+    let database = Database::of(&mount.release.spec.container)?;
+    if !database.can_reload {
+        return None;
+    }
+    let mut others = current_releases(snapshot).filter(|other| other.service.name != mount.service);
+    if others.any(|other| database.shares_state_with(&other.release.spec.container)) {
+        return None;
+    }
+    let target = data_mount_point(&database, &covered_mounts(snapshot, mount.service))?;
+    (target == mount.target).then_some(database)
+}
+
+/// Whether another mount of the same volume shows a database's data, or only its configuration or logs.
+fn belongs_to_database(data: &DataMount<'_>, other: &DataMount<'_>) -> bool {
+    other.subpath == data.subpath || (other.service == data.service && is_auxiliary(other.target))
 }
 
 /// The schedule that a service declares for one of its volumes.
@@ -92,218 +113,94 @@ impl Declared<'_> {
 
     /// Set if the volume's log is streamed.
     pub fn max_log_mib(&self) -> Option<u32> {
-        self.spec.max_log_mib.filter(|_| self.is_database)
+        if self.is_database { self.spec.max_log_mib } else { None }
     }
 
     pub fn mode(&self) -> Mode {
-        let can_dump = self.is_database || self.spec.dump_command.is_some();
-        let copy = if self.is_beside_database || !self.has_server_files { Mode::Live } else { Mode::Stop };
-        self.spec.mode.filter(|it| *it != Mode::Dump || !self.is_beside_database).unwrap_or(if can_dump {
-            Mode::Dump
-        } else {
-            copy
-        })
+        match self.spec.mode {
+            // `mode: dump` is meant for the service's database, not for its other files.
+            Some(Mode::Dump) if self.is_beside_database => self.default_mode(),
+            Some(mode) => mode,
+            None => self.default_mode(),
+        }
+    }
+
+    pub(super) fn can_dump(&self) -> bool {
+        self.is_database || self.spec.dump_command.is_some()
+    }
+
+    fn default_mode(&self) -> Mode {
+        if self.can_dump() {
+            return Mode::Dump;
+        }
+        // A copy of a running server's files may not restore.
+        if self.has_server_files && !self.is_beside_database {
+            return Mode::Stop;
+        }
+        Mode::Live
     }
 }
 
 /// The declared schedules by volume. If several services share a volume, a database's declaration counts.
 pub fn declared(snapshot: &ProjectSnapshot) -> BTreeMap<String, Declared<'_>> {
-    let mut all = BTreeMap::<_, Declared<'_>>::new();
-    for (Service { name: service, .. }, release) in current_releases(snapshot) {
+    let mut schedules = BTreeMap::new();
+    for ServiceRelease { service, release } in current_releases(snapshot) {
         let Some(spec) = release.spec.backup_schedule() else { continue };
-        let data = database_volume(snapshot, service);
+        let service = service.name.as_str();
+        let database_volume = database_volume(snapshot, service);
         for volume in data_volumes(snapshot, service) {
-            let is_beside_database = data.as_ref().is_some_and(|it| *it != volume);
+            let is_beside_database = database_volume.as_ref().is_some_and(|name| *name != volume);
             // A user's own commands are for the database.
             if is_beside_database && spec.dump_command.is_some() {
                 continue;
             }
-            let is_database = database_in(snapshot, &volume).is_some();
-            let is_own = database_in(snapshot, &volume).is_some_and(|it| it.0.name == *service);
-            if is_own || !all.contains_key(&volume) {
-                let has_server_files = data.is_some() || database_service(snapshot, &volume).is_some();
-                all.insert(
-                    volume,
-                    Declared { service, spec, is_database, is_beside_database, has_server_files },
-                );
+            let database = database_in(snapshot, &volume);
+            let runs_database = database.as_ref().is_some_and(|database| database.service.name == service);
+            if schedules.contains_key(&volume) && !runs_database {
+                continue;
             }
+            let schedule = Declared {
+                service,
+                spec,
+                is_database: database.is_some(),
+                is_beside_database,
+                has_server_files: database_volume.is_some() || database_service(snapshot, &volume).is_some(),
+            };
+            schedules.insert(volume, schedule);
         }
     }
-    all
+    schedules
 }
 
 /// The databases that have not turned backups off, each with its mount.
 pub(super) fn databases(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
-    let wanted = current_releases(snapshot)
-        .filter(|(_, it)| it.spec.backup != Some(BackupPolicy::Off) && !is_client(&it.spec));
-    let mounts = wanted.flat_map(|(service, _)| covered_mounts(snapshot, &service.name));
-    let holds = |it: &DataMount<'_>| holds_database(&it.release.spec.container.image.to_string(), it.target);
-    mounts.filter(|it| holds(it) && !it.is_excluded()).collect()
-}
-
-/// The mounts of services with `x-muster.backup` that it neither covers nor excludes. A database's configuration, logs
-/// and unused image volumes do not count, nor does a mount around that of its data.
-pub(super) fn left_out(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
-    let (mut mounts, declared) = (data_mounts(snapshot), declared(snapshot));
-    mounts.retain(|it| {
-        let spec = &it.release.spec;
-        let is_auxiliary = || {
-            Database::of(&spec.container).is_some_and(|database| {
-                database.is_stock_image
-                    && (is_other(it.target)
-                        || crate::restore::is_anonymous(it.name())
-                        || database.is_below(it.target))
-            })
-        };
-        spec.backup_schedule().is_some()
-            && !declared.contains_key(it.name())
-            && !it.is_excluded()
-            && !is_auxiliary()
-    });
+    let mut mounts = Vec::new();
+    for ServiceRelease { service, release } in current_releases(snapshot) {
+        if release.spec.backup != Some(BackupPolicy::Off) && !is_client(&release.spec) {
+            mounts.extend(covered_mounts(snapshot, &service.name));
+        }
+    }
+    mounts.retain(|mount| mount.holds_database() && !mount.is_excluded());
     mounts
 }
 
-/// Adds the plan's lines about declared schedules. `scheduled` are the volumes that have a schedule by command, and `targets`
-/// the names of the backup targets.
-pub fn review_declarations(
-    snapshot: &ProjectSnapshot,
-    proposed: &[Proposed<'_>],
-    scheduled: &BTreeSet<String>,
-    targets: &BTreeSet<String>,
-    findings: &mut Findings,
-) {
-    let after = deployed(snapshot, proposed);
-    let (old, new) = (declared(snapshot), declared(&after));
-    let mounts = data_mounts(&after);
-    for (volume, before) in old.iter().filter(|it| !scheduled.contains(it.0)) {
-        // The data may also have moved to another volume of the same service.
-        let is_left_out = |it: &DataMount<'_>| {
-            it.is_in(volume) || (it.service == before.service && it.release.spec.backup_schedule().is_none())
-        };
-        let is_in_use = mounts.iter().any(is_left_out);
-        match new.get(volume) {
-            None if is_in_use => findings.destructive.push(RiskKind::FewerBackups.to(
-                &[volume],
-                format!(
-                    "the backup schedule of `{volume}` ends with its x-muster.backup; its backups are kept"
-                ),
-            )),
-            Some(now) if before.max_log_mib().is_some() && now.max_log_mib().is_none() => {
-                let text =
-                    format!("the continuous backup of `{volume}` ends; the times until now stay restorable");
-                findings.destructive.push(RiskKind::FewerBackups.to(&[volume], text));
-            }
-            Some(now) if now.spec.retention.keeps_less_than(before.spec.retention) => {
-                findings.destructive.push(RiskKind::FewerBackups.to(
-                    &[volume],
-                    format!("x-muster.backup keeps fewer backups of `{volume}`, and the others expire"),
-                ))
-            }
-            _ => {}
-        }
-    }
-    for (volume, now) in new.iter().filter(|(volume, now)| old.get(*volume) != Some(*now)) {
-        let service = now.service;
-        let target = now.spec.target.as_ref().filter(|it| *it != "server" && !targets.contains(*it));
-        findings.refusals.extend(target.map(|name| {
-            format!("{service}: backup target {name} not found; see muster volumes targets list")
-        }));
-        if scheduled.contains(volume) {
-            findings.warnings.push(format!(
-                "{service}: `{volume}` keeps the schedule that was set by command; x-muster.backup applies after \
-                 muster volumes unschedule {}/{volume}",
-                snapshot.project.name
-            ));
-        } else if now.mode() == Mode::Stop && now.spec.mode.is_none() {
-            findings.warnings.push(format!(
-                "{service}: each backup of `{volume}` stops the services that mount it, because Muster cannot dump \
-                 all that it holds; set dump_command and restore_command, or x-muster.backup.mode"
-            ));
-        } else if now.mode() == Mode::Dump && !now.is_database && now.spec.dump_command.is_none() {
-            findings.refusals.push(format!(
-                "{service}: Muster cannot dump all that `{volume}` holds; set dump_command and restore_command in \
-                 x-muster.backup, or another mode"
-            ));
-        }
-    }
-    for proposal in proposed {
-        let (service, spec) =
-            (&proposal.service.name, proposal.release.and_then(|it| it.spec.backup_schedule()));
-        let refusal =
-            spec.and_then(|it| it.max_log_mib).and_then(|_| super::continuous::refusal(&after, service));
-        findings.refusals.extend(refusal.map(|it| format!("{service}: {it}")));
-        findings
-            .warnings
-            .extend(spec.into_iter().flat_map(|it| coverage_warnings(&after, service, it, scheduled)));
-    }
+/// The mounts of services with `x-muster.backup` that need a backup, and that it does not cover.
+pub(super) fn left_out(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
+    let schedules = declared(snapshot);
+    let mut mounts = data_mounts(snapshot);
+    mounts.retain(|mount| !schedules.contains_key(mount.name()) && needs_backup(mount));
+    mounts
 }
 
-/// The plan's warnings for file backups that are known to stop their service. `is_outdated` tells whether a host's agent
-/// cannot copy files while they change.
-pub fn review_stops(
-    snapshot: &ProjectSnapshot,
-    proposed: &[Proposed<'_>],
-    scheduled: &BTreeSet<String>,
-    is_outdated: impl Fn(&HostId) -> bool,
-) -> Vec<String> {
-    if proposed.iter().flat_map(|it| it.release).all(|it| it.spec.backup_schedule().is_none()) {
-        return Vec::new();
+fn needs_backup(mount: &DataMount<'_>) -> bool {
+    let spec = &mount.release.spec;
+    if spec.backup_schedule().is_none() || mount.is_excluded() {
+        return false;
     }
-    let after = with_directories(&deployed(snapshot, proposed));
-    let line = |(volume, now): (&String, &Declared<'_>)| {
-        let proposal = proposed.iter().find(|it| it.service.name == now.service)?;
-        let placed = after.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
-        let mut hosts = placed.map(|it| &it.host_id).chain(proposal.hosts.iter().map(|it| &it.host.id));
-        // An older agent copies relative bind mounts only with a stop, whatever the mode.
-        let is_relative = volume.starts_with('.') && now.mode() == Mode::Live;
-        let cause = if now.stops_if_needed() && embeds_database(&proposal.release?.spec.container) {
-            "this image keeps a database among its files; set x-muster.backup.mode"
-        } else if (now.stops_if_needed() || is_relative) && hosts.any(&is_outdated) {
-            "its host's agent is too old to copy it safely while they run; see muster hosts upgrade"
-        } else {
-            return None;
-        };
-        Some(format!(
-            "{}: each backup of `{volume}` stops the services that mount it, because {cause}",
-            now.service
-        ))
-    };
-    declared(&after).iter().filter(|it| !scheduled.contains(it.0)).filter_map(line).collect()
-}
-
-/// A service's line in a plan, if only its files can tell whether a backup stops it.
-pub fn describe_backup(spec: &ServiceSpec) -> Option<String> {
-    let backup = spec.backup_schedule()?;
-    (backup.mode.is_none() && backup.dump_command.is_none() && !super::database::is_database(&spec.container))
-        .then(|| "backup: stops the service if its files include a database other than SQLite".to_owned())
-}
-
-fn coverage_warnings(
-    snapshot: &ProjectSnapshot,
-    service: &str,
-    spec: &BackupSpec,
-    scheduled: &BTreeSet<String>,
-) -> Vec<String> {
-    let (mut mounts, mut lines) = (all_mounts(snapshot), Vec::new());
-    mounts.retain(|it| it.service == service);
-    if mounts.is_empty() {
-        lines.push(format!(
-            "{service}: x-muster.backup has no volume to back up, unless the image declares one"
-        ));
+    let Some(database) = Database::of(&spec.container) else { return true };
+    if !database.is_stock_image {
+        return true;
     }
-    for mount in left_out(snapshot).iter().filter(|it| it.service == service) {
-        if !scheduled.iter().any(|it| mount.is_in(it)) {
-            lines.push(format!(
-                "{service}: its dump command does not cover `{}`; see muster volumes schedule, or x-muster.backup.exclude",
-                mount.name()
-            ));
-        }
-    }
-    let unknown =
-        spec.exclude.iter().filter(|name| !mounts.iter().any(|it| it.target == *name || it.name() == *name));
-    lines.extend(
-        unknown
-            .map(|it| format!("{service}: x-muster.backup.exclude has `{it}`, which is no writable mount")),
-    );
-    lines
+    // A database's configuration, logs and unused image volumes do not count, nor does a mount around that of its data.
+    !is_auxiliary(mount.target) && !is_anonymous(mount.name()) && !database.is_below(mount.target)
 }

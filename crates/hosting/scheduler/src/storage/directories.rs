@@ -12,95 +12,107 @@ use hosting_model::hosting::{ProjectSnapshot, Release, VolumePlacement};
 use hosting_model::service::bind::{self, is_directory};
 use hosting_model::service::{Mount, VolumeSpec};
 
+use super::copies_of;
 use super::declared::database_in;
 use super::schedules::all_mounts;
 use crate::desired::engine_volume_name;
-use crate::restore::{REPLACED, base_name, services_of};
+use crate::restore::{replaced_copies, services_of};
 
 /// Whether a release mounts part of a directory, or can write to it through a parent.
 pub(crate) fn touches(release: &Release, name: &str) -> bool {
-    let overlaps = |mount: &Mount| {
-        mount.directory().is_some_and(|own| {
-            let is_parent = !mount.read_only
-                && Storage::host_path(&own).holds_data()
-                && Path::new(name).starts_with(&own);
-            is_parent || Path::new(&own).starts_with(name)
-        })
-    };
-    is_directory(name) && release.spec.container.mounts.iter().any(overlaps)
+    is_directory(name) && release.spec.container.mounts.iter().any(|mount| reaches(mount, name))
+}
+
+fn reaches(mount: &Mount, directory: &str) -> bool {
+    let Some(mounted) = mount.directory() else { return false };
+    if Path::new(&mounted).starts_with(directory) {
+        return true;
+    }
+    let writes_data = !mount.read_only && Storage::host_path(&mounted).holds_data();
+    writes_data && Path::new(directory).starts_with(&mounted)
 }
 
 /// The host of a directory: where it is mounted, or was last written or restored.
 pub(crate) fn host_of<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> Option<&'a HostId> {
-    let active = snapshot.replicas.iter().filter(|it| it.is_active());
-    let users = active.filter(|it| snapshot.release_of(it).is_some_and(|it| touches(it, name)));
-    let volumes = || snapshot.volumes.iter().filter(|it| !it.pending_deletion);
-    let is_claimed = |it: &&VolumePlacement| {
-        it.spec.name == bind::DATA_VOLUME
-            && it.spec.claims.iter().any(|(_, path)| bind::relative_path(path) == name)
-    };
-    let restored = snapshot.volumes.iter().filter(|it| it.spec.name.strip_prefix(REPLACED) == Some(name));
-    let recorded = volumes().find(is_claimed).or_else(|| restored.max_by_key(|it| it.created_at));
-    users.min_by_key(|it| it.number).map(|it| &it.host_id).or(recorded.map(|it| &it.host_id))
+    let active = snapshot.replicas.iter().filter(|replica| replica.is_active());
+    let users =
+        active.filter(|replica| snapshot.release_of(replica).is_some_and(|release| touches(release, name)));
+    if let Some(first) = users.min_by_key(|replica| replica.number) {
+        return Some(&first.host_id);
+    }
+    for copy in copies_of(snapshot, bind::DATA_VOLUME) {
+        if copy.spec.claims.iter().any(|(_, subpath)| bind::relative_path(subpath) == name) {
+            return Some(&copy.host_id);
+        }
+    }
+    let last_restore = replaced_copies(snapshot, name).max_by_key(|copy| copy.created_at)?;
+    Some(&last_restore.host_id)
 }
 
 /// The project with a placement for each directory whose host is known. These must not be stored.
 pub fn with_directories(snapshot: &ProjectSnapshot) -> ProjectSnapshot {
-    let names: BTreeSet<_> = all_mounts(snapshot).into_iter().filter_map(|it| it.directory).collect();
-    let placement = |name: String| {
-        let hash = crate::hash::spec_hash(&format!("{}{name}", snapshot.project.id), []);
-        Some(VolumePlacement {
-            id: VolumeId::generate(0, hex::decode(hash.get(..20)?).ok()?.try_into().ok()?),
-            project_id: snapshot.project.id.clone(),
-            host_id: host_of(snapshot, &name)?.clone(),
-            spec: VolumeSpec {
-                engine_name: Some((VolumeOrigin::External, name.clone())),
-                name,
-                ..VolumeSpec::default()
-            },
-            pending_deletion: false,
-            created_at: snapshot.project.created_at,
-        })
-    };
+    let names: BTreeSet<_> = all_mounts(snapshot).into_iter().filter_map(|mount| mount.directory).collect();
     let mut extended = snapshot.clone();
-    extended.volumes.retain(|it| !is_directory(&it.spec.name));
-    extended.volumes.extend(names.into_iter().filter_map(placement));
+    extended.volumes.retain(|volume| !volume.spec.name.as_live().is_some_and(is_directory));
+    extended.volumes.extend(names.iter().filter_map(|name| derived_placement(snapshot, name)));
     extended
+}
+
+fn derived_placement(snapshot: &ProjectSnapshot, name: &str) -> Option<VolumePlacement> {
+    // The ID is not stored, so it must come out the same every time.
+    let hash = crate::hash::spec_hash(&format!("{}{name}", snapshot.project.id), []);
+    let id_bytes = hex::decode(hash.get(..20)?).ok()?;
+    Some(VolumePlacement {
+        id: VolumeId::generate(0, id_bytes.try_into().ok()?),
+        project_id: snapshot.project.id.clone(),
+        host_id: host_of(snapshot, name)?.clone(),
+        spec: VolumeSpec {
+            engine_name: Some((VolumeOrigin::External, name.to_owned())),
+            ..VolumeSpec::named(name)
+        },
+        pending_deletion: false,
+        created_at: snapshot.project.created_at,
+    })
 }
 
 /// Where a host finds a directory. A database and a directory inside or around it are kept apart, and so are the
 /// directories in `others`.
 pub fn locate(snapshot: &ProjectSnapshot, name: &str, host: &HostId, others: &[&str]) -> Option<Directory> {
-    let (services, current) = (services_of(snapshot, name), all_mounts(snapshot));
-    let releases = || {
-        services.iter().map(|it| it.1).chain(current.iter().filter(|it| it.is_in(name)).map(|it| it.release))
-    };
-    let (release, mount) = releases().find_map(|release| {
-        let mut mounts = release.spec.container.mounts.iter().filter(|it| !it.read_only);
-        Some((release, mounts.find(|it| it.directory().as_deref() == Some(name))?))
-    })?;
-    let storage = match mount.bind_subpath() {
+    let current_mounts = all_mounts(snapshot);
+    let mut releases: Vec<_> = services_of(snapshot, name).iter().map(|user| user.release).collect();
+    releases.extend(current_mounts.iter().filter(|mount| mount.is_in(name)).map(|mount| mount.release));
+    let writer = releases.iter().find(|release| writable_mount_of(release, name).is_some())?;
+    let storage = match writable_mount_of(writer, name)?.bind_subpath() {
         Some(subpath) => {
-            let mut local = snapshot.volumes.iter().filter(|it| it.host_id == *host && !it.pending_deletion);
-            let volume = local.find(|it| it.spec.name == bind::DATA_VOLUME)?;
+            let volume = copies_of(snapshot, bind::DATA_VOLUME).find(|copy| copy.host_id == *host)?;
             Storage::volume(&engine_volume_name(snapshot, volume), Some(subpath))
         }
         None => Storage { volume: None, path: name.to_owned() },
     };
-    let is_apart = |inner: &&str| {
-        others.contains(inner) || [name, *inner].iter().any(|it| database_in(snapshot, it).is_some())
-    };
-    let apart = current.iter().filter_map(|it| it.directory.as_deref()).filter(is_apart);
-    let inside = apart.filter_map(|it| it.strip_prefix(name)?.strip_prefix('/'));
+    let mut except = Vec::new();
+    for inner in current_mounts.iter().filter_map(|mount| mount.directory.as_deref()) {
+        let Some(relative) = inner.strip_prefix(name).and_then(|rest| rest.strip_prefix('/')) else {
+            continue;
+        };
+        let has_database = database_in(snapshot, name).is_some() || database_in(snapshot, inner).is_some();
+        if has_database || others.contains(&inner) {
+            except.push(relative);
+        }
+    }
     Some(Directory {
         storage,
-        except: inside.map(str::to_owned).collect(),
-        services: releases().map(|it| it.service_id.clone()).collect(),
-        host_access: release.spec.host_access,
+        except: except.into_iter().map(str::to_owned).collect(),
+        services: releases.iter().map(|release| release.service_id.clone()).collect(),
+        host_access: writer.spec.host_access,
     })
+}
+
+fn writable_mount_of<'a>(release: &'a Release, directory: &str) -> Option<&'a Mount> {
+    let mounts = &release.spec.container.mounts;
+    mounts.iter().find(|mount| !mount.read_only && mount.directory().as_deref() == Some(directory))
 }
 
 /// Whether a volume holds the new or the old files of a directory.
 pub fn is_for_directory(volume: &VolumePlacement) -> bool {
-    is_directory(base_name(&volume.spec.name))
+    is_directory(&volume.spec.name.base)
 }

@@ -33,55 +33,66 @@ pub struct TestedBackups {
 }
 
 impl TestedBackups {
-    fn latest(&self, counts: impl Fn(CopyState) -> bool) -> Option<&TestRun> {
-        let runs = self.runs.iter().filter(|it| counts(it.state));
-        runs.max_by_key(|it| it.created_at)
+    /// The latest test that passed or failed, while that result counts.
+    fn last_result(&self) -> Option<&TestRun> {
+        let results =
+            self.runs.iter().filter(|run| matches!(run.state, CopyState::Passed | CopyState::Failed));
+        let last = results.max_by_key(|run| run.created_at)?;
+        // Without a schedule, nothing would ever replace the result for a deleted backup.
+        (last.has_backup || self.schedule.is_some()).then_some(last)
     }
 
     /// When the test after `last` is due. The first backup is tested at once.
     fn next(&self, last: Option<&TestRun>) -> Option<RunningTime> {
-        let ((schedule, _), first) = self.schedule.as_ref().zip(self.backups.iter().min())?;
-        let Some(last) = last else { return Some(*first) };
-        let has_newer = self.backups.iter().any(|at| *at > last.created_at);
-        let is_retried = last.state == CopyState::Cancelled || (last.state == CopyState::Failed && has_newer);
-        let retry = is_retried.then(|| last.created_at.after(RETRY_AFTER));
-        schedule.next(last.created_at).into_iter().chain(retry).min().map(|at| at.max(*first))
+        let (schedule, _) = self.schedule.as_ref()?;
+        let first_backup = *self.backups.iter().min()?;
+        let Some(last) = last else { return Some(first_backup) };
+        let due = [schedule.next(last.created_at), self.retry_at(last)].into_iter().flatten().min()?;
+        Some(due.max(first_backup))
+    }
+
+    fn retry_at(&self, run: &TestRun) -> Option<RunningTime> {
+        let is_retried = match run.state {
+            CopyState::Cancelled => true,
+            CopyState::Failed => self.backups.iter().any(|began_at| *began_at > run.created_at),
+            _ => false,
+        };
+        is_retried.then(|| run.created_at.after(RETRY_AFTER))
     }
 
     /// Whether a scheduled test should start.
     pub fn is_due(&self, now: RunningTime) -> bool {
-        self.runs.iter().all(|it| it.state != CopyState::Running)
-            && self.next(self.latest(|_| true)).is_some_and(|at| at <= now)
+        if self.runs.iter().any(|run| run.state == CopyState::Running) {
+            return false;
+        }
+        let latest = self.runs.iter().max_by_key(|run| run.created_at);
+        self.next(latest).is_some_and(|due| due <= now)
+    }
+
+    fn overdue_since(&self, now: RunningTime) -> Option<RunningTime> {
+        let (_, set_at) = self.schedule.as_ref()?;
+        let due = self.next(self.last_result())?.max(*set_at);
+        (now.since(due) >= RUN_TIME).then_some(due)
     }
 
     /// `None` until a test has a result or is overdue. `name` is `PROJECT/VOLUME`.
     pub(super) fn condition(&self, name: &str, now: RunningTime) -> Option<Condition> {
         let rule = Rule::RestoreTestFailed;
-        let last = self.latest(|it| matches!(it, CopyState::Passed | CopyState::Failed));
-        // Without a schedule, nothing would ever replace the result for a deleted backup.
-        let last = last.filter(|it| it.has_backup || self.schedule.is_some());
-        if last.is_some_and(|it| it.state == CopyState::Failed) {
+        let last = self.last_result();
+        if let Some(last) = last
+            && last.state == CopyState::Failed
+        {
             let message =
                 format!("The last restore test of volume {name} failed, so its backup may not restore.");
-            return Some(
-                Condition::unmet(rule, "test_failed", message)
-                    .since(last.map(|it| it.created_at))
-                    .next_step(format!("muster volumes restore-tests {name}")),
-            );
+            let condition = Condition::unmet(rule, "test_failed", message).since(last.created_at);
+            return Some(condition.next_step(format!("muster volumes restore-tests {name}")));
         }
-        let due = self.next(last).zip(self.schedule.as_ref()).map(|(at, (_, set_at))| at.max(*set_at));
-        match due.filter(|at| now.since(*at) >= RUN_TIME) {
-            Some(due) => Some(
-                Condition::unmet(
-                    rule,
-                    "test_overdue",
-                    format!("The restore test of volume {name} is overdue."),
-                )
-                .since(due)
-                .next_step(format!("muster volumes test-restore {name}")),
-            ),
-            None => last.map(|_| Condition::met(rule)),
+        if let Some(due) = self.overdue_since(now) {
+            let message = format!("The restore test of volume {name} is overdue.");
+            let condition = Condition::unmet(rule, "test_overdue", message).since(due);
+            return Some(condition.next_step(format!("muster volumes test-restore {name}")));
         }
+        last.map(|_| Condition::met(rule))
     }
 }
 

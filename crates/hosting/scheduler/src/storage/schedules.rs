@@ -2,18 +2,16 @@
 //! volume behind. Plans and the `BackedUp` condition ask the same function.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
-use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
-use hosting_model::hosting::{Risk, RiskKind};
-use hosting_model::service::{Mount, MountSource};
+use hosting_model::database::{holds_database, is_client, mount_at};
+use hosting_model::hosting::{ProjectSnapshot, Release, Replica, VolumePlacement};
+use hosting_model::service::Mount;
 
-use super::database::holds_database;
-use super::declared::declared;
 use super::effects::source;
-use super::major_version::is_client;
-use super::review::{Proposed, deployed};
-use super::writable_mounts;
-use crate::restore::users;
+use super::mounts::{is_uploaded_text_file, mounted_volume, writable_mounts};
+use super::{copies_of, current_release};
+use crate::restore::{ServiceRelease, users};
 
 /// Places where services write: each is a service's name and a mount point.
 pub type MountPoints = BTreeSet<(String, String)>;
@@ -39,7 +37,7 @@ impl<'a> DataMount<'a> {
             release,
             target: &mount.target,
             subpath: mount.subpath.as_deref(),
-            volume: if let MountSource::Volume { volume, .. } = &mount.source { Some(volume) } else { None },
+            volume: mounted_volume(mount),
             directory: mount.directory(),
             source: source(mount),
         }
@@ -55,10 +53,24 @@ impl<'a> DataMount<'a> {
         self.volume == Some(name) || self.name() == name
     }
 
+    /// Whether a backup of one of these directories or volumes has its data.
+    pub(super) fn is_in_any(&self, names: &BTreeSet<String>) -> bool {
+        names.iter().any(|name| self.is_in(name))
+    }
+
+    /// Whether an entry of `x-muster.backup.exclude` means this mount.
+    pub(super) fn matches_exclusion(&self, entry: &str) -> bool {
+        entry == self.target || entry == self.name()
+    }
+
     /// Whether its service says that it needs no backup.
     pub(super) fn is_excluded(&self) -> bool {
-        let mut excluded = self.release.spec.backup_schedule().into_iter().flat_map(|it| &it.exclude);
-        excluded.any(|it| it == self.target || it == self.name())
+        let Some(backup) = self.release.spec.backup_schedule() else { return false };
+        backup.exclude.iter().any(|entry| self.matches_exclusion(entry))
+    }
+
+    pub(super) fn holds_database(&self) -> bool {
+        holds_database(&self.release.spec.container.image.to_string(), self.target)
     }
 }
 
@@ -67,92 +79,109 @@ pub(super) enum Gap<'a> {
     /// A service now writes to storage that has no schedule.
     Moved(DataMount<'a>),
     Unused,
+    SeveralCopies,
 }
 
-impl Gap<'_> {
-    /// Continues "the backup schedule of volume V".
-    pub(super) fn describe(&self) -> String {
+/// Continues "the backup schedule of volume V".
+impl fmt::Display for Gap<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Moved(DataMount { service, target, source, .. }) => {
-                format!("does not cover `{source}`, which {service} mounts at {target} instead")
+                write!(f, "does not cover `{source}`, which {service} mounts at {target} instead")
             }
-            Self::Unused => "backs up a volume that no service uses".to_owned(),
+            Self::Unused => f.write_str("backs up a volume that no service uses"),
+            Self::SeveralCopies => f.write_str("cannot cover its copies on several hosts"),
         }
     }
 }
 
-pub(super) fn current_releases(snapshot: &ProjectSnapshot) -> impl Iterator<Item = (&Service, &Release)> {
-    snapshot.services.iter().filter_map(|it| Some((it, snapshot.releases.get(it.current.as_ref()?)?)))
+pub(super) fn current_releases(snapshot: &ProjectSnapshot) -> impl Iterator<Item = ServiceRelease<'_>> {
+    snapshot.services.iter().filter_map(|service| {
+        let release = current_release(snapshot, service)?;
+        Some(ServiceRelease { service, release })
+    })
 }
 
 pub(super) fn data_mounts(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     let mut mounts = Vec::new();
-    for (Service { name: service, .. }, release) in current_releases(snapshot) {
-        let writable = writable_mounts(snapshot, release, None).into_iter();
-        mounts.extend(writable.map(|it| DataMount::new(service, release, it.mount)));
+    for ServiceRelease { service, release } in current_releases(snapshot) {
+        for written in writable_mounts(snapshot, release) {
+            mounts.push(DataMount::new(&service.name, release, written.mount));
+        }
         // A job that uses a database's image for its tools leaves the image's volume empty.
         if is_client(&release.spec) {
             continue;
         }
-        mounts.extend(snapshot.volumes.iter().filter(|it| !it.pending_deletion).filter_map(|it| {
-            let name = it.spec.name.as_str();
-            let (number, target) = name.strip_prefix(service.as_str())?.strip_prefix('-')?.split_once(':')?;
-            // A stopped service starts on its anonymous volumes again.
-            let count = snapshot.replica_count(release);
-            let is_inherited = (number.parse::<u32>().ok()? <= count || count == 0)
-                && release.spec.container.mounts.iter().all(|it| it.target != target);
-            is_inherited.then(|| DataMount {
-                service,
-                release,
-                target,
-                subpath: None,
-                volume: Some(name),
-                directory: None,
-                source: name.to_owned(),
-            })
-        }));
+        for volume in snapshot.volumes.iter().filter(|volume| !volume.pending_deletion) {
+            mounts.extend(anonymous_mount(snapshot, &service.name, release, volume));
+        }
     }
     mounts
+}
+
+/// The mount of a volume, if it is an anonymous volume that a replica of this release inherits.
+fn anonymous_mount<'a>(
+    snapshot: &ProjectSnapshot,
+    service: &'a str,
+    release: &'a Release,
+    volume: &'a VolumePlacement,
+) -> Option<DataMount<'a>> {
+    let name = volume.spec.name.as_live()?;
+    let (number, target) = name.strip_prefix(service)?.strip_prefix('-')?.split_once(':')?;
+    let number: u32 = number.parse().ok()?;
+    let count = snapshot.replica_count(release);
+    // A stopped service starts on its anonymous volumes again.
+    let is_scaled_away = count > 0 && number > count;
+    if is_scaled_away || mount_at(&release.spec, target).is_some() {
+        return None;
+    }
+    Some(DataMount {
+        service,
+        release,
+        target,
+        subpath: None,
+        volume: Some(name),
+        directory: None,
+        source: name.to_owned(),
+    })
 }
 
 /// The [`data_mounts`], and the uploaded text files that a container can change.
 pub(super) fn all_mounts(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     let mut mounts = data_mounts(snapshot);
-    for (service, release) in current_releases(snapshot) {
-        let container = &release.spec.container;
-        let is_text = |it: &&Mount| {
-            !it.read_only
-                && it.bind_subpath().and_then(|it| container.uploads.get(it)).is_some_and(|it| it.text_file)
-        };
-        mounts.extend(
-            container.mounts.iter().filter(is_text).map(|it| DataMount::new(&service.name, release, it)),
-        );
+    for ServiceRelease { service, release } in current_releases(snapshot) {
+        for mount in &release.spec.container.mounts {
+            if !mount.read_only && is_uploaded_text_file(release, mount) {
+                mounts.push(DataMount::new(&service.name, release, mount));
+            }
+        }
     }
     mounts
 }
 
 /// Where services write to a volume.
 pub fn mount_points(snapshot: &ProjectSnapshot, volume: &str) -> MountPoints {
-    let mounts = data_mounts(snapshot).into_iter().filter(|it| it.is_in(volume));
-    mounts.map(|it| (it.service.to_owned(), it.target.to_owned())).collect()
+    let mounts = data_mounts(snapshot).into_iter().filter(|mount| mount.is_in(volume));
+    mounts.map(|mount| (mount.service.to_owned(), mount.target.to_owned())).collect()
 }
 
 /// The service that keeps a database in a volume.
 pub fn database_service<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a str> {
-    let mut mounts = data_mounts(snapshot).into_iter().filter(|it| it.is_in(volume));
-    mounts
-        .find(|it| holds_database(&it.release.spec.container.image.to_string(), it.target))
-        .map(|it| it.service)
+    let mount =
+        data_mounts(snapshot).into_iter().find(|mount| mount.is_in(volume) && mount.holds_database())?;
+    Some(mount.service)
 }
 
 /// The copy that a volume's name stands for: the only one, or the only one in use, as after a move to another host.
 pub fn primary_copy<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a VolumePlacement> {
-    let mut copies: Vec<_> =
-        snapshot.volumes.iter().filter(|it| it.spec.name == volume && !it.pending_deletion).collect();
+    let mut copies: Vec<_> = copies_of(snapshot, volume).collect();
     if copies.len() > 1 {
-        copies.retain(|it| users(snapshot, it).any(Replica::is_active));
+        copies.retain(|copy| users(snapshot, copy).any(Replica::is_active));
     }
-    copies.pop().filter(|_| copies.is_empty())
+    match copies[..] {
+        [only] => Some(only),
+        _ => None,
+    }
 }
 
 /// What the schedule of `volume` misses. `covered` is where services wrote to the volume, and `scheduled` are the
@@ -164,56 +193,18 @@ pub(super) fn gap<'a>(
     scheduled: &BTreeSet<String>,
 ) -> Option<Gap<'a>> {
     let mounts = all_mounts(snapshot);
-    let is_used = mounts.iter().any(|it| it.is_in(volume))
-        || current_releases(snapshot).any(|(_, it)| it.spec.shared.volume(volume).is_some());
-    let moved = mounts.into_iter().find(|it| {
-        covered.iter().any(|(service, target)| service == it.service && target == it.target)
-            && !scheduled.iter().any(|name| it.is_in(name))
-    });
-    moved.map(Gap::Moved).or((!is_used).then_some(Gap::Unused))
-}
-
-/// The plan's destructive lines for a deployment after which a schedule would miss data.
-pub fn review_schedules(
-    snapshot: &ProjectSnapshot,
-    proposed: &[Proposed<'_>],
-    scheduled: &BTreeSet<String>,
-) -> Vec<Risk> {
-    if scheduled.is_empty() {
-        return Vec::new();
+    let is_written = mounts.iter().any(|mount| mount.is_in(volume));
+    for mount in mounts {
+        let was_covered =
+            covered.iter().any(|(service, target)| service == mount.service && target == mount.target);
+        if was_covered && !mount.is_in_any(scheduled) {
+            return Some(Gap::Moved(mount));
+        }
     }
-    let after = deployed(snapshot, proposed);
-    let mut scheduled_after = scheduled.clone();
-    scheduled_after.extend(declared(&after).into_keys());
-    let line = |volume: &String| {
-        let covered = mount_points(snapshot, volume);
-        let cause = match gap(&after, volume, &covered, &scheduled_after) {
-            Some(found) => gap(snapshot, volume, &covered, scheduled).is_none().then(|| found.describe())?,
-            None if spreads(snapshot, proposed, volume) => {
-                "cannot cover its copies on several hosts".to_owned()
-            }
-            None => return None,
-        };
-        Some(RiskKind::FewerBackups.to(
-            &[volume],
-            format!("the backup schedule of `{volume}` {cause}; see muster volumes schedule --help"),
-        ))
-    };
-    scheduled.iter().filter_map(line).collect()
-}
-
-/// Whether a deployment makes services use a volume on more than one host.
-fn spreads(snapshot: &ProjectSnapshot, proposed: &[Proposed<'_>], volume: &str) -> bool {
-    let Some(copy) = primary_copy(snapshot, volume) else { return false };
-    let mounts = |it: &&Proposed<'_>| it.release.is_some_and(|it| it.spec.shared.volume(volume).is_some());
-    let mut hosts: BTreeSet<_> =
-        proposed.iter().filter(mounts).flat_map(|it| &it.hosts).map(|it| &it.host.id).collect();
-    let is_replaced = |replica: &Replica| {
-        let current = snapshot.release_of(replica).map(|it| &it.container_hash);
-        proposed.iter().any(|it| {
-            it.service.id == replica.service_id && it.release.map(|it| &it.container_hash) != current
-        })
-    };
-    hosts.extend(users(snapshot, copy).filter(|it| it.is_active() && !is_replaced(it)).map(|it| &it.host_id));
-    hosts.len() > 1
+    let is_mounted =
+        current_releases(snapshot).any(|current| current.release.spec.shared.volume(volume).is_some());
+    if !is_written && !is_mounted {
+        return Some(Gap::Unused);
+    }
+    None
 }

@@ -23,69 +23,136 @@ pub struct RollbackInputs<'a> {
     pub is_frozen: bool,
 }
 
+/// Why a done deployment is not rolled back without a person. Continues "not rolled back, because".
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RollbackBlocker {
+    #[error("no release ran before it")]
+    NoPreviousRelease,
+    #[error("it has switched to new volumes")]
+    VolumesSwitched,
+    #[error("its update_config.failure_action is not rollback")]
+    Disabled,
+    #[error("the project has a later deployment")]
+    LaterDeployment,
+    #[error("it is a rollback itself")]
+    IsRollback,
+    #[error("the previous release is identical")]
+    PreviousIdentical,
+    #[error("the previous release failed too")]
+    PreviousFailed,
+    #[error("unattended changes are on hold; see muster holds")]
+    OnHold,
+    #[error("{0}")]
+    JobRan(LastingChange),
+    #[error("the deployment removed {service}")]
+    ServiceRemoved { service: String },
+    #[error("a new image of {service} has written data that the previous release may not read")]
+    DataWritten { service: String },
+    #[error("a new image of {service} may have migrated the data of {database}")]
+    MayHaveMigrated { service: String, database: String },
+}
+
+/// What a job of a deployment leaves behind.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LastingChange {
+    #[error("{0} has run, and its changes remain")]
+    Succeeded(Job),
+    #[error("{0} was started, and any changes that it made remain")]
+    Started(Job),
+}
+
+/// Something that runs once for a deployment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Job {
+    PreDeploy { service: String, name: String },
+    OneShot { service: String },
+}
+
+impl std::fmt::Display for Job {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::PreDeploy { service, name } => write!(f, "the pre-deploy job {service}/{name}"),
+            Self::OneShot { service } => write!(f, "the one-shot service {service}"),
+        }
+    }
+}
+
 impl WatchInputs<'_> {
     /// Explains why a done deployment in which `failed` has failed must not be rolled back without a person.
-    pub fn rollback_blocker(&self, failed: &DeploymentItem, past: &RollbackInputs<'_>) -> Option<String> {
-        let to = self.release(failed.to.as_ref());
-        let from = self.release(failed.from.as_ref()).filter(|it| it.spec.scale.count() > 0);
-        let blocker = match from.zip(to) {
-            None => "no release ran before it",
-            Some(_) if self.deployment.data.stage == DataStage::Switched => "it has switched to new volumes",
-            Some((_, to)) if to.spec.update.keeps_failed => {
-                "its update_config.failure_action is not rollback"
-            }
-            Some(_) if !past.is_latest => "the project has a later deployment",
-            Some((from, to)) if to.number < from.number => "it is a rollback itself",
-            Some((from, to)) if is_identical(from, to) => "the previous release is identical",
-            Some((from, _)) if !past.deployed.contains(&from.id) => "the previous release failed too",
-            Some(_) if past.is_frozen || self.hosts.iter().any(|it| it.host.adopting) => {
-                "unattended changes are on hold; see muster holds"
-            }
-            Some(_) => {
-                let irreversible =
-                    || self.deployment.items.iter().find_map(|it| self.irreversible(it, failed));
-                let jobs = lasting_changes(self.snapshot, self.deployment, past.runs);
-                return jobs
-                    .into_iter()
-                    .next()
-                    .map(|(job, effect)| format!("{job} {effect}"))
-                    .or_else(irreversible);
-            }
+    pub fn rollback_blocker(
+        &self,
+        failed: &DeploymentItem,
+        past: &RollbackInputs<'_>,
+    ) -> Option<RollbackBlocker> {
+        let from = self.release(failed.from.as_ref()).filter(|release| release.spec.scale.count() > 0);
+        let (Some(from), Some(to)) = (from, self.release(failed.to.as_ref())) else {
+            return Some(RollbackBlocker::NoPreviousRelease);
         };
-        Some(blocker.to_owned())
+        if self.deployment.data.stage == DataStage::Switched {
+            return Some(RollbackBlocker::VolumesSwitched);
+        }
+        if to.spec.update.keeps_failed {
+            return Some(RollbackBlocker::Disabled);
+        }
+        if !past.is_latest {
+            return Some(RollbackBlocker::LaterDeployment);
+        }
+        if to.number < from.number {
+            return Some(RollbackBlocker::IsRollback);
+        }
+        if is_identical(from, to) {
+            return Some(RollbackBlocker::PreviousIdentical);
+        }
+        if !past.deployed.contains(&from.id) {
+            return Some(RollbackBlocker::PreviousFailed);
+        }
+        if past.is_frozen || self.hosts.iter().any(|view| view.host.adopting) {
+            return Some(RollbackBlocker::OnHold);
+        }
+        if let Some(change) = lasting_changes(self.snapshot, self.deployment, past.runs).into_iter().next() {
+            return Some(RollbackBlocker::JobRan(change));
+        }
+        self.deployment.items.iter().find_map(|item| self.irreversible(item, failed))
     }
 
-    fn irreversible(&self, item: &DeploymentItem, failed: &DeploymentItem) -> Option<String> {
+    fn irreversible(&self, item: &DeploymentItem, failed: &DeploymentItem) -> Option<RollbackBlocker> {
         let name = &item.service_name;
-        let Some((service, to)) = self.service(item).zip(self.release(item.to.as_ref())) else {
-            return Some(format!("the deployment removed {name}"));
+        let (Some(service), Some(to)) = (self.service(item), self.release(item.to.as_ref())) else {
+            return Some(RollbackBlocker::ServiceRemoved { service: name.clone() });
         };
         let snapshot = self.snapshot;
         if self.release(item.from.as_ref()).is_some_and(|from| has_same_image(from, to)) {
             return None;
         }
         if stores_data(snapshot, service, to) {
-            return Some(format!(
-                "a new image of {name} has written data that the previous release may not read"
-            ));
+            return Some(RollbackBlocker::DataWritten { service: name.clone() });
         }
         if item.service_id == failed.service_id {
             return None;
         }
-        // A service that works may have migrated its database at startup. Compose files often omit `depends_on`.
+        // A service that works may have migrated its database at startup.
         let declared = dependencies(snapshot, name);
-        let database = snapshot.services.iter().find(|other| {
-            (item.from.is_some() || declared.contains(other.name.as_str()))
-                && snapshot.desired(other).release.is_some_and(|it| stores_data(snapshot, other, it))
-        })?;
-        Some(format!("a new image of {name} may have migrated the data of {}", database.name))
+        for other in &snapshot.services {
+            let Some(release) = snapshot.desired(other).release else { continue };
+            // Compose files often omit `depends_on`, so only a new service is judged by it.
+            let may_use = item.from.is_some() || declared.contains(other.name.as_str());
+            if may_use && stores_data(snapshot, other, release) {
+                return Some(RollbackBlocker::MayHaveMigrated {
+                    service: name.clone(),
+                    database: other.name.clone(),
+                });
+            }
+        }
+        None
     }
 }
 
 pub(crate) fn has_same_image(from: &Release, to: &Release) -> bool {
-    let (old, new) = (&from.spec.image_pins, &to.spec.image_pins);
-    from.spec.container.image == to.spec.container.image
-        && (old.is_empty() || new.values().all(|pin| old.values().any(|it| it == pin)))
+    if from.spec.container.image != to.spec.container.image {
+        return false;
+    }
+    let old_pins: Vec<_> = from.spec.image_pins.values().collect();
+    old_pins.is_empty() || to.spec.image_pins.values().all(|pin| old_pins.contains(&pin))
 }
 
 /// Whether two releases differ only in their container hash, as after a restart.
@@ -94,39 +161,42 @@ fn is_identical(from: &Release, to: &Release) -> bool {
 }
 
 /// Returns the jobs that have run for a deployment, each with what it leaves behind.
-fn lasting_changes(
-    snapshot: &ProjectSnapshot,
-    deployment: &Deployment,
-    runs: &[Task],
-) -> Vec<(String, &'static str)> {
-    const SUCCEEDED: &str = "has run, and its changes remain";
-    let mut jobs = Vec::new();
-    for item in deployment.items.iter().filter(|it| it.to.is_some()) {
-        // A release that is deployed again has the runs of its first deployment.
-        let is_own = |it: &&Task| it.details.release_id == item.to && it.created_at >= deployment.created_at;
-        for run in runs.iter().filter(is_own).filter(|it| it.started_at.is_some()) {
-            let effect = if run.has_succeeded() {
-                SUCCEEDED
+fn lasting_changes(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Task]) -> Vec<LastingChange> {
+    let mut changes = Vec::new();
+    for item in deployment.items.iter().filter(|item| item.to.is_some()) {
+        for run in runs {
+            // A release that is deployed again has the runs of its first deployment.
+            let is_own = run.details.release_id == item.to && run.created_at >= deployment.created_at;
+            if !is_own || run.started_at.is_none() {
+                continue;
+            }
+            let job = Job::PreDeploy { service: run.service.clone(), name: run.name.clone() };
+            changes.push(if run.has_succeeded() {
+                LastingChange::Succeeded(job)
             } else {
-                "was started, and any changes that it made remain"
-            };
-            jobs.push((format!("the pre-deploy job {}/{}", run.service, run.name), effect));
+                LastingChange::Started(job)
+            });
         }
-        let [from, to] = [&item.from, &item.to].map(|id| snapshot.releases.get(id.as_ref()?));
-        let is_new_job =
-            |to: &Release| to.spec.one_shot && from.is_none_or(|it| it.container_hash != to.container_hash);
-        if item.outcome == ItemOutcome::Done && to.is_some_and(is_new_job) {
-            jobs.push((format!("the one-shot service {}", item.service_name), SUCCEEDED));
+        if item.outcome == ItemOutcome::Done && runs_one_shot(snapshot, item) {
+            changes.push(LastingChange::Succeeded(Job::OneShot { service: item.service_name.clone() }));
         }
     }
-    jobs
+    changes
+}
+
+fn runs_one_shot(snapshot: &ProjectSnapshot, item: &DeploymentItem) -> bool {
+    let Some(to) = item.to.as_ref().and_then(|id| snapshot.releases.get(id)) else { return false };
+    let from = item.from.as_ref().and_then(|id| snapshot.releases.get(id));
+    to.spec.one_shot && from.is_none_or(|from| from.container_hash != to.container_hash)
 }
 
 /// Adds the jobs that have run for a deployment to the reason for its failure, because no rollback undoes them.
 pub fn name_jobs(reason: &mut String, snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Task]) {
-    for (job, effect) in lasting_changes(snapshot, deployment, runs) {
+    for change in lasting_changes(snapshot, deployment, runs) {
+        let (LastingChange::Succeeded(job) | LastingChange::Started(job)) = &change;
+        // The stored reason is the only record of the jobs that an earlier transition has named.
         if !reason.contains(&format!("{job} ")) {
-            annotate(reason, &format!("{job} {effect}"));
+            annotate(reason, &change.to_string());
         }
     }
 }

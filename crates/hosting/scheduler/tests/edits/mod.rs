@@ -94,9 +94,9 @@ fn start_first_does_not_put_two_writers_on_a_volume() {
 #[test]
 fn a_renamed_project_is_refused_while_the_old_one_writes_to_its_named_volume() {
     let mut editor = running(&wiki());
-    let refusals = editor.deploy(&File { project: "docs".to_owned(), ..wiki() }, false).refusals;
+    let refusals = editor.deploy(&File { project: "docs".to_owned(), ..wiki() }, false).findings.refusals;
     assert!(
-        refusals[0].starts_with("db: volume wiki_data on h0 is in use by service wiki/db"),
+        refusals[0].to_string().starts_with("db: volume wiki_data on h0 is in use by service wiki/db"),
         "{refusals:?}"
     );
 }
@@ -107,7 +107,7 @@ fn a_renamed_volume_key_is_announced_as_empty() {
     let mut editor = running(&file);
     rename_volume(&mut file, "media", "uploads", None);
     assert_eq!(
-        editor.deploy(&file, false).lines(),
+        editor.deploy(&file, false).findings.lines(),
         ["app (`uploads`) starts on a new, empty volume; `media` is kept"]
     );
 }
@@ -190,6 +190,7 @@ fn edits_never_give_a_volume_a_second_writer_or_start_on_an_empty_one_by_surpris
 
 mod full {
     #[test]
+    #[ignore = "runs in make test-full"]
     fn ten_thousand_sequences_of_edits_hold_both_invariants() {
         super::assert_invariants(0..10_000);
     }

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use host_proto::desired::VolumeOrigin;
 use host_proto::id::VolumeId;
 use hosting_model::hosting::{Adoption, HostMode, Phase, VolumePlacement};
+use hosting_model::service::VolumeName;
 use model::RunningTime;
 use scheduler::Presence;
 use scheduler::adoption::unknown_to_compose;
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{VolumeSwitch, staged, switch};
+use scheduler::restore::{OtherVolumes, VolumeSwitch, staged, switch};
 
 use crate::{Fleet, host, with_volume};
 
@@ -33,7 +34,14 @@ fn new_volume(fleet: &Fleet, name: &str, host: usize, seed: u8) -> VolumePlaceme
 }
 
 fn plan(fleet: &Fleet, name: &str, empty_volumes: bool) -> Result<VolumeSwitch, String> {
-    switch(&fleet.snapshot, &fleet.hosts, &fleet.hosts[1], &[new_volume(fleet, name, 1, 2)], empty_volumes)
+    switch(
+        &fleet.snapshot,
+        &fleet.hosts,
+        &fleet.hosts[1],
+        &[new_volume(fleet, name, 1, 2)],
+        OtherVolumes::from_flag(empty_volumes),
+    )
+    .map_err(|refusal| refusal.to_string())
 }
 
 #[test]
@@ -69,7 +77,7 @@ fn leaving_an_adopted_project_after_a_restore_names_the_volume_with_the_current_
     assert_eq!(unknown_to_compose(&fleet.snapshot, &fleet.snapshot.volumes[0]), None);
     fleet.snapshot.volumes = plan(&fleet, "data", false).unwrap().volumes;
     let [restored, replaced] = [0, 1].map(|index| &fleet.snapshot.volumes[index]);
-    let warning = unknown_to_compose(&fleet.snapshot, restored).unwrap();
+    let warning = unknown_to_compose(&fleet.snapshot, restored).unwrap().to_string();
     assert!(warning.contains(&engine_volume_name(&fleet.snapshot, restored)), "{warning}");
     assert_eq!(unknown_to_compose(&fleet.snapshot, replaced), None);
 }
@@ -89,11 +97,11 @@ fn a_restore_is_refused_if_it_would_drop_data_or_the_service_could_not_run() {
     let mut fleet = running();
     assert!(plan(&fleet, "other", false).unwrap_err().contains("has no volume other"));
     let mut anonymous = new_volume(&fleet, "", 0, 3);
-    anonymous.spec.name = "web-1:/cache".to_owned();
+    anonymous.spec.name = VolumeName::live("web-1:/cache");
     fleet.snapshot.volumes.push(anonymous);
     assert!(plan(&fleet, "data", false).unwrap_err().contains("also uses volume web-1:/cache"));
     let names: Vec<_> =
-        plan(&fleet, "data", true).unwrap().volumes.into_iter().map(|it| it.spec.name).collect();
+        plan(&fleet, "data", true).unwrap().volumes.into_iter().map(|it| it.spec.name.to_string()).collect();
     assert_eq!(names, ["data", "replaced:data", "replaced:web-1:/cache"]);
     fleet.hosts[1].host.mode = HostMode::Cordoned;
     assert!(plan(&fleet, "data", true).unwrap_err().contains("h2 is cordoned"));

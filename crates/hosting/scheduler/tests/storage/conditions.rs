@@ -24,6 +24,6 @@ fn a_log_is_behind_only_while_its_database_should_run() {
         let snapshot = running(&[service]).snapshot;
         let found =
             conditions(&snapshot, &[], &schedules, |_| TestedBackups::default(), RunningTime(600_000));
-        assert_eq!(found[0].1.conditions[0].reason, reason, "{service}");
+        assert_eq!(found[0].subject.conditions[0].reason, reason, "{service}");
     }
 }

@@ -41,8 +41,12 @@ fn neighbour(service: &str) -> ProjectSnapshot {
 }
 
 /// The keys `named`, `external` and `bound` declare a volume of that kind.
+fn texts(lines: &[impl ToString]) -> Vec<String> {
+    lines.iter().map(ToString::to_string).collect()
+}
+
 fn volume(key: &str) -> VolumeSpec {
-    let mut spec = VolumeSpec { name: key.to_owned(), ..VolumeSpec::default() };
+    let mut spec = VolumeSpec::named(key);
     match key {
         "named" => spec.engine_name = Some((VolumeOrigin::Named, "pg".to_owned())),
         "external" => spec.engine_name = Some((VolumeOrigin::External, "pg".to_owned())),

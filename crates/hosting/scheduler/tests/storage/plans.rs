@@ -3,7 +3,7 @@
 use host_proto::inventory::Storage;
 use scheduler::desired::engine_volume_name;
 
-use super::{NONE, neighbour, running, volume};
+use super::{NONE, neighbour, running, texts, volume};
 
 const EMPTY: &str = "db (`data`) starts on a new, empty volume";
 const WITHOUT_DATA: &str = "pg starts without the data in `data`, which db used; it is kept";
@@ -94,7 +94,7 @@ fn a_named_volume_is_reused_unless_the_placement_excludes_its_host() {
     fleet.inventory(1).volumes.insert("pg".to_owned());
     let findings = fleet.review(&["db named:/d"], 1, &[]);
     assert_eq!(findings.lines(), NONE);
-    assert_eq!(findings.warnings, ["db: uses the existing volume pg on h2"]);
+    assert_eq!(texts(&findings.warnings), ["db: uses the existing volume pg on h2"]);
     assert_eq!(
         fleet.destructive(&["db named:/d host=h1"]),
         [format!("{empty}; pg on h2 is not used, because the placement excludes that host")]
@@ -181,7 +181,7 @@ fn a_first_deployment_points_to_the_data_of_a_compose_project_with_its_name() {
 
 #[test]
 fn a_service_that_gains_an_existing_volume_is_told_what_a_rollback_does() {
-    let warnings = |before, after| running(before).review(after, 0, &[]).warnings;
+    let warnings = |before, after| texts(&running(before).review(after, 0, &[]).warnings);
     let told =
         "db: after a rollback of this deployment it does not use `data`, which keeps what it has written";
     assert_eq!(warnings(&["db", "web data:/d"], &["db data:/d", "web"]), [told]);

@@ -7,12 +7,12 @@ use host_proto::inventory::Storage;
 use host_proto::report::{ReplicaReport, ReplicaState};
 use hosting_model::hosting::Phase;
 use hosting_model::service::Order::{StartFirst, StopFirst};
-use hosting_model::service::VolumeSpec;
+use hosting_model::service::{VolumeName, VolumeSpec};
 use model::RunningTime;
 use scheduler::storage::{desired_order, rollback_conflict};
 use scheduler::{Change, HostInputs, anonymous, desired_state, leftover, step};
 
-use super::{NONE, neighbour, running, volume};
+use super::{NONE, neighbour, running, texts, volume};
 use crate::Fleet;
 
 /// Returns the spec that h1 receives for db's replica.
@@ -80,7 +80,7 @@ fn a_service_cannot_roll_back_onto_a_volume_that_has_passed_to_another() {
         rollback_conflict(&fleet.snapshot, &fleet.snapshot.services[0], &target)
     };
     assert_eq!(
-        conflict("db data:/d", "db", "pg data:/d").unwrap(),
+        conflict("db data:/d", "db", "pg data:/d").unwrap().to_string(),
         "db: release 2 writes to volume shop/data, which now belongs to pg; deploy the earlier files instead"
     );
     assert_eq!(conflict("db data:/d", "db", "pg new:/d"), None);
@@ -94,12 +94,12 @@ fn a_foreign_writer_refuses_the_plan_unless_it_is_adopted_or_shares_on_purpose()
     let mut fleet = running(&[]).with_foreign("blog", Storage::volume("pg", None), false);
     let fix = "stop it first, take it over with muster adopt h1 blog, or declare the volume external";
     assert_eq!(
-        fleet.review(&["db named:/d"], 0, &[]).refusals,
+        texts(&fleet.review(&["db named:/d"], 0, &[]).refusals),
         [format!("{in_use}; {fix} if both are meant to write to it")]
     );
     let shared = fleet.review(&["db external:/d"], 0, &[]);
-    assert_eq!(shared.refusals, NONE);
-    assert_eq!(shared.warnings, [format!("{in_use}; both will write to it")]);
+    assert_eq!(shared.refusals, []);
+    assert_eq!(texts(&shared.warnings), [format!("{in_use}; both will write to it")]);
     for (adopted, refusals) in [("c1", 0), ("c2", 1)] {
         fleet.snapshot.adoption = Some(fleet.adoption(0, "blog", Some(adopted)));
         assert_eq!(fleet.review(&["db named:/d"], 0, &[]).refusals.len(), refusals);
@@ -114,7 +114,7 @@ fn a_private_volume_is_known_by_its_docker_name_on_its_host() {
     let mut fleet = fleet.with_foreign("blog", Storage::volume(&name, None), false);
     assert_eq!(fleet.review(&db, 0, &[]).refusals.len(), 1);
     fleet.snapshot.volumes[1].pending_deletion = true;
-    assert_eq!(fleet.review(&db, 0, &[]).refusals, NONE);
+    assert_eq!(fleet.review(&db, 0, &[]).refusals, []);
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_service_goes_to_the_one_host_that_has_its_named_volume() {
     assert_eq!(fleet.added(), ["h2"]);
     fleet.inventory(0).volumes.insert("pg".to_owned());
     assert_eq!(fleet.added(), NONE);
-    fleet.record(VolumeSpec { name: "deleted".to_owned(), ..volume("named") }, 0);
+    fleet.record(VolumeSpec { name: VolumeName::live("deleted"), ..volume("named") }, 0);
     fleet.snapshot.volumes[0].pending_deletion = true;
     assert_eq!(fleet.added(), ["h2"]);
 }
@@ -205,7 +205,7 @@ fn a_reported_anonymous_volume_is_recorded_once() {
         let changes = step(&fleet.snapshot, &fleet.hosts, RunningTime(1_000)).changes;
         let recorded = changes.iter().find_map(|it| match it {
             Change::RecordVolume { spec, .. } => {
-                Some((spec.name.as_str(), spec.engine_name.as_ref()?.1.as_str()))
+                Some((spec.name.as_live()?, spec.engine_name.as_ref()?.1.as_str()))
             }
             _ => None,
         });

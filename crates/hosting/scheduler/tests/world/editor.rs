@@ -14,6 +14,7 @@ use hosting_model::service::{Attachment, Condition, NetworkSpec, Order, VolumeSp
 use model::RunningTime;
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{Action, Container, StepErrorKind};
+use scheduler::place::PlacementFailure;
 use scheduler::storage::{Findings, Proposed, review};
 use scheduler::{Change, HostInputs, HostView, desired_state, place, step};
 
@@ -50,9 +51,8 @@ impl File {
                 builder = builder.depends_on(&self.services[index - 1].name, Condition::Started);
             }
             let volume = |key: &String| VolumeSpec {
-                name: key.clone(),
                 engine_name: self.volumes[key].clone().map(|name| (VolumeOrigin::Named, name)),
-                ..VolumeSpec::default()
+                ..VolumeSpec::named(key)
             };
             builder.0.shared.volumes = service.volumes.iter().map(volume).collect();
             builder.0.shared.networks =
@@ -97,6 +97,12 @@ pub(crate) struct Editor {
     /// Volumes that a plan announced as starting empty, as `project-key`.
     announced: BTreeSet<String>,
     pub(crate) violations: Vec<String>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Plan {
+    pub(crate) findings: Findings,
+    unplaced: Vec<PlacementFailure>,
 }
 
 impl Editor {
@@ -152,7 +158,7 @@ impl Editor {
 
     /// Plans a file and deploys it unless the plan is refused. With `stale`, the plan misses other writers, as if they
     /// had just started.
-    pub(crate) fn deploy(&mut self, file: &File, stale: bool) -> Findings {
+    pub(crate) fn deploy(&mut self, file: &File, stale: bool) -> Plan {
         self.tick();
         let neighbours: Vec<ProjectSnapshot> = self.projects.values().map(|it| it.snapshot.clone()).collect();
         let id = ProjectId::generate(1, self.random());
@@ -176,10 +182,7 @@ impl Editor {
             );
             let placement = release.map(|it| place(&snapshot, service, it, &self.views, &[]));
             unplaced.extend(
-                placement
-                    .iter()
-                    .filter(|it| it.host.is_none())
-                    .map(scheduler::PlacementResult::failure_reason),
+                placement.iter().filter(|it| it.host.is_none()).map(scheduler::PlacementResult::failure),
             );
             let host = placement.and_then(|it| it.host);
             proposed.push(Proposed {
@@ -190,12 +193,11 @@ impl Editor {
         }
         let mut findings = review(&snapshot, &proposed, &self.views, &neighbours);
         findings.refusals.retain(|_| !stale);
-        findings.refusals.append(&mut unplaced);
-        match findings.refusals.is_empty() {
+        match findings.refusals.is_empty() && unplaced.is_empty() {
             true => self.record_plan(file, &findings),
             false => sim.snapshot = before,
         }
-        findings
+        Plan { findings, unplaced }
     }
 
     fn record_plan(&mut self, file: &File, findings: &Findings) {
