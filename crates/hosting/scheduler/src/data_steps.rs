@@ -14,6 +14,7 @@ use hosting_model::hosting::{
     DataStage, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica,
 };
 use model::RunningTime;
+use model::alert::event::ReasonNote;
 pub use plan::{DataInputs, DataPlan, VersionCorrection, plan, reload_of};
 
 use crate::mobility::uses_volume;
@@ -252,8 +253,8 @@ fn roll_back_rest(
     for change in &mut step.changes {
         if let Change::Deployment { state: state @ DeploymentState::RolledBack, reason } = change {
             *state = DeploymentState::Failed;
-            let note = format!("not rolled back, because the data has been switched: {}", kept.join(", "));
-            crate::watch::rollback::annotate(reason.get_or_insert_default(), &note);
+            let note = format!("the data has been switched: {}", kept.join(", "));
+            ReasonNote::NotRolledBack.append(reason.get_or_insert_default(), &note);
         }
     }
     step

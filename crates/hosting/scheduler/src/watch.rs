@@ -13,6 +13,7 @@ use hosting_model::hosting::{
     Replica, Service, WATCH_PERIOD, Watch,
 };
 use model::RunningTime;
+use model::alert::event::ReasonNote;
 
 use crate::canary::Canary;
 use crate::host_view::{HostView, Presence, find_view};
@@ -118,7 +119,7 @@ impl<'a> WatchInputs<'a> {
         let mut reason = format!("{}: {cause}", item.service_name);
         let mut state = DeploymentState::RollingBack;
         if let Some(blocker) = blocker {
-            rollback::annotate(&mut reason, &format!("not rolled back, because {blocker}"));
+            ReasonNote::NotRolledBack.append(&mut reason, blocker);
             state = DeploymentState::Failed;
         }
         vec![

@@ -6,6 +6,7 @@ use host_proto::id::ReleaseId;
 use hosting_model::hosting::{
     DataStage, Deployment, DeploymentItem, ItemOutcome, ProjectSnapshot, Release, Task,
 };
+use model::alert::event::ReasonNote;
 
 use super::{WatchInputs, stores_data};
 use crate::jobs::dependencies;
@@ -42,8 +43,8 @@ pub enum RollbackBlocker {
     PreviousFailed,
     #[error("unattended changes are on hold; see muster holds")]
     OnHold,
-    #[error("{0}")]
-    JobRan(LastingChange),
+    #[error("{} {} {}", .job.kind.marker(), .job.name, .job.consequence())]
+    JobRan { job: StartedJob },
     #[error("the deployment removed {service}")]
     ServiceRemoved { service: String },
     #[error("a new image of {service} has written data that the previous release may not read")]
@@ -52,27 +53,20 @@ pub enum RollbackBlocker {
     MayHaveMigrated { service: String, database: String },
 }
 
-/// What a job of a deployment leaves behind.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LastingChange {
-    #[error("{0} has run, and its changes remain")]
-    Succeeded(Job),
-    #[error("{0} was started, and any changes that it made remain")]
-    Started(Job),
-}
-
-/// Something that runs once for a deployment.
+/// A pre-deploy job or a one-shot service that a deployment has started.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Job {
-    PreDeploy { service: String, name: String },
-    OneShot { service: String },
+pub struct StartedJob {
+    kind: ReasonNote,
+    name: String,
+    has_succeeded: bool,
 }
 
-impl std::fmt::Display for Job {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::PreDeploy { service, name } => write!(f, "the pre-deploy job {service}/{name}"),
-            Self::OneShot { service } => write!(f, "the one-shot service {service}"),
+impl StartedJob {
+    fn consequence(&self) -> &'static str {
+        if self.has_succeeded {
+            "has run, and its changes remain"
+        } else {
+            "was started, and any changes that it made remain"
         }
     }
 }
@@ -109,8 +103,8 @@ impl WatchInputs<'_> {
         if past.is_frozen || self.hosts.iter().any(|view| view.host.adopting) {
             return Some(RollbackBlocker::OnHold);
         }
-        if let Some(change) = lasting_changes(self.snapshot, self.deployment, past.runs).into_iter().next() {
-            return Some(RollbackBlocker::JobRan(change));
+        if let Some(job) = started_jobs(self.snapshot, self.deployment, past.runs).into_iter().next() {
+            return Some(RollbackBlocker::JobRan { job });
         }
         self.deployment.items.iter().find_map(|item| self.irreversible(item, failed))
     }
@@ -160,9 +154,8 @@ fn is_identical(from: &Release, to: &Release) -> bool {
     from.spec.container == to.spec.container && from.files == to.files && has_same_image(from, to)
 }
 
-/// Returns the jobs that have run for a deployment, each with what it leaves behind.
-fn lasting_changes(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Task]) -> Vec<LastingChange> {
-    let mut changes = Vec::new();
+fn started_jobs(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Task]) -> Vec<StartedJob> {
+    let mut jobs = Vec::new();
     for item in deployment.items.iter().filter(|item| item.to.is_some()) {
         for run in runs {
             // A release that is deployed again has the runs of its first deployment.
@@ -170,18 +163,19 @@ fn lasting_changes(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[
             if !is_own || run.started_at.is_none() {
                 continue;
             }
-            let job = Job::PreDeploy { service: run.service.clone(), name: run.name.clone() };
-            changes.push(if run.has_succeeded() {
-                LastingChange::Succeeded(job)
-            } else {
-                LastingChange::Started(job)
+            let name = format!("{}/{}", run.service, run.name);
+            jobs.push(StartedJob {
+                kind: ReasonNote::PreDeployJob,
+                name,
+                has_succeeded: run.has_succeeded(),
             });
         }
         if item.outcome == ItemOutcome::Done && runs_one_shot(snapshot, item) {
-            changes.push(LastingChange::Succeeded(Job::OneShot { service: item.service_name.clone() }));
+            let name = item.service_name.clone();
+            jobs.push(StartedJob { kind: ReasonNote::OneShotService, name, has_succeeded: true });
         }
     }
-    changes
+    jobs
 }
 
 fn runs_one_shot(snapshot: &ProjectSnapshot, item: &DeploymentItem) -> bool {
@@ -192,16 +186,7 @@ fn runs_one_shot(snapshot: &ProjectSnapshot, item: &DeploymentItem) -> bool {
 
 /// Adds the jobs that have run for a deployment to the reason for its failure, because no rollback undoes them.
 pub fn name_jobs(reason: &mut String, snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Task]) {
-    for change in lasting_changes(snapshot, deployment, runs) {
-        let (LastingChange::Succeeded(job) | LastingChange::Started(job)) = &change;
-        // The stored reason is the only record of the jobs that an earlier transition has named.
-        if !reason.contains(&format!("{job} ")) {
-            annotate(reason, &change.to_string());
-        }
+    for job in started_jobs(snapshot, deployment, runs) {
+        job.kind.append_once(reason, &job.name, job.consequence());
     }
-}
-
-/// Appends a note to the first line of a reason. Events and logs omit the other lines, which are container output.
-pub(crate) fn annotate(reason: &mut String, note: &str) {
-    reason.insert_str(reason.find('\n').unwrap_or(reason.len()), &format!("; {note}"));
 }
