@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use host_proto::canary::Comparison;
 use host_proto::id::ServiceId;
-use hosting_model::hosting::{
-    DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Release, Replica,
-};
+use hosting_model::hosting::{DeploymentId, DeploymentItem, Phase, ProjectSnapshot, Release, Replica};
 use hosting_model::service::canary::{CanarySpec, LowTraffic, Stage, StageState};
 use model::RunningTime;
 use model::stages::Approval;
 
-use self::gate::Finding;
+use self::gate::{Failure, Finding};
 use crate::readiness::{Verdict, evaluate};
-use crate::step::{Change, Step};
+use crate::step::{Change, Step, running_deployment};
 
 /// Interval at which a stage's traffic is evaluated.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
@@ -27,7 +25,7 @@ pub struct Canary<'a> {
     snapshot: &'a ProjectSnapshot,
     item: &'a DeploymentItem,
     release: &'a Release,
-    deployment: i64,
+    deployment: DeploymentId,
     /// The service's canary settings.
     pub spec: &'a CanarySpec,
     /// The index of the current stage.
@@ -37,15 +35,15 @@ pub struct Canary<'a> {
 impl<'a> Canary<'a> {
     /// The running canary of a service.
     pub fn of(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
-        let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
-        let item = deployment.items.iter().find(|it| it.service_id == *service)?;
-        let index = item.canary.iter().position(|it| !it.state.is_finished())?;
+        let deployment = running_deployment(snapshot)?;
+        let item = deployment.items.iter().find(|item| item.service_id == *service)?;
+        let index = item.canary.iter().position(|stage| !stage.state.is_finished())?;
         let release = snapshot.releases.get(item.to.as_ref()?)?;
         Some(Self {
             snapshot,
             item,
             release,
-            deployment: deployment.id.0,
+            deployment: deployment.id,
             spec: release.spec.canary.as_ref()?,
             index,
         })
@@ -64,43 +62,60 @@ impl<'a> Canary<'a> {
     /// The new release's replicas that wait for the result.
     pub fn replicas(self) -> impl Iterator<Item = &'a Replica> {
         let all = self.snapshot.replicas_of(&self.item.service_id);
-        all.filter(move |it| it.phase == Phase::Starting && it.release_id == self.release.id)
+        all.filter(move |replica| replica.phase == Phase::Starting && replica.release_id == self.release.id)
     }
 
     /// Returns the number of replicas that the largest stage needs, so that none exceeds its usual load.
     pub(crate) fn size(&self, replicas: usize) -> usize {
-        (replicas * self.spec.stages.last().map_or(1, |it| usize::from(*it))).div_ceil(100)
+        (replicas * self.spec.stages.last().map_or(1, |percent| usize::from(*percent))).div_ceil(100)
     }
 
     /// Returns the state that the current stage should have, or the reason why it fails.
-    fn decide(&self, traffic: &Comparison, now: RunningTime) -> Result<StageState, String> {
-        let (stage, spec) = (self.stage(), self.spec);
-        let Some(started) = stage.started_at else {
-            let is_ready = |it| evaluate(it, self.release, now) == Verdict::Ready;
-            let starts = self.replicas().next().is_some() && self.replicas().all(is_ready);
-            return Ok(if starts { StageState::Soaking } else { StageState::Pending });
+    fn decide(&self, traffic: &Comparison, now: RunningTime) -> Result<StageState, Failure> {
+        let stage = self.stage();
+        let Some(started_at) = stage.started_at else {
+            return Ok(if self.is_ready(now) { StageState::Soaking } else { StageState::Pending });
         };
-        let soaked = now >= started.after(Duration::from_millis(spec.soak_ms));
-        let approved = stage.approved_by.is_some();
-        let needs_approval = !approved
-            && (spec.approval == Approval::Every || (spec.approval == Approval::First && self.index == 0));
-        Ok(match (gate::compare(spec, traffic, soaked), spec.on_low_traffic) {
-            (Finding::Worse(failure), _) => return Err(failure),
-            _ if !soaked => StageState::Soaking,
-            // Only a worse result overrides a pending approval.
-            _ if needs_approval && stage.state == StageState::AwaitingApproval => stage.state,
-            (Finding::Good, _) if needs_approval => StageState::AwaitingApproval,
-            (Finding::Good, _) => StageState::Passed,
-            _ if approved => StageState::Unjudged,
-            (Finding::Inconclusive, LowTraffic::Continue) if !needs_approval => StageState::Unjudged,
-            (_, LowTraffic::Rollback) => {
-                return Err(format!(
-                    "too little traffic to judge: it got {} requests",
-                    traffic.canary.requests()
-                ));
+        let soaked = now >= started_at.after(Duration::from_millis(self.spec.soak_ms));
+        let finding = gate::compare(self.spec, traffic, soaked);
+        if let Finding::Worse(failure) = finding {
+            return Err(failure);
+        }
+        if !soaked {
+            return Ok(StageState::Soaking);
+        }
+        let needs_approval = self.needs_approval();
+        // Only a worse result overrides a pending approval.
+        if needs_approval && stage.state == StageState::AwaitingApproval {
+            return Ok(StageState::AwaitingApproval);
+        }
+        if finding == Finding::Good {
+            return Ok(if needs_approval { StageState::AwaitingApproval } else { StageState::Passed });
+        }
+        // There is too little traffic to judge, but an operator has chosen to go on.
+        if stage.approved_by.is_some() {
+            return Ok(StageState::Unjudged);
+        }
+        match self.spec.on_low_traffic {
+            // A suspect release never goes on by itself.
+            LowTraffic::Continue if finding == Finding::Inconclusive && !needs_approval => {
+                Ok(StageState::Unjudged)
             }
-            _ => StageState::LowTraffic,
-        })
+            LowTraffic::Rollback => Err(Failure::LowTraffic { requests: traffic.canary.requests() }),
+            _ => Ok(StageState::LowTraffic),
+        }
+    }
+
+    fn is_ready(&self, now: RunningTime) -> bool {
+        let has_replicas = self.replicas().next().is_some();
+        has_replicas && self.replicas().all(|replica| evaluate(replica, self.release, now) == Verdict::Ready)
+    }
+
+    fn needs_approval(&self) -> bool {
+        if self.stage().approved_by.is_some() {
+            return false;
+        }
+        self.spec.approval == Approval::Every || (self.spec.approval == Approval::First && self.index == 0)
     }
 
     fn name(&self) -> String {
@@ -108,7 +123,8 @@ impl<'a> Canary<'a> {
     }
 
     fn pending_reason(&self, state: StageState) -> Option<String> {
-        let (name, approve) = (self.name(), format!("muster deployments approve {}", self.deployment));
+        let name = self.name();
+        let approve = format!("muster deployments approve {}", self.deployment.0);
         match state {
             StageState::Soaking => Some(format!("{name} to soak")),
             StageState::LowTraffic => Some(format!(
@@ -126,8 +142,8 @@ impl<'a> Canary<'a> {
         stage.state = state;
         stage.traffic = traffic;
         stage.started_at = stage.started_at.or(Some(now));
-        if let (StageState::Passed | StageState::Unjudged, Some(next)) =
-            (state, stages.get_mut(self.index + 1))
+        if matches!(state, StageState::Passed | StageState::Unjudged)
+            && let Some(next) = stages.get_mut(self.index + 1)
         {
             next.state = StageState::Soaking;
             next.started_at = Some(now);
@@ -136,48 +152,60 @@ impl<'a> Canary<'a> {
     }
 }
 
-/// Advances the canaries of a project. `traffic` returns a stage's requests summed over the ingress hosts, and whether
-/// all of them have reported. Until they have, a stage can fail on its errors but cannot end otherwise.
+/// What the ingress hosts have reported about a stage.
+#[derive(Debug)]
+pub struct StageTraffic {
+    /// Summed over the hosts.
+    pub requests: Comparison,
+    /// Whether every reachable ingress host has reported.
+    pub is_complete: bool,
+}
+
+/// Advances the canaries of a project. `traffic` looks up a stage by [`Canary::id`].
 pub fn advance(
     step: &mut Step,
     snapshot: &ProjectSnapshot,
     now: RunningTime,
-    traffic: impl Fn(&str) -> (Comparison, bool),
+    traffic: impl Fn(&str) -> StageTraffic,
 ) {
-    if step.changes.iter().any(|it| matches!(it, Change::Deployment { .. })) {
+    if step.changes.iter().any(|change| matches!(change, Change::Deployment { .. })) {
         return;
     }
-    for canary in snapshot.services.iter().filter_map(|it| Canary::of(snapshot, &it.id)) {
-        let service_id = canary.item.service_id.clone();
-        let (traffic, is_complete) = traffic(&canary.id());
-        if !is_complete && !matches!(gate::compare(canary.spec, &traffic, false), Finding::Worse(_)) {
-            step.pending_reasons.insert(service_id, "the ingress hosts to report their traffic".to_owned());
+    for service in &snapshot.services {
+        let Some(canary) = Canary::of(snapshot, &service.id) else { continue };
+        let StageTraffic { requests, is_complete } = traffic(&canary.id());
+        // On partial reports, a stage can fail on its errors but cannot end otherwise.
+        if !is_complete && !matches!(gate::compare(canary.spec, &requests, false), Finding::Worse(_)) {
+            step.pending_reasons
+                .insert(service.id.clone(), "the ingress hosts to report their traffic".to_owned());
             continue;
         }
-        let decided = canary.decide(&traffic, now);
-        let state = decided.clone().unwrap_or(StageState::Failed);
-        step.pending_reasons
-            .extend(canary.pending_reason(state).map(|description| (service_id.clone(), description)));
-        if let Err(failure) = decided {
-            let failure = format!("{} failed: {failure}", canary.name());
-            let reason = Some(format!("{}: {failure}", canary.item.service_name));
-            step.changes = vec![
-                canary.change(state, traffic, now),
-                Change::Item { service_id, outcome: ItemOutcome::Failed(failure) },
-                Change::Deployment { state: DeploymentState::RollingBack, reason },
-            ];
-            return;
+        let state = match canary.decide(&requests, now) {
+            Ok(state) => state,
+            Err(failure) => {
+                step.changes = vec![canary.change(StageState::Failed, requests, now)];
+                let cause = format!("{} failed: {failure}", canary.name());
+                return step.roll_back(&service.id, &canary.item.service_name, cause);
+            }
+        };
+        if let Some(description) = canary.pending_reason(state) {
+            step.pending_reasons.insert(service.id.clone(), description);
         }
-        step.changes.extend((state != canary.stage().state).then(|| canary.change(state, traffic, now)));
+        if state != canary.stage().state {
+            step.changes.push(canary.change(state, requests, now));
+        }
     }
 }
 
 /// Summarizes the result of a finished canary.
 pub fn summary(stages: &[Stage]) -> Option<String> {
-    let requests = stages.iter().map(|it| it.traffic.canary.requests()).fold(0, u64::saturating_add);
-    match (stages.iter().filter(|it| it.state != StageState::Passed).count(), stages.len()) {
-        (_, 0) => None,
-        (0, _) => Some(format!("the canary passed on {requests} requests")),
-        (unjudged, all) => Some(format!("{unjudged} of {all} canary stages had too little traffic to judge")),
+    if stages.is_empty() {
+        return None;
     }
+    let unjudged = stages.iter().filter(|stage| stage.state != StageState::Passed).count();
+    if unjudged > 0 {
+        return Some(format!("{unjudged} of {} canary stages had too little traffic to judge", stages.len()));
+    }
+    let requests = stages.iter().map(|stage| stage.traffic.canary.requests()).fold(0, u64::saturating_add);
+    Some(format!("the canary passed on {requests} requests"))
 }

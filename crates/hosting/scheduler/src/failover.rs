@@ -34,6 +34,15 @@ pub struct Outage {
     pub failover_at: Option<Moment>,
 }
 
+/// The state of the hold on rescheduling in one tick.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hold {
+    Off,
+    On,
+    /// It ends with this tick, although the hosts are still silent.
+    Expiring,
+}
+
 /// Tracks unresponsive hosts.
 #[derive(Debug, Clone, Default)]
 pub struct Monitor {
@@ -73,7 +82,7 @@ impl Monitor {
 
     /// The stage of a host; `None` if it responds.
     pub fn stage(&self, host: &HostId) -> Option<Stage> {
-        self.outages.get(host).map(|it| it.stage)
+        self.outages.get(host).map(|outage| outage.stage)
     }
 
     /// Whether routes and DNS may point to a host.
@@ -94,35 +103,71 @@ impl Monitor {
     /// Advances the timers. `silent` maps unresponsive hosts to the time of their last activity, and `responsive`
     /// counts the others.
     pub fn tick(&mut self, now: Moment, silent: &BTreeMap<HostId, Moment>, responsive: usize) {
-        let Timers { offline_after, failover_after } = self.timers;
-        let suspects = silent.iter().filter(|(host, _)| !self.is_failed_over(host));
-        let overdue =
-            suspects.clone().any(|(_, since)| now >= self.earliest_start.max(*since) + offline_after);
-        let holds = (overdue || self.held_until.is_some()) && is_mass_outage(suspects.count(), responsive);
-        // If no host responds, elapsed time proves nothing, so the hold is extended.
-        let running = self.held_until.filter(|_| responsive > 0);
-        self.held_until = holds.then(|| running.unwrap_or(now + failover_after * HOLD_DELAYS));
-        let expired = self.held_until.take_if(|until| now >= *until).is_some();
-        if holds {
-            self.earliest_start = now;
+        let hold = self.update_hold(now, silent, responsive);
+        self.outages =
+            silent.iter().map(|(host, since)| (host.clone(), self.outage(host, *since, hold, now))).collect();
+    }
+
+    fn update_hold(&mut self, now: Moment, silent: &BTreeMap<HostId, Moment>, responsive: usize) -> Hold {
+        if !self.should_hold(now, silent, responsive) {
+            self.held_until = None;
+            return Hold::Off;
         }
-        let outage = |(host, since): (&HostId, &Moment)| {
-            let offline_at = self.earliest_start.max(*since) + offline_after;
-            let failover_at = offline_at + failover_after;
-            let is_due = now >= failover_at || (expired && now >= *since + offline_after + failover_after);
-            let stage = match self.stage(host) {
-                Some(Stage::FailedOver) => Stage::FailedOver,
-                _ if is_due && !self.is_paused => Stage::FailedOver,
-                // A host that was offline before a hold does not return to the routes.
-                Some(Stage::Offline) => Stage::Offline,
-                _ if holds => Stage::Held,
-                _ if now >= offline_at => Stage::Offline,
-                _ => Stage::Silent,
-            };
-            let counts_down = !holds && !self.is_paused && stage != Stage::FailedOver;
-            (host.clone(), Outage { stage, failover_at: counts_down.then_some(failover_at) })
+        self.earliest_start = now;
+        let until = match self.held_until {
+            Some(until) if responsive > 0 => until,
+            // If no host responds, elapsed time proves nothing, so the hold starts again.
+            _ => now + self.timers.failover_after * HOLD_DELAYS,
         };
-        self.outages = silent.iter().map(outage).collect();
+        if now >= until {
+            self.held_until = None;
+            return Hold::Expiring;
+        }
+        self.held_until = Some(until);
+        Hold::On
+    }
+
+    /// A hold begins when the first host of a mass outage would go offline, and ends with that outage.
+    fn should_hold(&self, now: Moment, silent: &BTreeMap<HostId, Moment>, responsive: usize) -> bool {
+        let mut suspects = silent.iter().filter(|(host, _)| !self.is_failed_over(host));
+        if !is_mass_outage(suspects.clone().count(), responsive) {
+            return false;
+        }
+        self.held_until.is_some() || suspects.any(|(_, since)| now >= self.offline_at(*since))
+    }
+
+    fn offline_at(&self, silent_since: Moment) -> Moment {
+        self.earliest_start.max(silent_since) + self.timers.offline_after
+    }
+
+    fn outage(&self, host: &HostId, silent_since: Moment, hold: Hold, now: Moment) -> Outage {
+        let stage = self.next_stage(host, silent_since, hold, now);
+        let counts_down = hold == Hold::Off && !self.is_paused && stage != Stage::FailedOver;
+        let failover_at = self.offline_at(silent_since) + self.timers.failover_after;
+        Outage { stage, failover_at: counts_down.then_some(failover_at) }
+    }
+
+    fn next_stage(&self, host: &HostId, silent_since: Moment, hold: Hold, now: Moment) -> Stage {
+        let previous = self.stage(host);
+        if previous == Some(Stage::FailedOver) {
+            return Stage::FailedOver;
+        }
+        let offline_at = match hold {
+            // Once a hold has expired, the silence during it counts after all.
+            Hold::Expiring => silent_since + self.timers.offline_after,
+            Hold::On | Hold::Off => self.offline_at(silent_since),
+        };
+        if now >= offline_at + self.timers.failover_after && !self.is_paused {
+            return Stage::FailedOver;
+        }
+        // A host that was offline before a hold does not return to the routes.
+        if previous == Some(Stage::Offline) {
+            return Stage::Offline;
+        }
+        if hold != Hold::Off {
+            return Stage::Held;
+        }
+        if now >= offline_at { Stage::Offline } else { Stage::Silent }
     }
 }
 

@@ -18,35 +18,43 @@ pub fn slots(snapshot: &ProjectSnapshot, service: &Service, release: &Release, h
     if release.spec.scale != Scale::Global {
         return (1..=release.spec.scale.count()).map(|number| (number, None)).collect();
     }
+    let is_collector = release.spec.is_collector();
+    let is_needed_on =
+        |view: &HostView| !is_collector || crate::telemetry::needs_collector(snapshot, &view.host.id);
     let mut slots = Slots::new();
-    let mut vacant = Vec::new();
-    let is_needed = |view: &&HostView| {
-        !release.spec.is_collector() || crate::telemetry::needs_collector(snapshot, &view.host.id)
-    };
-    if release.spec.is_collector() && !hosts.iter().any(|it| is_needed(&it)) {
+    // A Collector without sources has no replica, and that is no failure.
+    if is_collector && !hosts.iter().any(is_needed_on) {
         return slots;
     }
-    for view in hosts.iter().filter(is_needed).filter(|view| matches_placement(release, view)) {
-        let existing = snapshot.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
-        match existing.map(|it| it.number).filter(|number| !slots.contains_key(number)).min() {
-            Some(number) => drop(slots.insert(number, Some(view.host.id.clone()))),
-            None if eligible(snapshot, service, release, view) => vacant.push(&view.host.id),
-            None => {}
+    let mut vacant_hosts = Vec::new();
+    for view in hosts.iter().filter(|view| is_needed_on(view) && matches_placement(release, view)) {
+        let local = snapshot.replicas_of(&service.id).filter(|replica| replica.host_id == view.host.id);
+        let own_number =
+            local.map(|replica| replica.number).filter(|number| !slots.contains_key(number)).min();
+        // A host keeps its replica even while it could not take a new one.
+        if let Some(number) = own_number {
+            slots.insert(number, Some(view.host.id.clone()));
+        } else if eligible(snapshot, service, release, view) {
+            vacant_hosts.push(&view.host.id);
         }
     }
-    for host in vacant {
-        let is_free = |number: &u32| {
-            !slots.contains_key(number)
-                && snapshot.replicas_of(&service.id).all(|it| it.number != *number)
-                && anonymous::volume_host(snapshot, service, *number)
-                    .is_none_or(|volume_host| volume_host == host)
-        };
-        let number = (1..u32::MAX).find(is_free);
-        slots.extend(number.map(|number| (number, Some(host.clone()))));
+    for host in vacant_hosts {
+        let mut unassigned = (1..u32::MAX).filter(|number| !slots.contains_key(number));
+        if let Some(number) = unassigned.find(|number| is_free_for(snapshot, service, *number, host)) {
+            slots.insert(number, Some(host.clone()));
+        }
     }
     if slots.is_empty() {
         // Placing this slot fails, which reports every host's refusal.
         slots.insert(1, None);
     }
     slots
+}
+
+fn is_free_for(snapshot: &ProjectSnapshot, service: &Service, number: u32, host: &HostId) -> bool {
+    if snapshot.replicas_of(&service.id).any(|replica| replica.number == number) {
+        return false;
+    }
+    // A number stays with its anonymous volumes.
+    anonymous::volume_host(snapshot, service, number).is_none_or(|volume_host| volume_host == host)
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::Protocol;
-use host_proto::id::{NetworkId, ReplicaId, RouteId};
+use host_proto::id::{HostId, NetworkId, ReplicaId, RouteId};
 use host_proto::inventory::Inventory;
 use host_proto::message::OrphanedVolume;
 use host_proto::report::ItemResult;
@@ -85,9 +85,14 @@ pub struct HostView {
     pub idle: BTreeSet<ReplicaId>,
 }
 
+/// Looks up a host.
+pub fn find_view<'a>(hosts: &'a [HostView], id: &HostId) -> Option<&'a HostView> {
+    hosts.iter().find(|view| view.host.id == *id)
+}
+
 /// Returns the name of a replica's host if that host is offline.
 pub(crate) fn offline_host<'a>(hosts: &'a [HostView], replica: &Replica) -> Option<&'a str> {
-    let view = hosts.iter().find(|view| view.host.id == replica.host_id)?;
+    let view = find_view(hosts, &replica.host_id)?;
     (view.presence == Presence::Offline).then_some(view.host.name.as_str())
 }
 

@@ -1,24 +1,26 @@
 //! Schedules a project's jobs: which pre-deploy jobs block a deployment, which cron jobs are due, and where and when
 //! each run starts. Like `crate::step`, it derives everything from the stored state each time.
 
+mod cron;
+mod pre_deploy;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId, TaskId};
 use host_proto::task::{Outcome, Status};
 use hosting_model::hosting::{
-    DeploymentState, ItemOutcome, JobContainer, Phase, ProjectSnapshot, Release, Service, Task, TaskDetails,
+    DeploymentState, JobContainer, Phase, ProjectSnapshot, Release, Replica, Service, Task, TaskDetails,
     TaskKind,
 };
 use hosting_model::service::{JobSpec, Overlap, Scale};
 use model::{Calendar, RunningTime};
 
+pub(crate) use self::pre_deploy::is_required;
 use crate::host_view::{HostView, offline_host};
 use crate::readiness::{Verdict, evaluate_prepared};
-use crate::step::{Change, Step};
+use crate::step::{Change, Step, service_name};
 
-/// A run that is later than this counts as missed, and the catch-up policy applies.
-const MISSED_AFTER: Duration = Duration::from_secs(60);
 /// Delay before checking again for a host that may be reconnecting.
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -77,44 +79,52 @@ pub struct JobStep {
     pub changes: Vec<JobChange>,
     /// Services in the deployment that stay on their current release, with what they are waiting for.
     pub held: BTreeMap<ServiceId, String>,
-    /// The service whose pre-deploy job failed, the run, and why. The deployment rolls back.
-    pub failed: Option<(ServiceId, TaskId, String)>,
+    /// The deployment rolls back.
+    pub failed: Option<FailedJob>,
     /// Why the deployment may not begin. It rolls back.
     pub refusal: Option<String>,
     /// Latest time at which to reconcile again.
     pub requeue_at: Option<RunningTime>,
 }
 
+/// A pre-deploy job that did not succeed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedJob {
+    pub service_id: ServiceId,
+    pub run_id: TaskId,
+    /// Stored as the reason for the rollback.
+    pub reason: String,
+}
+
 impl JobStep {
     fn requeue_by(&mut self, at: RunningTime) {
-        self.requeue_at = Some(self.requeue_at.map_or(at, |it| it.min(at)));
+        self.requeue_at = Some(self.requeue_at.map_or(at, |current| current.min(at)));
+    }
+
+    /// Ends a run that has not started.
+    fn finish(&mut self, run: &Task, status: Status, cause: &str) {
+        self.changes.push(JobChange::Finish(run.id.clone(), Outcome::new(status, cause)));
     }
 }
 
 /// Computes the next job changes.
 pub fn step(jobs: &JobInputs<'_>) -> JobStep {
     let mut step = JobStep::default();
-    for JobContainer { task_id, replica, .. } in &jobs.snapshot.jobs {
-        let is_needed = jobs.unfinished().any(|it| it.id == *task_id)
-            || crate::restore::loaded_by(jobs.snapshot, replica).is_some();
-        if replica.phase != Phase::Removing && !is_needed {
-            step.changes.push(JobChange::Remove(replica.id.clone()));
+    for container in &jobs.snapshot.jobs {
+        if container.replica.phase != Phase::Removing && !jobs.is_needed(container) {
+            step.changes.push(JobChange::Remove(container.replica.id.clone()));
         }
     }
-    let is_removed = |run: &&Task| {
-        let service = jobs.snapshot.service(&run.service);
-        // The pre-deploy job of a service's first deployment may outlive that deployment.
-        run.kind != TaskKind::PreDeploy && service.is_none_or(|it| it.current.is_none())
-    };
-    let orphans = jobs.unfinished().filter(|it| it.started_at.is_some() && !it.cancelling).filter(is_removed);
-    step.changes.extend(orphans.map(|it| JobChange::Cancel(it.id.clone())));
+    for run in jobs.unfinished().filter(|run| jobs.must_cancel(run)) {
+        step.changes.push(JobChange::Cancel(run.id.clone()));
+    }
     jobs.pre_deploy(&mut step);
     jobs.cron(&mut step);
-    // One at a time, because each placement can create networks and volumes.
-    for run in jobs.unfinished().filter(|it| it.started_at.is_none()) {
-        if !step.changes.iter().any(|it| matches!(it, JobChange::Place(..))) {
-            let change = jobs.advance(run, &mut step);
-            step.changes.extend(change);
+    for run in jobs.unfinished().filter(|run| run.started_at.is_none()) {
+        jobs.advance(run, &mut step);
+        // One placement at a time, because each can create networks and volumes.
+        if matches!(step.changes.last(), Some(JobChange::Place(..))) {
+            break;
         }
     }
     step
@@ -122,223 +132,103 @@ pub fn step(jobs: &JobInputs<'_>) -> JobStep {
 
 impl<'a> JobInputs<'a> {
     fn unfinished(&self) -> impl Iterator<Item = &'a Task> + Clone + use<'a> {
-        self.runs.iter().filter(|it| it.outcome.is_none())
+        self.runs.iter().filter(|run| run.outcome.is_none())
     }
 
     fn current(&self, service: &Service) -> Option<&'a Release> {
         self.snapshot.releases.get(service.current.as_ref()?)
     }
 
-    /// Runs each service's pre-deploy jobs in name order, once its dependencies are deployed.
-    fn pre_deploy(&self, step: &mut JobStep) {
-        let snapshot = self.snapshot;
-        let Some(deployment) = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)
-        else {
-            return;
-        };
-        if deployment.data.is_pending() {
-            step.held = crate::data_steps::held(deployment);
-            return;
-        }
-        // An undo restores data that its releases' jobs have already migrated.
-        if deployment.data.undoes.is_some() {
-            return;
-        }
-        let waiting = |name: &str| {
-            deployment.items.iter().any(|it| it.service_name == name && it.outcome == ItemOutcome::Waiting)
-        };
-        let mut pending = BTreeMap::new();
-        for service in snapshot.services.iter().filter(|it| waiting(&it.name)) {
-            let Some(release) = snapshot.desired(service).release else { continue };
-            let runs = |name: &'a str| {
-                let of_job =
-                    move |it: &&Task| it.name == name && it.details.release_id.as_ref() == Some(&release.id);
-                self.runs.iter().filter(of_job)
-            };
-            let mut jobs = release
-                .spec
-                .jobs
-                .iter()
-                .filter(|job| is_required(self.current(service), release, self.deployed, *job));
-            let Some((name, job)) = jobs.find(|(name, _)| !runs(name).any(Task::has_succeeded)) else {
-                continue;
-            };
-            pending.insert(service.name.as_str(), format!("the pre-deploy job {}/{name}", service.name));
-            let run = runs(name).find(|it| it.outcome.is_none() || it.created_at >= deployment.created_at);
-            match run.map(|it| (it, &it.outcome)) {
-                Some((run, Some(outcome))) => {
-                    let cause = outcome.error.as_deref().unwrap_or(outcome.status.as_str());
-                    let text =
-                        format!("pre-deploy job {name} failed: {cause}; see muster jobs logs {}", run.id);
-                    step.failed = Some((service.id.clone(), run.id.clone(), text));
-                }
-                None if !release.spec.depends_on.iter().any(|it| waiting(&it.service)) => {
-                    step.changes.push(create(
-                        TaskKind::PreDeploy,
-                        service,
-                        (name, job),
-                        Some(&release.id),
-                        None,
-                    ));
-                }
-                _ => {}
-            }
-        }
-        let Some(first) = pending.values().next() else { return };
-        // Old code must not see a half-migrated schema, and new code must not see the old one, so every update waits.
-        // Only the jobs' dependencies go ahead, and new services, which a job may need without declaring it.
-        for service in snapshot.services.iter().filter(|it| waiting(&it.name)) {
-            let name = service.name.as_str();
-            let blocker = pending
-                .get(name)
-                .or_else(|| dependencies(snapshot, name).into_iter().find_map(|it| pending.get(it)));
-            let needed = || pending.keys().any(|it| dependencies(snapshot, it).contains(name));
-            if let Some(description) =
-                blocker.or_else(|| (service.current.is_some() && !needed()).then_some(first))
-            {
-                step.held.insert(service.id.clone(), description.clone());
-            }
-        }
-        // A removed service is not held if its successor goes ahead, or the successor would never get its volume.
-        for service in snapshot.services.iter().filter(|it| snapshot.desired(it).release.is_none()) {
-            if crate::storage::successors(snapshot, &service.id).any(|it| !step.held.contains_key(it)) {
-                step.held.remove(&service.id);
-            }
-        }
+    fn is_needed(&self, container: &JobContainer) -> bool {
+        self.unfinished().any(|run| run.id == container.task_id)
+            || crate::restore::loaded_by(self.snapshot, &container.replica).is_some()
     }
 
-    fn cron(&self, step: &mut JobStep) {
-        let mut obsolete: BTreeSet<_> = self.cursors.keys().cloned().collect();
-        for service in &self.snapshot.services {
-            for (name, job) in self.current(service).iter().flat_map(|it| &it.spec.jobs) {
-                let Some(schedule) = job.cron().map(|it| it.on(self.calendar.clone())) else { continue };
-                let key = (service.id.clone(), name.clone());
-                obsolete.remove(&key);
-                schedule.next(self.now).into_iter().for_each(|at| step.requeue_by(at));
-                let text =
-                    [&job.schedule, &job.timezone].map(|it| it.as_deref().unwrap_or_default()).join(" ");
-                // A new or changed schedule counts from now.
-                if let Some((_, last)) = self.cursors.get(&key).filter(|(known, _)| *known == text) {
-                    let Some(lateness) = schedule.lateness(*last, self.now) else { continue };
-                    let outcome = self.skip_reason(service, (name, job), lateness, step);
-                    let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
-                    step.changes.push(create(TaskKind::Cron, service, (name, job), None, outcome));
-                }
-                step.changes.push(JobChange::Checked(key.0, key.1, text));
-            }
+    /// Whether a run goes on although its service was removed.
+    fn must_cancel(&self, run: &Task) -> bool {
+        if run.started_at.is_none() || run.cancelling {
+            return false;
         }
-        step.changes
-            .extend(obsolete.into_iter().map(|(service, name)| JobChange::Unscheduled(service, name)));
-    }
-
-    /// Applies the catch-up and overlap policies to a run that is due. Returns why it is skipped.
-    fn skip_reason(
-        &self,
-        service: &Service,
-        (name, job): (&str, &JobSpec),
-        lateness: Duration,
-        step: &mut JobStep,
-    ) -> Option<&'static str> {
-        if self.is_frozen {
-            return Some("cron jobs are on hold after a restore or a database failover; see muster holds");
+        // The pre-deploy job of a service's first deployment may outlive that deployment.
+        if run.kind == TaskKind::PreDeploy {
+            return false;
         }
-        if !job.catch_up && lateness > MISSED_AFTER {
-            return Some("the server was down when it was due");
-        }
-        let mut others = self.unfinished().filter(|it| it.service == service.name && it.name == name);
-        match job.overlap {
-            Overlap::Skip => others.next().map(|_| "the previous run had not finished"),
-            Overlap::Queue => others.nth(1).map(|_| "another run was already waiting"),
-            Overlap::Replace => {
-                step.changes.extend(others.map(|it| match it.started_at {
-                    Some(_) => JobChange::Cancel(it.id.clone()),
-                    None => JobChange::Finish(
-                        it.id.clone(),
-                        Outcome::new(Status::Cancelled, "replaced by a later run"),
-                    ),
-                }));
-                None
-            }
-            Overlap::Allow => None,
-        }
+        self.snapshot.service(&run.service).is_none_or(|service| service.current.is_none())
     }
 
     /// Moves a queued run towards its start.
-    fn advance(&self, run: &Task, step: &mut JobStep) -> Option<JobChange> {
-        let end = |status, cause: &str| Some(JobChange::Finish(run.id.clone(), Outcome::new(status, cause)));
+    fn advance(&self, run: &Task, step: &mut JobStep) {
         let service = self.snapshot.service(&run.service);
-        let release = service.and_then(|service| match &run.details.release_id {
-            Some(id) => self.snapshot.desired(service).release.filter(|it| it.id == *id),
-            None => self.current(service),
-        });
-        let Some((service, release)) = service.zip(release) else {
-            return end(Status::Cancelled, "its release is no longer deployed");
+        let release = service.and_then(|service| self.release_for(run, service));
+        let (Some(service), Some(release)) = (service, release) else {
+            return step.finish(run, Status::Cancelled, "its release is no longer deployed");
         };
-        if let Some(JobContainer { replica, .. }) = self.snapshot.jobs.iter().find(|it| it.task_id == run.id)
-        {
-            if let Some(host) = offline_host(self.hosts, replica) {
-                return end(Status::Failed, &format!("host {host} went offline before it started"));
-            }
-            let mut release = release.clone();
-            release.spec.update.deadline_ms = None;
-            return match evaluate_prepared(replica, &release, self.now) {
-                Verdict::Ready => Some(JobChange::Start(run.id.clone(), replica.id.clone())),
-                Verdict::Failed(cause) => end(Status::Failed, &cause),
-                Verdict::Pending { recheck_at } => {
-                    step.requeue_by(recheck_at);
-                    None
-                }
-            };
+        if let Some(container) = self.snapshot.jobs.iter().find(|container| container.task_id == run.id) {
+            return self.start(run, &container.replica, release, step);
         }
-        let exclusive = release.spec.jobs.get(&run.name).is_some_and(|it| it.overlap != Overlap::Allow);
-        let earlier = |it: &Task| it.id < run.id && it.service == run.service && it.name == run.name;
-        if exclusive && self.unfinished().any(earlier) {
-            return None;
+        if self.awaits_earlier_run(run, release) {
+            return;
         }
         // It is not known yet on which copy of its data the service goes on.
         if crate::moves::stopped_at(self.snapshot, &service.name).is_some()
             || crate::restore::awaited(self.snapshot, service).is_some()
         {
-            return None;
+            return;
         }
-        let release = for_job(release);
-        let placement = crate::place(self.snapshot, service, &release, self.hosts, &[]);
-        match placement.host {
-            Some(host) => Some(JobChange::Place(run.id.clone(), host, Box::new(release))),
-            None if placement.transient => {
-                step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
-                None
-            }
-            None if self.hosts.is_empty() => {
-                end(Status::Failed, "no host can run jobs; add a host or upgrade its agent")
-            }
-            None => end(Status::Failed, &placement.failure_reason()),
+        self.place(run, service, release, step);
+    }
+
+    fn release_for(&self, run: &Task, service: &Service) -> Option<&'a Release> {
+        match &run.details.release_id {
+            Some(id) => self.snapshot.desired(service).release.filter(|release| release.id == *id),
+            None => self.current(service),
         }
     }
-}
 
-/// Whether a job runs before a release. A rollback, or a release that only scales or reroutes the running one, runs none.
-pub(crate) fn is_required(
-    current: Option<&Release>,
-    release: &Release,
-    deployed: &BTreeSet<ReleaseId>,
-    (name, job): (&String, &JobSpec),
-) -> bool {
-    let same = |it: &Release| {
-        it.container_hash == release.container_hash
-            && it
-                .spec
-                .jobs
-                .get(name)
-                .is_some_and(|previous| previous.pre_deploy && previous.command == job.command)
-    };
-    job.pre_deploy && !deployed.contains(&release.id) && !current.is_some_and(same)
+    fn awaits_earlier_run(&self, run: &Task, release: &Release) -> bool {
+        if release.spec.jobs.get(&run.name).is_none_or(|job| job.overlap == Overlap::Allow) {
+            return false;
+        }
+        self.unfinished()
+            .any(|other| other.id < run.id && other.service == run.service && other.name == run.name)
+    }
+
+    fn place(&self, run: &Task, service: &Service, release: &Release, step: &mut JobStep) {
+        let release = for_job(release);
+        let placement = crate::place(self.snapshot, service, &release, self.hosts, &[]);
+        if let Some(host) = placement.host {
+            return step.changes.push(JobChange::Place(run.id.clone(), host, Box::new(release)));
+        }
+        if placement.transient {
+            return step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
+        }
+        if self.hosts.is_empty() {
+            return step.finish(run, Status::Failed, "no host can run jobs; add a host or upgrade its agent");
+        }
+        step.finish(run, Status::Failed, &placement.failure().to_string());
+    }
+
+    /// Starts a placed run once its container exists.
+    fn start(&self, run: &Task, container: &Replica, release: &Release, step: &mut JobStep) {
+        if let Some(host) = offline_host(self.hosts, container) {
+            return step.finish(run, Status::Failed, &format!("host {host} went offline before it started"));
+        }
+        // The service's update deadline does not apply to its jobs.
+        let mut release = release.clone();
+        release.spec.update.deadline_ms = None;
+        match evaluate_prepared(container, &release, self.now) {
+            Verdict::Ready => step.changes.push(JobChange::Start(run.id.clone(), container.id.clone())),
+            Verdict::Failed(cause) => step.finish(run, Status::Failed, &cause),
+            Verdict::Pending { recheck_at } => step.requeue_by(recheck_at),
+        }
+    }
 }
 
 fn create(
     kind: TaskKind,
     service: &Service,
-    (name, job): (&str, &JobSpec),
+    name: &str,
+    job: &JobSpec,
     release: Option<&ReleaseId>,
     outcome: Option<Outcome>,
 ) -> JobChange {
@@ -358,7 +248,9 @@ fn for_job(release: &Release) -> Release {
     spec.ports = Vec::new();
     spec.domains = Vec::new();
     spec.placement.spread = None;
-    spec.container.networks.iter_mut().for_each(|it| it.ipv4_address = None);
+    for attachment in &mut spec.container.networks {
+        attachment.ipv4_address = None;
+    }
     if spec.scale != Scale::Global {
         spec.scale = Scale::Replicas { count: 1 };
     }
@@ -368,10 +260,14 @@ fn for_job(release: &Release) -> Release {
 /// The services that a service depends on, directly or not.
 pub(crate) fn dependencies<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> BTreeSet<&'a str> {
     let direct = |name: &str| {
-        let release = snapshot.service(name).and_then(|it| snapshot.desired(it).release);
-        release.into_iter().flat_map(|it| &it.spec.depends_on).map(|it| it.service.as_str())
+        let release = snapshot.service(name).and_then(|service| snapshot.desired(service).release);
+        release
+            .into_iter()
+            .flat_map(|release| &release.spec.depends_on)
+            .map(|dependency| dependency.service.as_str())
     };
-    let (mut visited, mut queue): (_, Vec<&str>) = (BTreeSet::new(), direct(name).collect());
+    let mut visited = BTreeSet::new();
+    let mut queue: Vec<&str> = direct(name).collect();
     while let Some(next) = queue.pop() {
         if visited.insert(next) {
             queue.extend(direct(next));
@@ -382,30 +278,41 @@ pub(crate) fn dependencies<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> BTr
 
 /// [`crate::step`] for a project whose deployment waits for data steps or pre-deploy jobs, or fails with a job.
 pub fn gated_step(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: RunningTime) -> Step {
-    crate::data_steps::restrain(snapshot, now, |it| step_with_jobs(it, hosts, jobs, now))
+    crate::data_steps::restrain(snapshot, now, |restrained| step_with_jobs(restrained, hosts, jobs, now))
 }
 
 fn step_with_jobs(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: RunningTime) -> Step {
     let mut step = Step::default();
     if let Some(reason) = jobs.refusal.clone() {
         step.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason: Some(reason) });
-    } else if let Some((service_id, _, cause)) = jobs.failed.clone() {
-        let name = snapshot.services.iter().find(|it| it.id == service_id).map_or("", |it| &it.name);
-        let reason = Some(format!("{name}: {cause}"));
-        step.changes.push(Change::Item { service_id, outcome: ItemOutcome::Failed(cause) });
-        step.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason });
-    } else if jobs.held.is_empty() {
-        step = crate::step(snapshot, hosts, now);
+    } else if let Some(job) = &jobs.failed {
+        step.roll_back(&job.service_id, service_name(snapshot, &job.service_id), job.reason.clone());
     } else {
-        let mut snapshot = snapshot.clone();
-        snapshot
-            .deployment
-            .iter_mut()
-            .for_each(|it| it.items.retain(|item| !jobs.held.contains_key(&item.service_id)));
-        step = crate::step(&snapshot, hosts, now);
-        step.changes.retain(|it| !matches!(it, Change::Deployment { state: DeploymentState::Done, .. }));
-        step.pending_reasons.extend(jobs.held.clone());
+        step = step_unheld(snapshot, hosts, &jobs.held, now);
     }
-    step.requeue_at = step.requeue_at.into_iter().chain(jobs.requeue_at).min();
+    if let Some(at) = jobs.requeue_at {
+        step.requeue_by(at);
+    }
+    step
+}
+
+/// Steps a project as if its deployment did not include the `held` services.
+fn step_unheld(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    held: &BTreeMap<ServiceId, String>,
+    now: RunningTime,
+) -> Step {
+    if held.is_empty() {
+        return crate::step(snapshot, hosts, now);
+    }
+    let mut snapshot = snapshot.clone();
+    if let Some(deployment) = &mut snapshot.deployment {
+        deployment.items.retain(|item| !held.contains_key(&item.service_id));
+    }
+    let mut step = crate::step(&snapshot, hosts, now);
+    // The held services are still to be deployed.
+    step.changes.retain(|change| !matches!(change, Change::Deployment { state: DeploymentState::Done, .. }));
+    step.pending_reasons.extend(held.clone());
     step
 }

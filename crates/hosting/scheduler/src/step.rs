@@ -3,9 +3,12 @@
 //! server continues where it left off.
 
 mod advance;
+mod confirmations;
+mod dependencies;
 mod finalize;
 mod min_ready;
 mod relocate;
+mod rolling_update;
 mod stall;
 
 use std::collections::BTreeMap;
@@ -13,16 +16,16 @@ use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
 use hosting_model::hosting::{
-    DeploymentState, DesiredReplicas, ItemOutcome, NetworkPlacement, Phase, ProjectSnapshot, Release,
-    Replica, Service,
+    Deployment, DeploymentState, DesiredReplicas, ItemOutcome, Phase, ProjectSnapshot, Release, Replica,
+    Service, VolumePlacement,
 };
 use hosting_model::service::{ANY_HOST, Order, Scale, VolumeSpec};
 pub use min_ready::unconfirmed;
 use model::RunningTime;
 
-use crate::blocks::{can_move, subnet_conflict};
+use crate::blocks::{can_move, is_attached, subnet_conflict};
 use crate::global::{Slots, slots};
-use crate::host_view::{HostView, Presence, offline_host};
+use crate::host_view::{HostView, Presence, find_view, offline_host};
 use crate::place::{PlacementResult, matches_placement, place};
 use crate::{adoption, anonymous};
 
@@ -118,19 +121,32 @@ pub struct Step {
 }
 
 impl Step {
-    fn requeue_by(&mut self, when: RunningTime) {
+    /// Asks for the next reconcile at `when` or earlier.
+    pub fn requeue_by(&mut self, when: RunningTime) {
         self.requeue_at = Some(self.requeue_at.map_or(when, |current| current.min(when)));
     }
 
     fn set_phase(&mut self, replica: &Replica, phase: Phase) {
         // A replica can be retired both by its own service and by the one that takes over its volume.
-        if !self
+        let is_set = self
             .changes
             .iter()
-            .any(|it| matches!(it, Change::Phase { replica_id, .. } if *replica_id == replica.id))
-        {
+            .any(|change| matches!(change, Change::Phase { replica_id, .. } if *replica_id == replica.id));
+        if !is_set {
             self.changes.push(Change::Phase { replica_id: replica.id.clone(), phase });
         }
+    }
+
+    /// Fails a service and rolls the whole deployment back.
+    pub(crate) fn roll_back(&mut self, service: &ServiceId, service_name: &str, cause: String) {
+        let reason = Some(format!("{service_name}: {cause}"));
+        self.changes.push(Change::Item { service_id: service.clone(), outcome: ItemOutcome::Failed(cause) });
+        self.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason });
+    }
+
+    fn wait_until(&mut self, service: &Service, wait: TimedWait) {
+        self.requeue_by(wait.until);
+        self.wait(service, wait.description);
     }
 
     fn wait(&mut self, service: &Service, description: impl Into<String>) {
@@ -138,32 +154,55 @@ impl Step {
     }
 }
 
+/// Something that a service waits for, and when to check again.
+struct TimedWait {
+    until: RunningTime,
+    description: String,
+}
+
+impl TimedWait {
+    fn new(until: RunningTime, description: &str) -> Self {
+        Self { until, description: description.to_owned() }
+    }
+}
+
+/// The project's deployment, unless it is finished or rolling back.
+pub(crate) fn running_deployment(snapshot: &ProjectSnapshot) -> Option<&Deployment> {
+    snapshot.deployment.as_ref().filter(|deployment| deployment.state == DeploymentState::Running)
+}
+
+/// Whether a replica's container is the one that `release` describes, even if another release created it.
+pub(crate) fn runs_container_of(snapshot: &ProjectSnapshot, replica: &Replica, release: &Release) -> bool {
+    snapshot.release_of(replica).is_some_and(|own| own.container_hash == release.container_hash)
+}
+
+pub(crate) fn find_service<'a>(snapshot: &'a ProjectSnapshot, id: &ServiceId) -> Option<&'a Service> {
+    snapshot.services.iter().find(|service| service.id == *id)
+}
+
+/// A service's name; empty if the project has no such service.
+pub(crate) fn service_name<'a>(snapshot: &'a ProjectSnapshot, id: &ServiceId) -> &'a str {
+    find_service(snapshot, id).map_or("", |service| &service.name)
+}
+
 /// Computes a project's next changes. `hosts` must include the hosts that it uses; if those are not enough, the step
 /// sets `Step::needs_all_hosts`.
 pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) -> Step {
     let mut step = Step::default();
-    let mut failed = finalize::failures(snapshot, hosts, now);
+    let mut failed = confirmations::port_failures(snapshot, hosts, now);
     for service in &snapshot.services {
         if crate::moves::moving(snapshot, &service.name).is_some() {
             step.wait(service, "its move to end; see muster services moves");
             continue;
         }
         if let Some(volume) = crate::restore::awaited(snapshot, service) {
-            let name = crate::restore::base_name(&volume.spec.name);
-            step.wait(service, format!("`{name}` to be restored"));
-            if volume.spec.lost {
-                failed.insert(
-                    service.id.clone(),
-                    format!("`{name}` must be restored first; see muster status"),
-                );
-            } else {
-                step.requeue_by(now.after(crate::data_steps::POLL_INTERVAL));
-            }
+            wait_for_restore(&mut step, &mut failed, service, volume, now);
             continue;
         }
         let desired = snapshot.desired(service);
-        let slots = desired.release.map(|it| slots(snapshot, service, it, hosts)).unwrap_or_default();
-        if desired.release.is_some_and(|it| it.spec.scale == Scale::Global) {
+        let slots =
+            desired.release.map(|release| slots(snapshot, service, release, hosts)).unwrap_or_default();
+        if desired.release.is_some_and(|release| release.spec.scale == Scale::Global) {
             // Any host that joins or changes may need a replica.
             step.needs_all_hosts = true;
             step.unplaced = true;
@@ -178,30 +217,56 @@ pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) ->
     step
 }
 
+fn wait_for_restore(
+    step: &mut Step,
+    failed: &mut Failures,
+    service: &Service,
+    volume: &VolumePlacement,
+    now: RunningTime,
+) {
+    let name = &volume.spec.name.base;
+    step.wait(service, format!("`{name}` to be restored"));
+    if volume.spec.lost {
+        failed.insert(service.id.clone(), format!("`{name}` must be restored first; see muster status"));
+    } else {
+        step.requeue_by(now.after(crate::data_steps::POLL_INTERVAL));
+    }
+}
+
 /// Records reported facts that must outlive a replica: its exact image and its anonymous volumes.
 fn observations(snapshot: &ProjectSnapshot) -> Vec<Change> {
     let mut changes = Vec::new();
     for service in &snapshot.services {
         for replica in snapshot.replicas_of(&service.id) {
-            let host = &replica.host_id;
-            let volumes = anonymous::unrecorded(snapshot, service, replica).into_iter();
-            let volumes = volumes.map(|spec| Change::RecordVolume { host_id: host.clone(), spec });
-            let unpinned =
-                snapshot.release_of(replica).is_some_and(|it| it.spec.image_digest(host).is_none());
-            let image = replica.report.as_ref().and_then(|it| it.resolved_image.as_ref());
-            let pin = image.filter(|_| unpinned).map(|image| Change::PinImage {
-                release_id: replica.release_id.clone(),
-                scope: if image.local { host.to_string() } else { ANY_HOST.to_owned() },
-                digest: image.digest.clone(),
-            });
-            for change in volumes.chain(pin) {
-                if !changes.contains(&change) {
-                    changes.push(change);
-                }
+            for spec in anonymous::unrecorded(snapshot, service, replica) {
+                push_once(&mut changes, Change::RecordVolume { host_id: replica.host_id.clone(), spec });
+            }
+            if let Some(pin) = image_pin(snapshot, replica) {
+                push_once(&mut changes, pin);
             }
         }
     }
     changes
+}
+
+/// Pins a release to the image that a replica reports, unless it already has a digest for that host.
+fn image_pin(snapshot: &ProjectSnapshot, replica: &Replica) -> Option<Change> {
+    let image = replica.report.as_ref()?.resolved_image.as_ref()?;
+    let release = snapshot.release_of(replica)?;
+    if release.spec.image_digest(&replica.host_id).is_some() {
+        return None;
+    }
+    Some(Change::PinImage {
+        release_id: replica.release_id.clone(),
+        scope: if image.local { replica.host_id.to_string() } else { ANY_HOST.to_owned() },
+        digest: image.digest.clone(),
+    })
+}
+
+fn push_once(changes: &mut Vec<Change>, change: Change) {
+    if !changes.contains(&change) {
+        changes.push(change);
+    }
 }
 
 /// Failure reasons of the deployment's services.
@@ -225,9 +290,17 @@ impl ServiceContext<'_> {
 
     /// Whether a replica runs the desired container, on any host.
     fn runs_desired(&self, replica: &Replica) -> bool {
-        let hash = |release: &Release| release.container_hash.clone();
-        let (actual, desired) = (self.snapshot.release_of(replica).map(hash), self.desired.release.map(hash));
-        actual.is_some() && actual == desired
+        self.desired.release.is_some_and(|release| runs_container_of(self.snapshot, replica, release))
+    }
+
+    /// Whether the running deployment changes this service.
+    fn is_deploying(&self) -> bool {
+        let Some(deployment) = running_deployment(self.snapshot) else { return false };
+        deployment.items.iter().any(|item| item.service_id == self.service.id)
+    }
+
+    fn host_of(&self, replica: &Replica) -> Option<&HostView> {
+        find_view(self.hosts, &replica.host_id)
     }
 
     /// Whether a replica's number is one that the service should have.
@@ -237,14 +310,14 @@ impl ServiceContext<'_> {
 
     /// The hosts that a replica number may go to. It stays with its anonymous volumes unless the placement excludes their host.
     fn candidates(&self, number: u32, release: &Release) -> &[HostView] {
-        let fixed = self
-            .slots
-            .get(&number)
-            .and_then(Option::as_ref)
-            .or_else(|| anonymous::volume_host(self.snapshot, self.service, number));
-        let view =
-            self.hosts.iter().find(|view| Some(&view.host.id) == fixed && matches_placement(release, view));
-        view.map_or(self.hosts, std::slice::from_ref)
+        let required_host = match self.slots.get(&number) {
+            Some(Some(host)) => Some(host),
+            _ => anonymous::volume_host(self.snapshot, self.service, number),
+        };
+        match required_host.and_then(|id| find_view(self.hosts, id)) {
+            Some(view) if matches_placement(release, view) => std::slice::from_ref(view),
+            _ => self.hosts,
+        }
     }
 
     fn order(&self) -> Order {
@@ -259,13 +332,13 @@ impl ServiceContext<'_> {
     /// Returns the replicas of other services on a host that must release their data before this release starts there.
     fn predecessors(&self, release: &Release, host: &HostId) -> Vec<&Replica> {
         let mut all = crate::storage::predecessors(self.snapshot, release);
-        all.retain(|it| it.host_id == *host);
+        all.retain(|replica| replica.host_id == *host);
         all
     }
 
     /// Whether a replica's host is online.
     fn is_online(&self, replica: &Replica) -> bool {
-        self.hosts.iter().any(|view| view.host.id == replica.host_id && view.presence == Presence::Online)
+        self.host_of(replica).is_some_and(|view| view.presence == Presence::Online)
     }
 
     /// Returns the name of a replica's host if that host is offline.
@@ -286,65 +359,67 @@ impl ServiceContext<'_> {
     /// Removes a replica whose network has a subnet conflict, so that its replacement gets a new subnet. Returns
     /// whether there is a conflict.
     fn handle_subnet_conflict(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) -> bool {
-        let Some(view) = self.hosts.iter().find(|view| view.host.id == replica.host_id) else { return false };
-        let is_attached =
-            |network: &&NetworkPlacement| replica.addresses.iter().any(|it| it.network_id == network.id);
-        let conflict = self
-            .snapshot
-            .networks
-            .iter()
-            .filter(is_attached)
-            .find_map(|it| Some((it, subnet_conflict(self.snapshot, view, it)?)));
-        let Some((network, reason)) = conflict else { return false };
-        let reason = format!("the network {} on {}: {reason}", network.spec.name, view.host.name);
-        if !can_move(view) {
-            self.fail(step, failed, reason);
+        let Some(view) = self.host_of(replica) else { return false };
+        for network in self.snapshot.networks.iter().filter(|network| is_attached(replica, network)) {
+            let Some(conflict) = subnet_conflict(self.snapshot, view, network) else { continue };
+            let reason = format!("the network {} on {}: {conflict}", network.spec.name, view.host.name);
+            if can_move(view) {
+                step.wait(self.service, format!("a new subnet, because {reason}"));
+                push_once(
+                    &mut step.changes,
+                    Change::ReleaseSubnet { network_id: network.id.clone(), reason },
+                );
+                step.set_phase(replica, Phase::Removing);
+            } else {
+                self.fail(step, failed, reason);
+            }
             return true;
         }
-        let change = Change::ReleaseSubnet { network_id: network.id.clone(), reason: reason.clone() };
-        if !step.changes.contains(&change) {
-            step.changes.push(change);
-        }
-        step.set_phase(replica, Phase::Removing);
-        step.wait(self.service, format!("a new subnet, because {reason}"));
-        true
+        false
     }
 
     /// Adds a replica, or records why it cannot be placed.
     fn add(&self, step: &mut Step, failed: &mut Failures, number: u32, release: &Release, phase: Phase) {
-        let pending = |change: &Change| match change {
-            Change::Add { service_id, host_id, .. } if *service_id == self.service.id => {
-                Some(host_id.clone())
-            }
-            _ => None,
-        };
-        let pending: Vec<HostId> = step.changes.iter().filter_map(pending).collect();
-        let placement =
-            place(self.snapshot, self.service, release, self.candidates(number, release), &pending);
+        let candidates = self.candidates(number, release);
+        let placement = place(self.snapshot, self.service, release, candidates, &self.hosts_chosen_in(step));
         step.needs_all_hosts |= !placement.fits_current_hosts;
-        step.unplaced |= placement.host.is_none();
-        match placement.host {
-            Some(host_id) => step.changes.push(Change::Add {
-                service_id: self.service.id.clone(),
-                release_id: release.id.clone(),
-                number,
-                phase: if self.predecessors(release, &host_id).is_empty()
-                    && adoption::pending(self.snapshot).is_none()
-                {
-                    phase
-                } else {
-                    Phase::Preparing
-                },
-                host_id,
-            }),
-            None if placement.transient => {
-                step.wait(
-                    self.service,
-                    placement.blocked_by.unwrap_or_else(|| "its hosts to reconnect".to_owned()),
-                );
-                step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
+        let Some(host_id) = placement.host else {
+            return self.handle_unplaced(step, failed, &placement);
+        };
+        // Another service or a Compose container may still write to its data.
+        let must_wait =
+            !self.predecessors(release, &host_id).is_empty() || adoption::pending(self.snapshot).is_some();
+        step.changes.push(Change::Add {
+            service_id: self.service.id.clone(),
+            release_id: release.id.clone(),
+            number,
+            phase: if must_wait { Phase::Preparing } else { phase },
+            host_id,
+        });
+    }
+
+    /// The hosts of the replicas that this step has already added to the service.
+    fn hosts_chosen_in(&self, step: &Step) -> Vec<HostId> {
+        let mut hosts = Vec::new();
+        for change in &step.changes {
+            if let Change::Add { service_id, host_id, .. } = change
+                && *service_id == self.service.id
+            {
+                hosts.push(host_id.clone());
             }
-            None => self.fail(step, failed, placement.failure_reason()),
         }
+        hosts
+    }
+
+    fn handle_unplaced(&self, step: &mut Step, failed: &mut Failures, placement: &PlacementResult) {
+        step.unplaced = true;
+        if !placement.transient {
+            return self.fail(step, failed, placement.failure().to_string());
+        }
+        match &placement.blocked_by {
+            Some(blocker) => step.wait(self.service, blocker.to_string()),
+            None => step.wait(self.service, "its hosts to reconnect"),
+        }
+        step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
     }
 }

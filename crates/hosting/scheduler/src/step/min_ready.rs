@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use host_proto::id::ServiceId;
-use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Release, Replica};
+use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
 use model::RunningTime;
 
+use super::{TimedWait, running_deployment};
 use crate::readiness::{MIN_READY_MS, Verdict, evaluate_with_uptime};
 
 /// Maximum wait for that report. A silent host counts as offline before it ends.
@@ -21,21 +22,34 @@ struct Trial<'a> {
     replicas: Vec<&'a Replica>,
 }
 
+fn is_on_trial(replica: &Replica, release: &Release) -> bool {
+    let has_started = matches!(replica.phase, Phase::Starting | Phase::Serving) && replica.has_container();
+    if replica.release_id != release.id || !has_started {
+        return false;
+    }
+    // A passed health check is evidence enough, unless the release asks for a monitor period.
+    release.spec.update.monitor_ms.is_some() || !replica.has_health_check()
+}
+
 impl<'a> Trial<'a> {
     fn of(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
-        let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
-        let item = deployment.items.iter().find(|it| it.service_id == *service)?;
+        let item = running_deployment(snapshot)?.items.iter().find(|item| item.service_id == *service)?;
         let from = item.from.as_ref().and_then(|id| snapshot.releases.get(id));
         let to = snapshot.releases.get(item.to.as_ref()?)?;
-        if from.is_some_and(|it| it.container_hash == to.container_hash) || to.spec.one_shot {
+        // The running containers stay, so there is nothing new to prove.
+        if from.is_some_and(|from| from.container_hash == to.container_hash) {
             return None;
         }
-        let monitor_ms = to.spec.update.monitor_ms;
-        let uptime_ms = monitor_ms.or(from.map(|_| MIN_READY_MS))?;
-        let replicas = snapshot
-            .replicas_of(&item.service_id)
-            .filter(|it| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving))
-            .filter(|it| it.has_container() && (monitor_ms.is_some() || !it.has_health_check()));
+        // A one-shot service is meant to exit.
+        if to.spec.one_shot {
+            return None;
+        }
+        let uptime_ms = match to.spec.update.monitor_ms {
+            Some(monitor_ms) => monitor_ms,
+            None if from.is_some() => MIN_READY_MS,
+            None => return None,
+        };
+        let replicas = snapshot.replicas_of(&item.service_id).filter(|replica| is_on_trial(replica, to));
         Some(Self { release: to, uptime_ms, replicas: replicas.collect() })
     }
 
@@ -64,9 +78,11 @@ impl<'a> Trial<'a> {
 /// Returns the replicas whose hosts must be asked for a report, because the deployment waits for one.
 pub fn unconfirmed(snapshot: &ProjectSnapshot, now: RunningTime) -> Vec<&Replica> {
     let mut found = Vec::new();
-    for trial in snapshot.services.iter().filter_map(|it| Trial::of(snapshot, &it.id)) {
+    for trial in snapshot.services.iter().filter_map(|service| Trial::of(snapshot, &service.id)) {
         if trial.verdict(now) != Some(Verdict::Ready) {
-            found.extend(trial.replicas.iter().filter(|it| trial.confirmation_deadline(it, now).is_some()));
+            found.extend(
+                trial.replicas.iter().filter(|replica| trial.confirmation_deadline(replica, now).is_some()),
+            );
         }
     }
     found
@@ -85,8 +101,9 @@ pub(super) fn pending(
     snapshot: &ProjectSnapshot,
     service: &ServiceId,
     now: RunningTime,
-) -> Option<(RunningTime, String)> {
+) -> Option<TimedWait> {
     let trial = Trial::of(snapshot, service)?;
     let Verdict::Pending { recheck_at } = trial.verdict(now)? else { return None };
-    Some((recheck_at, format!("its new release to stay up for {} s", trial.uptime_ms.div_ceil(1000))))
+    let description = format!("its new release to stay up for {} s", trial.uptime_ms.div_ceil(1000));
+    Some(TimedWait { until: recheck_at, description })
 }

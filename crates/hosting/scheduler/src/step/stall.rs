@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use hosting_model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica};
+use hosting_model::hosting::{Deployment, DeploymentItem, DeploymentState, Phase, ProjectSnapshot, Replica};
 use model::RunningTime;
 
 use super::{Change, Step, finalize};
@@ -16,46 +16,71 @@ impl Step {
     /// nothing while there are changes to make or a timer is pending.
     pub fn end_if_stalled(&mut self, snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) {
         let Some(deployment) = &snapshot.deployment else { return };
-        let is_running = deployment.state == DeploymentState::Running;
-        // The Compose containers have a deadline of their own, and must be restored before a rollback ends.
-        let is_adopting = adoption::pending(snapshot).is_some()
-            && (!is_running || adoption::stopped(snapshot, hosts, now) == Progress::Waiting);
-        let is_reconnecting =
-            hosts.iter().any(|it| it.presence == Presence::Awaited && snapshot.hosts().contains(&it.host.id));
-        if !self.changes.is_empty() || self.requeue_at.is_some() || is_adopting || is_reconnecting {
+        if !self.changes.is_empty() || self.requeue_at.is_some() {
             return;
         }
-        let progress_at =
-            snapshot.containers().map(|it| last_progress(snapshot, it)).fold(deployment.created_at, Ord::max);
-        let overdue = deployment.items.iter().find_map(|item: &DeploymentItem| {
-            let target = if is_running { item.to.as_ref() } else { item.from.as_ref() };
-            let limit = Duration::from_millis(
-                target.and_then(|id| snapshot.releases.get(id)).map_or(MIN_DEADLINE_MS, deadline_ms),
-            );
-            (now >= progress_at.after(limit) && !finalize::is_converged(snapshot, hosts, item, target))
-                .then_some((item, limit))
-        });
-        let Some((item, limit)) = overdue else { return };
-        let description = self
+        if awaits_compose(snapshot, deployment, hosts, now) {
+            return;
+        }
+        // Nothing is decided about a host that may be reconnecting (OFF-4).
+        let mut awaited = hosts.iter().filter(|view| view.presence == Presence::Awaited);
+        if awaited.any(|view| snapshot.hosts().contains(&view.host.id)) {
+            return;
+        }
+        let progress = snapshot.containers().map(|replica| last_progress(snapshot, replica));
+        let progress_at = progress.fold(deployment.created_at, Ord::max);
+        for item in &deployment.items {
+            let target = if deployment.state == DeploymentState::Running {
+                item.to.as_ref()
+            } else {
+                item.from.as_ref()
+            };
+            let release = target.and_then(|id| snapshot.releases.get(id));
+            let limit = Duration::from_millis(release.map_or(MIN_DEADLINE_MS, deadline_ms));
+            if now >= progress_at.after(limit) && !finalize::is_converged(snapshot, hosts, item, target) {
+                return self.time_out(deployment, item, limit);
+            }
+        }
+    }
+
+    fn time_out(&mut self, deployment: &Deployment, item: &DeploymentItem, limit: Duration) {
+        let awaited = self
             .pending_reasons
             .get(&item.service_id)
             .map_or("its old replicas to be removed", String::as_str);
-        let (name, message) =
-            (&item.service_name, format!("timed out after {} s waiting for {description}", limit.as_secs()));
-        let (state, reason) = if is_running {
-            let outcome = ItemOutcome::Failed(message.clone());
-            self.changes.push(Change::Item { service_id: item.service_id.clone(), outcome });
-            (DeploymentState::RollingBack, format!("{name}: {message}"))
-        } else {
-            let cause = deployment.reason.as_deref().unwrap_or_default();
-            (DeploymentState::RolledBack, format!("{cause}; {name} was not fully rolled back: {message}"))
-        };
-        self.changes.push(Change::Deployment { state, reason: Some(reason) });
+        let message = format!("timed out after {} s waiting for {awaited}", limit.as_secs());
+        if deployment.state == DeploymentState::Running {
+            return self.roll_back(&item.service_id, &item.service_name, message);
+        }
+        let cause = deployment.reason.as_deref().unwrap_or_default();
+        let reason = format!("{cause}; {} was not fully rolled back: {message}", item.service_name);
+        self.changes.push(Change::Deployment { state: DeploymentState::RolledBack, reason: Some(reason) });
     }
 }
 
 /// Returns when a replica last made progress. For one that is being removed, this includes its stop grace period.
 fn last_progress(snapshot: &ProjectSnapshot, replica: &Replica) -> RunningTime {
-    let release = snapshot.release_of(replica).filter(|_| replica.phase == Phase::Removing);
-    replica.phase_since.after(Duration::from_millis(release.map_or(0, |it| it.spec.container.stop.grace_ms)))
+    if replica.phase != Phase::Removing {
+        return replica.phase_since;
+    }
+    let grace_ms = snapshot.release_of(replica).map_or(0, |release| release.spec.container.stop.grace_ms);
+    replica.phase_since.after(Duration::from_millis(grace_ms))
+}
+
+/// Whether the deployment waits for the Compose containers that it adopts.
+fn awaits_compose(
+    snapshot: &ProjectSnapshot,
+    deployment: &Deployment,
+    hosts: &[HostView],
+    now: RunningTime,
+) -> bool {
+    if adoption::pending(snapshot).is_none() {
+        return false;
+    }
+    // They must be restored before a rollback ends.
+    if deployment.state != DeploymentState::Running {
+        return true;
+    }
+    // Their stop has a deadline of its own.
+    adoption::stopped(snapshot, hosts, now) == Progress::Waiting
 }

@@ -1,0 +1,230 @@
+//! What hosts must confirm before a deployment goes on: open and routed ports, isolated networks and stopped containers.
+//! Only online hosts are awaited, and only for a limited time.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use host_proto::desired::Section;
+use host_proto::id::{NetworkId, ReleaseId, RouteId, ServiceId};
+use host_proto::report::{ItemResult, ItemState};
+use hosting_model::hosting::{DeploymentItem, Phase, ProjectSnapshot, Release, Replica};
+use hosting_model::service::Port;
+use model::RunningTime;
+
+use super::{Failures, TimedWait, find_service, running_deployment};
+use crate::desired::route_of;
+use crate::host_view::{HostView, Presence, age_ms};
+use crate::readiness::{ERROR_GRACE_MS, takes_traffic};
+
+/// Maximum wait for a host to confirm its routes, once everything else is ready.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Services of the deployment whose ports cannot be opened.
+pub(super) fn port_failures(snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) -> Failures {
+    let mut failures = Failures::new();
+    let Some(deployment) = running_deployment(snapshot) else { return failures };
+    // A port that was just released may still be held.
+    if age_ms(now, deployment.created_at) < ERROR_GRACE_MS / 2 {
+        return failures;
+    }
+    for item in &deployment.items {
+        if let Some(failure) = first_port_failure(snapshot, hosts, item) {
+            failures.insert(item.service_id.clone(), failure);
+        }
+    }
+    failures
+}
+
+fn first_port_failure(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    item: &DeploymentItem,
+) -> Option<String> {
+    let service = find_service(snapshot, &item.service_id)?;
+    // A port that the service already had is not this deployment's fault.
+    for port in new_ports(snapshot, item) {
+        let Some(route) = route_of(service, port) else { continue };
+        for view in hosts {
+            let Some(failure) = route_failure(view, &route) else { continue };
+            let cause = failure.error.as_deref().unwrap_or("it cannot be opened");
+            let address = match port.host_ip {
+                Some(ip) => SocketAddr::new(ip, port.host).to_string(),
+                None => port.host.to_string(),
+            };
+            return Some(format!("port {address}/{} on {}: {cause}", port.protocol, view.host.name));
+        }
+    }
+    None
+}
+
+/// The first confirmation that is missing for a service whose new replicas all serve.
+pub(super) fn pending(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    item: &DeploymentItem,
+    now: RunningTime,
+) -> Option<TimedWait> {
+    if let Some(wait) = open_ports_wait(snapshot, hosts, &item.service_id, now) {
+        return Some(wait);
+    }
+    if let Some(until) = ports_routed_deadline(snapshot, hosts, item, now) {
+        return Some(TimedWait::new(until, "its ports to be routed to it"));
+    }
+    if let Some(until) = isolation_deadline(snapshot, hosts, item, now) {
+        return Some(TimedWait::new(until, "its networks to be isolated"));
+    }
+    let until = stop_deadline(snapshot, hosts, item, now)?;
+    Some(TimedWait::new(until, "its old replicas to stop"))
+}
+
+/// The wait for a service's hosts to confirm that the deployment's new ports are open. `None` if they have, or if there
+/// are no new ports.
+pub(super) fn open_ports_wait(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    service: &ServiceId,
+    now: RunningTime,
+) -> Option<TimedWait> {
+    let deployment = running_deployment(snapshot)?;
+    let item = deployment.items.iter().find(|item| item.service_id == *service)?;
+    let service = find_service(snapshot, service)?;
+    let routes: Vec<RouteId> = new_ports(snapshot, item).filter_map(|port| route_of(service, port)).collect();
+    let until = confirmation_deadline(hosts, now, |view| {
+        if routes.iter().all(|route| is_open(view, route)) {
+            return None;
+        }
+        // A host applies containers first, and acknowledges only when everything is applied.
+        let active = replicas_on(snapshot, &service.id, view).filter(|replica| replica.is_active());
+        let last_report =
+            active.map(|replica| replica.reported_since.unwrap_or(deployment.created_at)).max()?;
+        Some(last_report.max(deployment.created_at))
+    })?;
+    Some(TimedWait::new(until, "its ports to be open"))
+}
+
+fn is_open(view: &HostView, route: &RouteId) -> bool {
+    view.routes.contains_key(route) && route_failure(view, route).is_none()
+}
+
+/// Returns the deadline for online hosts that have not confirmed yet. `since` returns when the wait for a host began,
+/// or `None` if it has confirmed or has nothing to confirm.
+fn confirmation_deadline(
+    hosts: &[HostView],
+    now: RunningTime,
+    since: impl Fn(&HostView) -> Option<RunningTime>,
+) -> Option<RunningTime> {
+    let online = hosts.iter().filter(|view| view.presence == Presence::Online);
+    let last = online.filter_map(since).max()?.after(CONFIRM_TIMEOUT);
+    (now < last).then_some(last)
+}
+
+/// Returns the deadline for hosts to confirm that a service's ports have an upstream, so that a finished deployment is
+/// reachable.
+fn ports_routed_deadline(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    item: &DeploymentItem,
+    now: RunningTime,
+) -> Option<RunningTime> {
+    let release = snapshot.releases.get(item.to.as_ref()?)?;
+    let service = find_service(snapshot, &item.service_id)?;
+    let routes: Vec<RouteId> = release.spec.ports.iter().filter_map(|port| route_of(service, port)).collect();
+    confirmation_deadline(hosts, now, |view| {
+        let serving = replicas_on(snapshot, &service.id, view).filter(|replica| takes_traffic(replica));
+        let since = serving.map(|replica| replica.phase_since).max()?;
+        routes.iter().any(|route| awaits_upstream(snapshot, &service.id, view, route)).then_some(since)
+    })
+}
+
+fn awaits_upstream(
+    snapshot: &ProjectSnapshot,
+    service: &ServiceId,
+    view: &HostView,
+    route: &RouteId,
+) -> bool {
+    // A port that cannot be opened is reported elsewhere.
+    if route_failure(view, route).is_some() {
+        return false;
+    }
+    let Some(upstreams) = view.routes.get(route) else { return true };
+    // A port that still routes to a draining replica has no gap.
+    let mut routable = replicas_on(snapshot, service, view)
+        .filter(|replica| matches!(replica.phase, Phase::Serving | Phase::Draining));
+    !routable.any(|replica| upstreams.contains(&replica.id))
+}
+
+/// Returns the deadline for hosts to confirm that a service's internal networks are isolated, so that they are when the
+/// deployment finishes.
+fn isolation_deadline(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    item: &DeploymentItem,
+    now: RunningTime,
+) -> Option<RunningTime> {
+    let release = snapshot.releases.get(item.to.as_ref()?)?;
+    let started_at = snapshot.deployment.as_ref()?.created_at;
+    confirmation_deadline(hosts, now, |view| {
+        let active = replicas_on(snapshot, &item.service_id, view).filter(|replica| replica.is_active());
+        let mut addresses = active.flat_map(|replica| &replica.addresses);
+        if !addresses.any(|address| awaits_isolation(snapshot, release, view, &address.network_id)) {
+            return None;
+        }
+        // The replicas that needed external access were removed last.
+        let local = snapshot.replicas.iter().filter(|replica| replica.host_id == view.host.id);
+        Some(local.map(|replica| replica.phase_since).fold(started_at, Ord::max))
+    })
+}
+
+/// Whether a release declares a network internal that a host still has open.
+fn awaits_isolation(snapshot: &ProjectSnapshot, release: &Release, view: &HostView, id: &NetworkId) -> bool {
+    let Some(network) = snapshot.networks.iter().find(|network| network.id == *id) else { return false };
+    let is_internal = release.spec.shared.network(&network.spec.name).is_some_and(|spec| spec.internal);
+    is_internal && !view.isolated.contains(network.engine_id())
+}
+
+/// Returns the deadline for replaced containers to stop, so that only the final release runs when a deployment ends. A
+/// container that outlives its grace period does not block the deployment.
+pub(super) fn stop_deadline(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    item: &DeploymentItem,
+    now: RunningTime,
+) -> Option<RunningTime> {
+    let killed_at = |replica: &Replica| {
+        let grace_ms = snapshot.release_of(replica)?.spec.container.stop.grace_ms;
+        Some(replica.phase_since.after(Duration::from_millis(grace_ms)))
+    };
+    confirmation_deadline(hosts, now, |view| {
+        if view.engine_down {
+            return None;
+        }
+        let local = replicas_on(snapshot, &item.service_id, view);
+        local.filter(|replica| replica.phase == Phase::Removing).filter_map(killed_at).max()
+    })
+}
+
+fn replicas_on<'a>(
+    snapshot: &'a ProjectSnapshot,
+    service: &'a ServiceId,
+    view: &'a HostView,
+) -> impl Iterator<Item = &'a Replica> {
+    snapshot.replicas_of(service).filter(move |replica| replica.host_id == view.host.id)
+}
+
+/// The ports that a service publishes and did not publish before.
+fn new_ports<'a>(snapshot: &'a ProjectSnapshot, item: &DeploymentItem) -> impl Iterator<Item = &'a Port> {
+    let release = |id: &Option<ReleaseId>| id.as_ref().and_then(|id| snapshot.releases.get(id));
+    let before = release(&item.from);
+    let after = release(&item.to);
+    let is_new = move |port: &&Port| before.is_none_or(|before| !before.spec.ports.contains(port));
+    after.into_iter().flat_map(|release| &release.spec.ports).filter(is_new)
+}
+
+/// Returns the failure that a host reports for a route.
+fn route_failure<'a>(view: &'a HostView, route: &RouteId) -> Option<&'a ItemResult> {
+    view.items.iter().find(|item| {
+        item.section == Section::Routes
+            && item.id == route.as_str()
+            && matches!(item.state, ItemState::Failed | ItemState::Refused)
+    })
+}
