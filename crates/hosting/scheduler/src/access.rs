@@ -1,28 +1,30 @@
 //! Resolves the access rules that apply to each route. Hosts receive the result and do not handle inheritance.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use host_proto::desired::{AccessRules, Domain, HttpRoute};
 use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
-use hosting_model::service::{Protocol, ServiceSpec};
+use hosting_model::service::{Port, Protocol, ServiceSpec};
 
 /// Attaches to each route the rules for its name and project. A name that has rules but is served only by a wildcard
 /// gets copies of the wildcard's routes, so that a host without support for rules does not serve it through the wildcard.
 pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute> {
-    let names: BTreeSet<&str> = rules.iter().map(|it| it.name.as_str()).collect();
+    let names: BTreeSet<&str> = rules.iter().map(|set| set.name.as_str()).collect();
     for name in names {
-        if !routes.iter().any(|it| it.domain.name == name) {
-            let mut copies: Vec<_> =
-                routes.iter().filter(|it| name_covers(&it.domain.name, name)).cloned().collect();
-            copies.iter_mut().for_each(|it| name.clone_into(&mut it.domain.name));
-            routes.extend(copies);
+        if routes.iter().any(|route| route.domain.name == name) {
+            continue;
+        }
+        let wildcard_routes: Vec<_> =
+            routes.iter().filter(|route| name_covers(&route.domain.name, name)).cloned().collect();
+        for mut route in wildcard_routes {
+            name.clone_into(&mut route.domain.name);
+            routes.push(route);
         }
     }
     for route in &mut routes {
         let project = route.service.split('/').next().unwrap_or_default();
-        let applying =
-            rules.iter().filter(|it| name_covers(&it.name, &route.domain.name) && it.applies_to(project));
-        route.rules = effective(&applying.cloned().collect::<Vec<_>>(), &route.domain.name);
+        route.rules = effective_in_project(rules, &route.domain.name, project);
     }
     routes
 }
@@ -30,18 +32,30 @@ pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute
 /// Returns a name's effective rules for each path that has any, shortest path first. Each kind of rule comes from the
 /// longest prefix that sets it, and an exact name takes precedence over its wildcard.
 pub fn effective(rules: &[Rules], name: &str) -> Vec<AccessRules> {
-    let mut sets: Vec<_> = rules.iter().filter(|it| name_covers(&it.name, name)).collect();
-    sets.sort_by_key(|it| (&it.access.path, it.name == name));
-    let mut paths: Vec<_> = sets.iter().map(|it| &it.access.path).collect();
+    resolve(rules.iter().filter(|set| name_covers(&set.name, name)).collect(), name)
+}
+
+/// [`effective`], without the rules whose scope excludes a project.
+fn effective_in_project(rules: &[Rules], name: &str, project: &str) -> Vec<AccessRules> {
+    let applying = rules.iter().filter(|set| name_covers(&set.name, name) && set.applies_to(project));
+    resolve(applying.collect(), name)
+}
+
+fn resolve(mut sets: Vec<&Rules>, name: &str) -> Vec<AccessRules> {
+    // In this order, each set comes after those that it overrides.
+    sets.sort_by_key(|set| (&set.access.path, set.name == name));
+    let mut paths: Vec<_> = sets.iter().map(|set| &set.access.path).collect();
     paths.dedup();
-    let rules_at = |path: &String| {
-        let ancestors = sets.iter().filter(|it| is_under(path, &it.access.path));
-        ancestors.fold(AccessRules::default(), |parent, it| match it.inherit {
-            true => inherit(parent, it.access.clone()),
-            false => it.access.clone(),
-        })
-    };
-    paths.into_iter().map(rules_at).collect()
+    paths.into_iter().map(|path| rules_at(&sets, path)).collect()
+}
+
+fn rules_at(sorted_sets: &[&Rules], path: &str) -> AccessRules {
+    let mut rules = AccessRules::default();
+    for set in sorted_sets.iter().filter(|set| is_under(path, &set.access.path)) {
+        let own = set.access.clone();
+        rules = if set.inherit { inherit(rules, own) } else { own };
+    }
+    rules
 }
 
 fn inherit(mut parent: AccessRules, own: AccessRules) -> AccessRules {
@@ -65,34 +79,96 @@ pub fn restricts(access: &AccessRules) -> bool {
     !access.users.is_empty() || !access.allow.is_empty() || access.forward_auth.is_some()
 }
 
+/// Whether the ingress answers every request for a domain with a redirect, so that none reaches its service.
+pub(crate) fn only_redirects(project: &str, domain: &Domain, rules: &[Rules]) -> bool {
+    let all = effective_in_project(rules, &domain.name, project);
+    let Some(own) = all.iter().rfind(|access| is_under(&domain.path, &access.path)) else { return false };
+    let mut below = all.iter().filter(|access| is_under(&access.path, &domain.path));
+    own.redirect.is_some() && below.all(|access| access.redirect.is_some())
+}
+
+/// Why access rules will not work as their author expects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AccessWarning {
+    PortBypassesPassword {
+        port: u16,
+        domain: String,
+    },
+    PortBypassesRules {
+        port: u16,
+        domain: String,
+    },
+    /// No domain serves the forward authentication endpoint.
+    AuthEndpointUnserved {
+        endpoint: String,
+    },
+    /// The forward authentication endpoint itself requires authentication.
+    AuthEndpointProtected {
+        endpoint: String,
+    },
+}
+
+impl fmt::Display for AccessWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const UNPUBLISH: &str = "move it from ports to expose, or publish it on 127.0.0.1";
+        match self {
+            Self::PortBypassesPassword { port, domain } => {
+                write!(f, "the published port {port} bypasses the password of {domain}; {UNPUBLISH}")
+            }
+            Self::PortBypassesRules { port, domain } => {
+                write!(f, "the published port {port} bypasses the access rules of {domain}; {UNPUBLISH}")
+            }
+            Self::AuthEndpointUnserved { endpoint } => {
+                write!(f, "requests get 503 until a domain serves {endpoint}")
+            }
+            Self::AuthEndpointProtected { endpoint } => write!(
+                f,
+                "requests get 503, because {endpoint} itself requires authentication; set --inherit false \
+                 on its path"
+            ),
+        }
+    }
+}
+
 /// Warns if a service publishes the port behind a domain that has restrictions, because only the ingress enforces them.
-pub fn port_bypass(project: &str, spec: &ServiceSpec, domain: &Domain, rules: &[Rules]) -> Option<String> {
-    let port = spec.ports.iter().find(|it| {
-        (it.container, it.protocol) == (domain.port, Protocol::Tcp)
-            && !it.host_ip.is_some_and(|it| it.is_loopback())
-    })?;
-    let applying = rules.iter().filter(|it| name_covers(&it.name, &domain.name) && it.applies_to(project));
-    let all = effective(&applying.cloned().collect::<Vec<_>>(), &domain.name);
-    let own = all.iter().rfind(|it| is_under(&domain.path, &it.path));
-    let below = all.iter().filter(|it| is_under(&it.path, &domain.path));
-    let access = own.into_iter().chain(below).find(|it| restricts(it))?;
-    let rule = if access.users.is_empty() { "access rules" } else { "password" };
-    let number = if port.host == 0 { port.container } else { port.host };
-    Some(format!(
-        "the published port {number} bypasses the {rule} of {domain}; move it from ports to expose, or publish it \
-         on 127.0.0.1"
-    ))
+pub fn port_bypass(
+    project: &str,
+    spec: &ServiceSpec,
+    domain: &Domain,
+    rules: &[Rules],
+) -> Option<AccessWarning> {
+    let published = spec.ports.iter().find(|port| exposes_backend(port, domain))?;
+    let all = effective_in_project(rules, &domain.name, project);
+    let own = all.iter().rfind(|access| is_under(&domain.path, &access.path));
+    let below = all.iter().filter(|access| is_under(&access.path, &domain.path));
+    let bypassed = own.into_iter().chain(below).find(|access| restricts(access))?;
+    let port = if published.host == 0 { published.container } else { published.host };
+    let domain = domain.to_string();
+    if bypassed.users.is_empty() {
+        return Some(AccessWarning::PortBypassesRules { port, domain });
+    }
+    Some(AccessWarning::PortBypassesPassword { port, domain })
+}
+
+/// Whether other machines reach a domain's backend through a published port.
+fn exposes_backend(port: &Port, domain: &Domain) -> bool {
+    let is_loopback = port.host_ip.is_some_and(|ip| ip.is_loopback());
+    port.container == domain.port && port.protocol == Protocol::Tcp && !is_loopback
 }
 
 /// Explains why the forward authentication of `access` would reject every request, if it would.
-pub fn forward_auth_problem(access: &AccessRules, claims: &[Claim<'_>], rules: &[Rules]) -> Option<String> {
+pub fn forward_auth_problem(
+    access: &AccessRules,
+    claims: &[Claim<'_>],
+    rules: &[Rules],
+) -> Option<AccessWarning> {
     let auth = access.forward_auth.as_ref()?;
-    let (name, target) = (&auth.name, &auth.target);
-    if !claims.iter().any(|it| name_covers(&it.domain.name, name) && is_under(target, &it.domain.path)) {
-        return Some(format!("requests get 503 until a domain serves {name}{target}"));
+    let endpoint = format!("{}{}", auth.name, auth.target);
+    let mut domains = claims.iter().map(|claim| claim.domain);
+    if !domains.any(|domain| name_covers(&domain.name, &auth.name) && is_under(&auth.target, &domain.path)) {
+        return Some(AccessWarning::AuthEndpointUnserved { endpoint });
     }
-    let own = effective(rules, name).into_iter().rfind(|it| is_under(target, &it.path))?;
-    (own.forward_auth.is_some() || !own.users.is_empty()).then(|| {
-        format!("requests get 503, because {name}{target} itself requires authentication; set --inherit false on its path")
-    })
+    let own = effective(rules, &auth.name).into_iter().rfind(|set| is_under(&auth.target, &set.path))?;
+    let requires_authentication = own.forward_auth.is_some() || !own.users.is_empty();
+    requires_authentication.then_some(AccessWarning::AuthEndpointProtected { endpoint })
 }

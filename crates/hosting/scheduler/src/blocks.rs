@@ -76,9 +76,9 @@ pub struct OccupiedSubnet {
 impl OccupiedSubnet {
     /// Parses a host's report, skipping invalid entries.
     pub fn from_report(reported: &[UsedSubnet]) -> Arc<[Self]> {
-        let parse = |it: &UsedSubnet| {
-            let subnet = it.block.parse().ok()?;
-            Some(Self { subnet, by: it.by, name: it.name.clone() })
+        let parse = |used: &UsedSubnet| {
+            let subnet = used.block.parse().ok()?;
+            Some(Self { subnet, by: used.by, name: used.name.clone() })
         };
         reported.iter().take(host_proto::limits::MAX_USED_SUBNETS).filter_map(parse).collect()
     }
@@ -101,6 +101,60 @@ impl fmt::Display for OccupiedSubnet {
     }
 }
 
+/// What a fixed subnet overlaps with.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SubnetOverlap {
+    /// Something outside Muster.
+    Occupied(OccupiedSubnet),
+    /// Another of Muster's networks on the host.
+    Managed(Subnet),
+    /// A route of the mesh.
+    Routed(Subnet),
+}
+
+impl fmt::Display for SubnetOverlap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Occupied(occupied) => write!(f, "{occupied}"),
+            Self::Managed(subnet) => write!(f, "{subnet} of another network"),
+            Self::Routed(subnet) => write!(f, "{subnet}, which the mesh routes"),
+        }
+    }
+}
+
+/// A range without a free subnet. Its text completes "has no free subnet".
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExhaustedRange {
+    range: Subnet,
+    overlap: Option<OccupiedSubnet>,
+}
+
+impl fmt::Display for ExhaustedRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.overlap {
+            Some(occupied) => write!(f, "in {}, which overlaps with {occupied}", self.range),
+            None => write!(f, "in {}", self.range),
+        }
+    }
+}
+
+/// Why a network must leave its subnet.
+#[derive(Debug)]
+pub enum SubnetConflict<'a> {
+    Overlaps { subnet: Subnet, occupied: &'a OccupiedSubnet },
+    RefusedByEngine { subnet: Subnet, error: Option<&'a str> },
+}
+
+impl fmt::Display for SubnetConflict<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Overlaps { subnet, occupied } => write!(f, "{subnet} overlaps with {occupied}"),
+            Self::RefusedByEngine { subnet, error: Some(error) } => write!(f, "{subnet}: {error}"),
+            Self::RefusedByEngine { subnet, error: None } => write!(f, "{subnet} is refused"),
+        }
+    }
+}
+
 impl HostSubnets {
     /// Creates a state with no subnets in use.
     pub fn new(range: Subnet) -> Self {
@@ -119,23 +173,34 @@ impl HostSubnets {
 
     /// Returns the subnet for a new network, or `None` if none is free.
     pub fn next(&self) -> Option<Subnet> {
-        let mut all = self.used(|_| true);
-        all.extend(&self.fleet.foreign);
-        let free = |range: Subnet, used: &[Subnet]| {
-            let allocated = self.managed.iter().chain(&self.refused).chain(&self.fleet.allocated);
-            free_subnet(range, used, allocated.copied().filter(|it| range.contains(it.base)).max())
-        };
-        (self.blocks.iter().find_map(|block| free(*block, &all)))
-            .or_else(|| {
-                let blocks = self.fleet.blocks.values().flatten();
-                free(self.range, &blocks.chain(&all).copied().collect::<Vec<_>>())
-            })
-            .or_else(|| free(self.range, &all))
-            .or_else(|| free(self.range, &self.used(OccupiedSubnet::is_blocking)))
+        let mut used = self.used(|_| true);
+        used.extend(&self.fleet.foreign);
+        // A network within its host's block changes no peer of the mesh.
+        if let Some(subnet) = self.blocks.iter().find_map(|block| self.next_in(*block, &used)) {
+            return Some(subnet);
+        }
+        // A network in another host's block would take that block out of the mesh's routes.
+        let used_or_reserved: Vec<Subnet> =
+            self.fleet.blocks.values().flatten().chain(&used).copied().collect();
+        if let Some(subnet) = self.next_in(self.range, &used_or_reserved) {
+            return Some(subnet);
+        }
+        if let Some(subnet) = self.next_in(self.range, &used) {
+            return Some(subnet);
+        }
+        // The engine accepts a subnet that only overlaps a route or an interface.
+        self.next_in(self.range, &self.used(OccupiedSubnet::is_blocking))
+    }
+
+    /// The next free subnet of a range, after the highest one that was allocated there.
+    fn next_in(&self, range: Subnet, used: &[Subnet]) -> Option<Subnet> {
+        let allocated = self.managed.iter().chain(&self.refused).chain(&self.fleet.allocated);
+        let highest = allocated.copied().filter(|subnet| range.contains(subnet.base)).max();
+        free_subnet(range, used, highest)
     }
 
     fn used(&self, include: impl Fn(&OccupiedSubnet) -> bool) -> Vec<Subnet> {
-        let taken = self.taken.iter().filter(|it| include(it)).map(|it| it.subnet);
+        let taken = self.taken.iter().filter(|occupied| include(occupied)).map(|occupied| occupied.subnet);
         let fleet = self.fleet.allocated.iter().chain(&self.fleet.mesh_range);
         self.managed
             .iter()
@@ -149,35 +214,29 @@ impl HostSubnets {
 
     /// Returns the strongest conflict with a subnet.
     fn find_overlap(&self, block: Subnet) -> Option<&OccupiedSubnet> {
-        let overlapping = self.taken.iter().filter(|it| it.subnet.overlaps(block));
-        overlapping.min_by_key(|it| (it.by, it.subnet.prefix))
+        let overlapping = self.taken.iter().filter(|occupied| occupied.subnet.overlaps(block));
+        overlapping.min_by_key(|occupied| (occupied.by, occupied.subnet.prefix))
     }
 
-    /// Describes what a fixed subnet would overlap with.
-    pub(crate) fn conflict(&self, subnet: Subnet) -> Option<String> {
-        // A wider route, such as a VPN's 10.0.0.0/8, leaves room for a more specific one.
-        let taken = self
-            .find_overlap(subnet)
-            .filter(|it| it.by != SubnetUser::Route || it.subnet.prefix >= subnet.prefix);
-        let managed = || {
-            self.managed.iter().find(|it| it.overlaps(subnet)).map(|it| format!("{it} of another network"))
-        };
-        let routed = || {
-            self.fleet
-                .routed
-                .iter()
-                .find(|it| it.overlaps(subnet))
-                .map(|it| format!("{it}, which the mesh routes"))
-        };
-        taken.map(ToString::to_string).or_else(managed).or_else(routed)
-    }
-
-    /// Explains why no subnet is free, as a suffix for `has no block of addresses left`.
-    pub(crate) fn exhaustion_reason(&self) -> String {
-        match self.find_overlap(self.range) {
-            Some(taken) => format!("in {}, which overlaps with {taken}", self.range),
-            None => format!("in {}", self.range),
+    /// Returns what a fixed subnet would overlap with.
+    pub(crate) fn conflict(&self, subnet: Subnet) -> Option<SubnetOverlap> {
+        if let Some(occupied) = self.find_overlap(subnet) {
+            // A wider route, such as a VPN's 10.0.0.0/8, leaves room for a more specific one.
+            let is_wider_route = occupied.by == SubnetUser::Route && occupied.subnet.prefix < subnet.prefix;
+            if !is_wider_route {
+                return Some(SubnetOverlap::Occupied(occupied.clone()));
+            }
         }
+        if let Some(managed) = self.managed.iter().find(|managed| managed.overlaps(subnet)) {
+            return Some(SubnetOverlap::Managed(*managed));
+        }
+        let routed = self.fleet.routed.iter().find(|routed| routed.overlaps(subnet))?;
+        Some(SubnetOverlap::Routed(*routed))
+    }
+
+    /// Explains why no subnet is free.
+    pub(crate) fn exhausted_range(&self) -> ExhaustedRange {
+        ExhaustedRange { range: self.range, overlap: self.find_overlap(self.range).cloned() }
     }
 }
 
@@ -198,79 +257,96 @@ pub fn existing_network<'a>(
     host: &HostId,
     name: &str,
 ) -> Option<&'a NetworkPlacement> {
-    let candidates = snapshot.networks.iter().filter(|it| it.spec.name == name && it.host_id == *host);
-    candidates.min_by_key(|placement| {
-        let is_attached = |it: &&Replica| {
-            it.is_active() && it.addresses.iter().any(|address| address.network_id == placement.id)
-        };
-        (Reverse(snapshot.replicas.iter().filter(is_attached).count()), &placement.id)
+    let candidates =
+        snapshot.networks.iter().filter(|network| network.spec.name == name && network.host_id == *host);
+    candidates.min_by_key(|network| {
+        let active = attached_replicas(snapshot, network).filter(|replica| replica.is_active());
+        (Reverse(active.count()), &network.id)
     })
+}
+
+pub(crate) fn is_attached(replica: &Replica, network: &NetworkPlacement) -> bool {
+    replica.addresses.iter().any(|address| address.network_id == network.id)
+}
+
+fn attached_replicas<'a>(
+    snapshot: &'a ProjectSnapshot,
+    network: &'a NetworkPlacement,
+) -> impl Iterator<Item = &'a Replica> {
+    snapshot.replicas.iter().filter(move |replica| is_attached(replica, network))
 }
 
 /// Whether a network has no external access, according to the releases of the attached replicas. While they disagree
 /// during an update, it stays open for those that need access.
 pub fn is_internal(snapshot: &ProjectSnapshot, placement: &NetworkPlacement) -> bool {
-    let attached = || {
-        snapshot
-            .replicas
-            .iter()
-            .filter(|it| it.addresses.iter().any(|address| address.network_id == placement.id))
-    };
-    let wants_internal = |replica: &Replica| {
-        let spec = snapshot.release_of(replica)?.spec.shared.network(&placement.spec.name)?;
-        Some(spec.internal)
-    };
-    let is_running = |it: &&Replica| matches!(it.phase, Phase::Starting | Phase::Serving | Phase::Draining);
-    let running: Vec<bool> = attached().filter(is_running).filter_map(wants_internal).collect();
-    let flags = if running.is_empty() { attached().filter_map(wants_internal).collect() } else { running };
-    if flags.is_empty() { placement.spec.internal } else { flags.into_iter().all(|it| it) }
+    // Whether all releases of each group declare it internal; `None` for an empty group.
+    let mut by_running = None;
+    let mut by_stopped = None;
+    for replica in attached_replicas(snapshot, placement) {
+        let Some(release) = snapshot.release_of(replica) else { continue };
+        let Some(declared) = release.spec.shared.network(&placement.spec.name) else { continue };
+        let all_internal = match replica.phase {
+            Phase::Starting | Phase::Serving | Phase::Draining => by_running.get_or_insert(true),
+            Phase::Preparing | Phase::Removing => by_stopped.get_or_insert(true),
+        };
+        *all_internal &= declared.internal;
+    }
+    by_running.or(by_stopped).unwrap_or(placement.spec.internal)
 }
 
 /// Returns the first network on which some of a service's replicas use a different placement than new ones would, and
 /// so cannot reach them.
 pub fn split_network<'a>(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<&'a str> {
-    snapshot.replicas_of(service).filter(|it| it.is_active()).find_map(|replica| {
-        let mut split = replica.addresses.iter().filter_map(|address| {
-            let placement = snapshot.networks.iter().find(|it| it.id == address.network_id)?;
-            let preferred = existing_network(snapshot, &placement.host_id, &placement.spec.name)?;
-            (preferred.id != placement.id).then_some(placement.spec.name.as_str())
-        });
-        split.next()
-    })
+    let active = snapshot.replicas_of(service).filter(|replica| replica.is_active());
+    for address in active.flat_map(|replica| &replica.addresses) {
+        let Some(network) = snapshot.networks.iter().find(|network| network.id == address.network_id) else {
+            continue;
+        };
+        let preferred = existing_network(snapshot, &network.host_id, &network.spec.name);
+        if preferred.is_some_and(|preferred| preferred.id != network.id) {
+            return Some(&network.spec.name);
+        }
+    }
+    None
 }
 
 /// Explains why a network must leave its subnet: the engine refuses it, or it has no containers yet and something else
 /// uses the subnet. A network with a container never moves.
-pub fn subnet_conflict(
+pub fn subnet_conflict<'a>(
     snapshot: &ProjectSnapshot,
-    view: &HostView,
+    view: &'a HostView,
     placement: &NetworkPlacement,
-) -> Option<String> {
-    let mut users = snapshot
-        .replicas
-        .iter()
-        .filter(|it| it.addresses.iter().any(|address| address.network_id == placement.id));
-    let is_fixed =
-        placement.spec.subnet.is_some() || view.subnets.shared.values().any(|it| *it == placement.subnet);
-    if is_fixed || view.presence != Presence::Online || users.clone().any(|it| it.has_container()) {
+) -> Option<SubnetConflict<'a>> {
+    let subnet = placement.subnet;
+    // The Compose file or another project chose this subnet.
+    if placement.spec.subnet.is_some() || view.subnets.shared.values().any(|shared| *shared == subnet) {
         return None;
     }
-    let taken = view.subnets.find_overlap(placement.subnet);
-    let subnet = placement.subnet;
-    if let Some(item) = view.items.iter().find(|it| is_refusal(it, placement, taken)) {
-        return Some(match (taken, &item.error) {
-            (Some(taken), _) => format!("{subnet} overlaps with {taken}"),
-            (None, Some(error)) => format!("{subnet}: {error}"),
-            (None, None) => format!("{subnet} is refused"),
+    // The host's last report may be out of date.
+    if view.presence != Presence::Online {
+        return None;
+    }
+    if attached_replicas(snapshot, placement).any(Replica::has_container) {
+        return None;
+    }
+    let overlap = view.subnets.find_overlap(subnet);
+    if let Some(item) = view.items.iter().find(|item| is_refusal(item, placement, overlap)) {
+        return Some(match overlap {
+            Some(occupied) => SubnetConflict::Overlaps { subnet, occupied },
+            None => SubnetConflict::RefusedByEngine { subnet, error: item.error.as_deref() },
         });
     }
+    let occupied = overlap?;
     // A pending replica may be creating the network right now; wait for the host to report the result.
-    if users.any(|it| it.phase != Phase::Removing) {
+    if attached_replicas(snapshot, placement).any(|replica| replica.phase != Phase::Removing) {
         return None;
     }
-    let is_free = |next: Subnet| view.subnets.find_overlap(next).is_none();
-    let taken = taken.filter(|it| it.is_blocking() || view.subnets.next().is_some_and(is_free))?;
-    Some(format!("{subnet} overlaps with {taken}"))
+    // An overlap that the engine accepts is given up only for a subnet that has none.
+    let is_clear = |next: Subnet| view.subnets.find_overlap(next).is_none();
+    if !occupied.is_blocking() && !view.subnets.next().is_some_and(is_clear) {
+        return None;
+    }
+    Some(SubnetConflict::Overlaps { subnet, occupied })
 }
 
 /// Whether a host can try another subnet after one was refused.
@@ -284,15 +360,17 @@ const OVERLAP_ERRORS: [&str; 2] = ["overlap", "failed to allocate gateway"];
 /// Whether a host reports that its engine failed to create a network because of the subnet, judging by the error
 /// message or by another network using it.
 fn is_refusal(item: &ItemResult, placement: &NetworkPlacement, taken: Option<&OccupiedSubnet>) -> bool {
-    let is_subnet_error = || {
-        let error = item.error.as_deref().unwrap_or_default();
-        taken.is_some_and(OccupiedSubnet::is_blocking)
-            || OVERLAP_ERRORS.iter().any(|message| error.contains(message))
-    };
-    item.section == Section::Networks
-        && item.id == placement.id.as_str()
-        && matches!(item.state, ItemState::Failed | ItemState::Refused)
-        && is_subnet_error()
+    if item.section != Section::Networks || item.id != placement.id.as_str() {
+        return false;
+    }
+    if !matches!(item.state, ItemState::Failed | ItemState::Refused) {
+        return false;
+    }
+    if taken.is_some_and(OccupiedSubnet::is_blocking) {
+        return true;
+    }
+    let error = item.error.as_deref().unwrap_or_default();
+    OVERLAP_ERRORS.iter().any(|message| error.contains(message))
 }
 
 #[cfg(test)]
@@ -337,7 +415,7 @@ mod tests {
         let whole = blocks(&[("10.0.0.0/8", SubnetUser::Route), ("10.192.0.0/10", SubnetUser::Network)]);
         assert_eq!(next(&whole), None);
         let reason = "in 10.208.0.0/22, which overlaps with 10.192.0.0/10 of the engine's network corp";
-        assert_eq!(whole.exhaustion_reason(), reason);
+        assert_eq!(whole.exhausted_range().to_string(), reason);
     }
 
     #[test]

@@ -33,7 +33,6 @@ pub mod place;
 pub mod platform;
 pub mod published;
 pub mod readiness;
-mod requirements;
 pub mod restore;
 pub mod size;
 pub mod spread;

@@ -3,11 +3,11 @@
 
 use std::fmt;
 
-use host_proto::id::HostId;
 use hosting_model::hosting::{Host, ProjectSnapshot, Replica, Service, VolumePlacement};
-use hosting_model::service::{HostAccess, Restart, Scale, bind};
+use hosting_model::service::{HostAccess, Restart, Scale, ServiceSpec, VolumeName, bind};
 
-use crate::{HostView, anonymous, place};
+use crate::place::{PlacementFailure, place};
+use crate::{HostView, anonymous};
 
 /// What ties a replica to its host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,8 +16,8 @@ pub enum Pin {
     Global,
     /// The service names the host.
     Named,
-    /// It has data on the host. Holds a description of the volume or path.
-    Data(String),
+    /// It has data on the host.
+    Data(LocalData),
     /// It runs to completion, and must not run twice.
     Job,
     /// It shares a namespace with another service.
@@ -33,7 +33,7 @@ impl fmt::Display for Pin {
         f.write_str(match self {
             Self::Global => "it is a global service",
             Self::Named => "its placement names this host",
-            Self::Data(description) => return write!(f, "{description} is on this host"),
+            Self::Data(data) => return write!(f, "{data} is on this host"),
             Self::Job => "it runs to completion",
             Self::Namespace => "it shares a namespace with another service",
             Self::OldAgent => "the host's agent is too old to report its volumes",
@@ -42,111 +42,197 @@ impl fmt::Display for Pin {
     }
 }
 
+/// Data that exists only on a replica's host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LocalData {
+    Volume(String),
+    /// A writable bind mount with a path relative to the project.
+    RelativeBind(String),
+    HostPath(String),
+    AnonymousVolume,
+}
+
+impl fmt::Display for LocalData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Volume(name) => write!(f, "volume {name}"),
+            Self::RelativeBind(path) => write!(f, "writable bind mount {}", bind::relative_path(path)),
+            Self::HostPath(path) => write!(f, "bind mount {path}"),
+            Self::AnonymousVolume => f.write_str("an anonymous volume"),
+        }
+    }
+}
+
 /// What ties a replica to its `host`; `None` if it is stateless.
 pub fn pin(snapshot: &ProjectSnapshot, replica: &Replica, host: &Host) -> Option<Pin> {
     let spec = &snapshot.release_of(replica)?.spec;
     let service = snapshot.service_of(replica)?;
-    let claim = spec.claims().next().map(|(volume, path)| match path {
-        "" => format!("volume {volume}"),
-        path => format!("writable bind mount {}", bind::relative_path(path)),
-    });
-    let is_path = |it: &HostAccess| matches!(it, HostAccess::Path(_));
-    let data = claim
-        .or_else(|| spec.needed_host_access().into_iter().find(is_path).map(|it| it.to_string()))
-        .or_else(|| {
-            anonymous::volume_host(snapshot, service, replica.number)
-                .map(|_| "an anonymous volume".to_owned())
-        });
-    let mut joined = snapshot.releases.values().flat_map(|it| it.spec.container.engine.joined_services());
-    let shares =
-        spec.container.engine.joined_services().next().is_some() || joined.any(|it| it == service.name);
-    [
-        (spec.scale == Scale::Global).then_some(Pin::Global),
-        spec.placement.host.is_some().then_some(Pin::Named),
-        data.map(Pin::Data),
-        (spec.one_shot || snapshot.is_completed(replica)).then_some(Pin::Job),
-        shares.then_some(Pin::Namespace),
-        has_old_agent(host).then_some(Pin::OldAgent),
-        (spec.scale == Scale::Singleton).then_some(Pin::Singleton),
-    ]
-    .into_iter()
-    .flatten()
-    .next()
+    if spec.scale == Scale::Global {
+        return Some(Pin::Global);
+    }
+    if spec.placement.host.is_some() {
+        return Some(Pin::Named);
+    }
+    if let Some(data) = mounted_data(spec) {
+        return Some(Pin::Data(data));
+    }
+    if anonymous::volume_host(snapshot, service, replica.number).is_some() {
+        return Some(Pin::Data(LocalData::AnonymousVolume));
+    }
+    if spec.one_shot || snapshot.is_completed(replica) {
+        return Some(Pin::Job);
+    }
+    if shares_namespace(snapshot, service, spec) {
+        return Some(Pin::Namespace);
+    }
+    if has_old_agent(host) {
+        return Some(Pin::OldAgent);
+    }
+    // This comes last, because it is the only pin that a drain overcomes.
+    (spec.scale == Scale::Singleton).then_some(Pin::Singleton)
+}
+
+fn mounted_data(spec: &ServiceSpec) -> Option<LocalData> {
+    match spec.claims().next() {
+        Some((volume, "")) => return Some(LocalData::Volume(volume.to_owned())),
+        Some((_, path)) => return Some(LocalData::RelativeBind(path.to_owned())),
+        None => {}
+    }
+    spec.needed_host_access().into_iter().find_map(|need| match need {
+        HostAccess::Path(path) => Some(LocalData::HostPath(path)),
+        HostAccess::Option(_) => None,
+    })
+}
+
+/// Whether a service joins another's namespace, or another joins its own.
+fn shares_namespace(snapshot: &ProjectSnapshot, service: &Service, spec: &ServiceSpec) -> bool {
+    if spec.container.engine.joined_services().next().is_some() {
+        return true;
+    }
+    let mut owners =
+        snapshot.releases.values().flat_map(|release| release.spec.container.engine.joined_services());
+    owners.any(|owner| owner == service.name)
 }
 
 /// Whether maintenance stops a replica. One with another restart policy would never start again.
 pub fn is_stoppable(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
-    snapshot
-        .release_of(replica)
-        .is_some_and(|it| matches!(it.spec.container.restart, Restart::Always | Restart::UnlessCompleted))
+    snapshot.release_of(replica).is_some_and(|release| {
+        matches!(release.spec.container.restart, Restart::Always | Restart::UnlessCompleted)
+    })
 }
 
 /// Whether a replica may stop for maintenance, because no running replica on its host depends on it.
 pub(crate) fn can_stop_now(snapshot: &ProjectSnapshot, service: &Service, replica: &Replica) -> bool {
-    let depends = |it: &Replica| {
-        snapshot
-            .release_of(it)
-            .is_some_and(|it| it.spec.depends_on.iter().any(|on| on.service == service.name))
-    };
-    let mut on_host =
-        snapshot.replicas.iter().filter(|it| it.host_id == replica.host_id && is_stoppable(snapshot, it));
-    is_stoppable(snapshot, replica) && !on_host.any(|it| depends(it) && it.state().is_active())
+    if !is_stoppable(snapshot, replica) {
+        return false;
+    }
+    for other in snapshot.replicas.iter().filter(|other| other.host_id == replica.host_id) {
+        let Some(release) = snapshot.release_of(other) else { continue };
+        let is_dependent =
+            release.spec.depends_on.iter().any(|dependency| dependency.service == service.name);
+        // A dependent that maintenance never stops would be awaited for ever.
+        if is_dependent && other.state().is_active() && is_stoppable(snapshot, other) {
+            return false;
+        }
+    }
+    true
 }
 
-/// Returns the replicas and volumes that a project abandons when an operator declares a host dead (R85). Without
-/// `empty_volumes`, singletons without data are the only pinned replicas included.
-pub fn fenced<'a>(
-    snapshot: &'a ProjectSnapshot,
-    host: &Host,
-    empty_volumes: bool,
-) -> (Vec<&'a Replica>, Vec<&'a VolumePlacement>) {
-    let on_host = || snapshot.replicas.iter().filter(|it| it.host_id == host.id);
-    let loses_data = on_host().any(|it| matches!(pin(snapshot, it, host), Some(Pin::Data(_))));
-    let is_abandoned = |it: &&Replica| match pin(snapshot, it, host) {
+/// What a fence does with replicas that may have data on the dead host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StatefulReplicas {
+    /// Singletons without data are the only pinned replicas that move.
+    StayStranded,
+    StartEmpty,
+}
+
+/// What a project gives up on a fenced host.
+#[derive(Debug)]
+pub struct Abandoned<'a> {
+    pub replicas: Vec<&'a Replica>,
+    pub volumes: Vec<&'a VolumePlacement>,
+}
+
+/// Returns what a project abandons when an operator declares a host dead (R85).
+pub fn fenced<'a>(snapshot: &'a ProjectSnapshot, host: &Host, stateful: StatefulReplicas) -> Abandoned<'a> {
+    let starts_empty = stateful == StatefulReplicas::StartEmpty;
+    let on_host = || snapshot.replicas.iter().filter(|replica| replica.host_id == host.id);
+    let has_data = on_host().any(|replica| matches!(pin(snapshot, replica, host), Some(Pin::Data(_))));
+    let is_abandoned = |replica: &&Replica| match pin(snapshot, replica, host) {
         None | Some(Pin::Singleton) => true,
         Some(Pin::Global | Pin::Named) => false,
         // A migration runs again only for a new, empty database.
-        Some(Pin::Job) => empty_volumes && loses_data,
-        Some(_) => empty_volumes,
+        Some(Pin::Job) => starts_empty && has_data,
+        Some(Pin::Data(_) | Pin::Namespace | Pin::OldAgent) => starts_empty,
     };
-    let (abandoned, remaining): (Vec<_>, Vec<_>) = on_host().partition(is_abandoned);
-    let used_by = |volume: &VolumePlacement, replicas: &[&Replica]| {
-        replicas.iter().any(|it| uses(snapshot, it, &volume.spec.name))
-    };
-    let volumes = volumes_on(snapshot, &host.id)
-        .filter(|it| empty_volumes && used_by(it, &abandoned) && !used_by(it, &remaining))
-        .collect();
-    (abandoned, volumes)
+    let (replicas, stranded): (Vec<_>, Vec<_>) = on_host().partition(is_abandoned);
+    if !starts_empty {
+        return Abandoned { replicas, volumes: Vec::new() };
+    }
+    let mut volumes = Vec::new();
+    for volume in snapshot.volumes.iter().filter(|volume| volume.host_id == host.id) {
+        // Every host has its own copy of the uploads.
+        if volume.spec.name.is_live_named(bind::UPLOAD_VOLUME) {
+            continue;
+        }
+        let is_user = |replica: &&Replica| uses_volume(snapshot, replica, &volume.spec.name);
+        if replicas.iter().any(is_user) && !stranded.iter().any(is_user) {
+            volumes.push(volume);
+        }
+    }
+    Abandoned { replicas, volumes }
+}
+
+/// Why a host cannot be fenced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FenceRefusal {
+    AgentDeletesVolumes { host: String },
+    NoOtherHost { project: String, service: String, failure: PlacementFailure },
+}
+
+impl fmt::Display for FenceRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AgentDeletesVolumes { host } => write!(
+                f,
+                "the agent on {host} is too old and would delete image volumes when it returns; \
+                 use muster hosts rm {host} --force"
+            ),
+            Self::NoOtherHost { project, service, failure } => {
+                write!(f, "cannot move {project}/{service}: {failure}")
+            }
+        }
+    }
 }
 
 /// Refuses a fence that would delete data, or abandon a stranded replica that no other host can run.
 pub fn check_fence(
     snapshot: &ProjectSnapshot,
     host: &Host,
-    empty_volumes: bool,
+    stateful: StatefulReplicas,
     hosts: &[HostView],
-) -> Result<(), String> {
-    let name = &host.name;
-    if empty_volumes && has_old_agent(host) {
-        return Err(format!(
-            "the agent on {name} is too old and would delete image volumes when it returns; \
-             use muster hosts rm {name} --force"
-        ));
+) -> Result<(), FenceRefusal> {
+    if stateful == StatefulReplicas::StartEmpty && has_old_agent(host) {
+        return Err(FenceRefusal::AgentDeletesVolumes { host: host.name.clone() });
     }
-    let (replicas, volumes) = fenced(snapshot, host, empty_volumes);
+    let abandoned = fenced(snapshot, host, stateful);
     let mut after = snapshot.clone();
-    after.replicas.retain(|it| !replicas.contains(&it));
-    after.volumes.retain(|it| !volumes.contains(&it));
-    let stranded = replicas.iter().filter(|it| it.is_active() && pin(snapshot, it, host).is_some());
-    for (service, release) in stranded.filter_map(|it| snapshot.service_of(it).zip(snapshot.release_of(it))) {
+    after.replicas.retain(|replica| !abandoned.replicas.contains(&replica));
+    after.volumes.retain(|volume| !abandoned.volumes.contains(&volume));
+    for replica in abandoned.replicas.iter().filter(|replica| replica.is_active()) {
+        // A stateless replica fails over with or without the fence.
+        if pin(snapshot, replica, host).is_none() {
+            continue;
+        }
+        let Some(service) = snapshot.service_of(replica) else { continue };
+        let Some(release) = snapshot.release_of(replica) else { continue };
         let placement = place(&after, service, release, hosts, &[]);
         if placement.host.is_none() {
-            return Err(format!(
-                "cannot move {}/{}: {}",
-                snapshot.project.name,
-                service.name,
-                placement.failure_reason()
-            ));
+            return Err(FenceRefusal::NoOtherHost {
+                project: snapshot.project.name.clone(),
+                service: service.name.clone(),
+                failure: placement.failure(),
+            });
         }
     }
     Ok(())
@@ -154,19 +240,23 @@ pub fn check_fence(
 
 /// Whether a host's agent predates the mesh and the reporting of image volumes.
 pub(crate) fn has_old_agent(host: &Host) -> bool {
-    host.facts.docker.as_ref().map_or(host.facts.wg.is_none(), |it| it.host_access.is_none())
+    host.facts.docker.as_ref().map_or(host.facts.wg.is_none(), |engine| engine.host_access.is_none())
 }
 
-fn volumes_on<'a>(snapshot: &'a ProjectSnapshot, host: &HostId) -> impl Iterator<Item = &'a VolumePlacement> {
-    snapshot.volumes.iter().filter(move |it| it.host_id == *host && it.spec.name != bind::UPLOAD_VOLUME)
-}
-
+/// Whether a replica mounts the live volume or the directory of this name.
 pub(crate) fn uses(snapshot: &ProjectSnapshot, replica: &Replica, volume: &str) -> bool {
-    let mounts = snapshot.release_of(replica).is_some_and(|it| {
-        it.spec.shared.volume(volume).is_some() || crate::storage::directories::touches(it, volume)
+    let is_declared = snapshot.release_of(replica).is_some_and(|release| {
+        release.spec.shared.volume(volume).is_some() || crate::storage::directories::touches(release, volume)
     });
-    mounts
-        || snapshot
-            .service_of(replica)
-            .is_some_and(|it| volume.starts_with(&format!("{}-{}:", it.name, replica.number)))
+    if is_declared {
+        return true;
+    }
+    // An anonymous volume is named after its replica.
+    let Some(service) = snapshot.service_of(replica) else { return false };
+    volume.starts_with(&format!("{}-{}:", service.name, replica.number))
+}
+
+/// [`uses`] for a volume in any role. Only a live one counts as used.
+pub(crate) fn uses_volume(snapshot: &ProjectSnapshot, replica: &Replica, volume: &VolumeName) -> bool {
+    volume.as_live().is_some_and(|name| uses(snapshot, replica, name))
 }

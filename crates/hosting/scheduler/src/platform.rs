@@ -5,7 +5,7 @@ use hosting_model::ImageRef;
 use hosting_model::hosting::{Host, ProjectSnapshot, Release};
 use hosting_model::service::ContainerSpec;
 
-use crate::host_view::HostView;
+use crate::host_view::{HostView, find_view};
 
 /// A host's platform as Docker names it, such as `linux/arm64`; `None` if it has not reported one.
 pub fn host_platform(host: &Host) -> Option<String> {
@@ -22,20 +22,20 @@ pub fn is_native(host: &Host, platform: &str) -> bool {
 
 /// The architecture that a platform names, such as `arm64` for `linux/aarch64/v8`.
 pub fn architecture(platform: &str) -> String {
-    normalized(&platform.split('/').find(|it| *it != "linux").unwrap_or_default().to_ascii_lowercase())
+    normalized(&platform.split('/').find(|part| *part != "linux").unwrap_or_default().to_ascii_lowercase())
         .to_owned()
 }
 
 /// The platform among these that a host runs natively, its own if possible.
 pub fn best<'a>(host: &Host, platforms: impl IntoIterator<Item = &'a String>) -> Option<&'a String> {
-    let native = platforms.into_iter().filter(|it| is_native(host, it));
-    native.min_by_key(|it| architecture(it) != normalized(&host.facts.arch))
+    let native = platforms.into_iter().filter(|platform| is_native(host, platform));
+    native.min_by_key(|platform| architecture(platform) != normalized(&host.facts.arch))
 }
 
 /// The image that a container runs on a host.
 pub(crate) fn image_on<'a>(container: &'a ContainerSpec, host: &Host) -> &'a ImageRef {
     let images = &container.platform_images;
-    best(host, images.keys()).and_then(|it| images.get(it)).unwrap_or(&container.image)
+    best(host, images.keys()).and_then(|platform| images.get(platform)).unwrap_or(&container.image)
 }
 
 fn normalized(architecture: &str) -> &str {
@@ -56,17 +56,23 @@ pub(crate) fn proven_platform(
     hosts: &[HostView],
 ) -> Option<String> {
     let container = &release.spec.container;
-    let same_image = |it: &Release| {
-        it.spec.container.images().eq([&container.image]) && container.platform_images.is_empty()
-    };
-    let mut started = snapshot
-        .replicas_of(&release.service_id)
-        .filter(|it| !it.is_pending() && snapshot.release_of(it).is_some_and(same_image));
-    started
-        .find_map(|replica| host_platform(&hosts.iter().find(|view| view.host.id == replica.host_id)?.host))
+    if !container.platform_images.is_empty() {
+        return None;
+    }
+    for replica in snapshot.replicas_of(&release.service_id).filter(|replica| !replica.is_pending()) {
+        let Some(own) = snapshot.release_of(replica) else { continue };
+        if !own.spec.container.images().eq([&container.image]) {
+            continue;
+        }
+        if let Some(platform) = find_view(hosts, &replica.host_id).and_then(|view| host_platform(&view.host))
+        {
+            return Some(platform);
+        }
+    }
+    None
 }
 
-/// The platform that a release needs and a host lacks. A host that the service names or already runs on may emulate it.
+/// The platform that a release needs and a host lacks.
 pub(crate) fn missing_platform(
     snapshot: &ProjectSnapshot,
     release: &Release,
@@ -75,24 +81,32 @@ pub(crate) fn missing_platform(
 ) -> Option<String> {
     let container = &release.spec.container;
     if !container.platform_images.is_empty() {
-        let built = || container.platform_images.keys();
-        return best(&view.host, built())
-            .is_none()
-            .then(|| built().cloned().collect::<Vec<_>>().join(" or "));
+        if best(&view.host, container.platform_images.keys()).is_some() {
+            return None;
+        }
+        let built: Vec<&str> = container.platform_images.keys().map(String::as_str).collect();
+        return Some(built.join(" or "));
     }
-    // A build has one platform.
-    let is_built = container.image.registry() == BUILT_IN_REGISTRY;
-    let needed = container
-        .engine
-        .platform
-        .clone()
-        .or_else(|| is_built.then(|| proven_platform(snapshot, release, hosts))?)?;
-    let same_platform = |it: &Release| it.spec.container.engine.platform == container.engine.platform;
-    let emulates = release.spec.placement.host.is_some()
-        || snapshot.replicas_of(&release.service_id).any(|it| {
-            it.host_id == view.host.id
-                && !it.is_pending()
-                && snapshot.release_of(it).is_some_and(same_platform)
-        });
-    (!emulates && !is_native(&view.host, &needed)).then_some(needed)
+    let needed = match &container.engine.platform {
+        Some(declared) => declared.clone(),
+        // A build has one platform.
+        None if container.image.registry() == BUILT_IN_REGISTRY => proven_platform(snapshot, release, hosts)?,
+        None => return None,
+    };
+    if may_emulate(snapshot, release, &view.host) || is_native(&view.host, &needed) {
+        return None;
+    }
+    Some(needed)
+}
+
+/// Emulation is assumed only on a host that the service names, or on which it has served with this platform.
+fn may_emulate(snapshot: &ProjectSnapshot, release: &Release, host: &Host) -> bool {
+    if release.spec.placement.host.is_some() {
+        return true;
+    }
+    let served = snapshot
+        .replicas_of(&release.service_id)
+        .filter(|replica| replica.host_id == host.id && !replica.is_pending());
+    let mut releases = served.filter_map(|replica| snapshot.release_of(replica));
+    releases.any(|own| own.spec.container.engine.platform == release.spec.container.engine.platform)
 }

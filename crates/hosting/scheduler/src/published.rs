@@ -1,6 +1,8 @@
 //! What a host of the published wire format cannot run. The container is judged as it would be sent, by the same rules
 //! as at the connection; the rest of a release is judged here.
 
+use std::fmt;
+
 use hosting_model::hosting::{Host, ProjectSnapshot, Release, Service};
 use hosting_model::service::backup::BackupPolicy;
 use hosting_model::service::domain::Domain;
@@ -43,44 +45,70 @@ pub fn inexpressible(
         one_shot: _,
         rehearse: _,
     } = &release.spec;
-    let has_owner = |source: &MountSource| match source {
-        MountSource::Secret { access, .. } | MountSource::Config { access, .. } => {
-            (access.uid, access.gid) != (0, 0)
-        }
-        MountSource::Volume { .. } | MountSource::HostPath { .. } | MountSource::Tmpfs { .. } => false,
-    };
-    let own = first([
+    let replica = crate::desired::probe(snapshot, service, release, host);
+    if let Err(key) = limits::replica(&replica) {
+        return Some(key);
+    }
+    if !jobs.is_empty()
+        && let Err(key) = limits::job(&replica)
+    {
+        return Some(key);
+    }
+    let of_service = first_used([
         ("x-muster.backup", matches!(backup, Some(BackupPolicy::Scheduled(_)))),
         ("x-muster.image_updates", *image_updates != Default::default()),
-        ("secrets and configs (uid or gid)", container.mounts.iter().any(|it| has_owner(&it.source))),
+        ("secrets and configs (uid or gid)", container.mounts.iter().any(|mount| has_owner(&mount.source))),
     ]);
-    let own = own
+    of_service
         .or_else(|| ports.iter().find_map(port))
         .or_else(|| shared.volumes.iter().find_map(volume))
-        .or_else(|| shared.networks.iter().find_map(network));
-    let spec = crate::desired::probe(snapshot, service, release, host);
-    let in_jobs = || limits::job(&spec).err().filter(|_| !jobs.is_empty());
-    limits::replica(&spec).err().or_else(in_jobs).or(own.map(str::to_owned))
+        .or_else(|| shared.networks.iter().find_map(network))
+        .map(str::to_owned)
+}
+
+fn has_owner(source: &MountSource) -> bool {
+    match source {
+        MountSource::Secret { access, .. } | MountSource::Config { access, .. } => {
+            access.uid != 0 || access.gid != 0
+        }
+        MountSource::Volume { .. } | MountSource::HostPath { .. } | MountSource::Tmpfs { .. } => false,
+    }
+}
+
+/// A domain with a setting that an ingress host's wire format cannot express.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnservableDomain {
+    domain: String,
+    host: String,
+    key: String,
+}
+
+impl fmt::Display for UnservableDomain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { domain, host, key } = self;
+        write!(
+            f,
+            "{domain}: the ingress host {host} uses the published wire format, which cannot express {key}; \
+             leave the ingress to other hosts with muster hosts set {host} -l ingress=false"
+        )
+    }
 }
 
 /// Why one of the ingress hosts cannot serve a domain.
-pub fn domain_refusal(domain: &Domain, ingress_hosts: &[&Host]) -> Option<String> {
-    let name = &ingress_hosts.iter().find(|it| it.facts.published_format)?.name;
+pub fn domain_refusal(domain: &Domain, ingress_hosts: &[&Host]) -> Option<UnservableDomain> {
+    let host = ingress_hosts.iter().find(|host| host.facts.published_format)?;
     let key = limits::domain(domain).err()?;
-    Some(format!(
-        "{domain}: the ingress host {name} uses the published wire format, which cannot express {key}; leave the \
-         ingress to other hosts with muster hosts set {name} -l ingress=false"
-    ))
+    Some(UnservableDomain { domain: domain.to_string(), host: host.name.clone(), key })
 }
 
-fn first<const N: usize>(settings: [(&'static str, bool); N]) -> Option<&'static str> {
+fn first_used<const N: usize>(settings: [(&'static str, bool); N]) -> Option<&'static str> {
     settings.into_iter().find_map(|(key, is_used)| is_used.then_some(key))
 }
 
 fn port(Port { host: _, container: _, protocol, host_ip }: &Port) -> Option<&'static str> {
-    first([
+    first_used([
         ("ports (UDP)", *protocol != Protocol::Tcp),
-        ("ports (a host address)", host_ip.is_some_and(|it| !it.is_unspecified())),
+        ("ports (a host address)", host_ip.is_some_and(|ip| !ip.is_unspecified())),
     ])
 }
 
@@ -98,9 +126,9 @@ fn volume(spec: &VolumeSpec) -> Option<&'static str> {
         driver,
         engine_name,
     } = spec;
-    first([
+    first_used([
         ("volumes (driver_opts)", !options.is_empty()),
-        ("volumes (driver)", driver.as_ref().is_some_and(|it| it != "local")),
+        ("volumes (driver)", driver.as_ref().is_some_and(|name| name != "local")),
         ("volumes (external)", matches!(engine_name, Some((VolumeOrigin::External, _)))),
     ])
 }
@@ -118,5 +146,5 @@ fn network(spec: &NetworkSpec) -> Option<&'static str> {
         joined: _,
         stable: _,
     } = spec;
-    first([("networks (ipam)", subnet.is_some() || gateway.is_some())])
+    first_used([("networks (ipam)", subnet.is_some() || gateway.is_some())])
 }

@@ -7,7 +7,8 @@ use host_proto::id::HostId;
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::Spread;
 
-use crate::host_view::HostView;
+use crate::host_view::{HostView, find_view};
+use crate::step::runs_container_of;
 
 /// Replica counts by spread value.
 pub(crate) struct SpreadCounts<'a> {
@@ -15,12 +16,19 @@ pub(crate) struct SpreadCounts<'a> {
     counts: BTreeMap<&'a str, usize>,
 }
 
+/// How well a host evens out a spread; lower is better.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SpreadRank {
+    /// The number of replicas on hosts with the same value.
+    Replicas(usize),
+    Unlabelled,
+}
+
 impl SpreadCounts<'_> {
-    /// Ranks a host; lower is better.
-    pub(crate) fn rank(&self, view: &HostView) -> (bool, usize) {
+    pub(crate) fn rank(&self, view: &HostView) -> SpreadRank {
         match value(self.spread, view) {
-            Some(value) => (false, self.counts.get(value).copied().unwrap_or(0)),
-            None => (true, 0),
+            Some(value) => SpreadRank::Replicas(self.counts.get(value).copied().unwrap_or(0)),
+            None => SpreadRank::Unlabelled,
         }
     }
 }
@@ -35,15 +43,12 @@ pub(crate) fn count_replicas<'a>(
     pending: &[HostId],
 ) -> Option<SpreadCounts<'a>> {
     let spread = release.spec.placement.spread.as_ref()?;
-    let is_same = |it: &&hosting_model::hosting::Replica| {
-        snapshot.release_of(it).is_some_and(|other| other.container_hash == release.container_hash)
-    };
-    let existing =
-        snapshot.replicas_of(&service.id).filter(|it| it.is_active()).filter(is_same).map(|it| &it.host_id);
+    let existing = snapshot
+        .replicas_of(&service.id)
+        .filter(|replica| replica.is_active() && runs_container_of(snapshot, replica, release));
     let mut counts = BTreeMap::new();
-    for id in existing.chain(pending) {
-        let view = hosts.iter().find(|view| view.host.id == *id);
-        if let Some(value) = view.and_then(|view| value(spread, view)) {
+    for id in existing.map(|replica| &replica.host_id).chain(pending) {
+        if let Some(value) = find_view(hosts, id).and_then(|view| value(spread, view)) {
             *counts.entry(value).or_default() += 1;
         }
     }
