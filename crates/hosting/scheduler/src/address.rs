@@ -11,16 +11,20 @@ pub const NETWORK_PREFIX: u8 = 24;
 
 /// Returns the next free subnet in a range, skipping Muster's subnets and those that the host uses otherwise.
 pub fn free_subnet(range: Subnet, used: &[Subnet], after: Option<Subnet>) -> Option<Subnet> {
-    let step = Subnet { base: range.base, prefix: NETWORK_PREFIX }.size();
-    let blocks = range.size().checked_div(step)?;
-    let first = after.filter(|it| range.contains(it.base)).map_or(0, |it| {
-        (u64::from(it.first()).saturating_sub(u64::from(range.first())) / step).saturating_add(1)
-    });
-    (0..blocks).map(|offset| (first + offset) % blocks).find_map(|block| {
-        let base = u64::from(range.first()) + block * step;
-        let subnet = Subnet { base: Ipv4Addr::from(u32::try_from(base).ok()?), prefix: NETWORK_PREFIX };
-        (!used.iter().any(|other| other.overlaps(subnet))).then_some(subnet)
-    })
+    let size = Subnet { base: range.base, prefix: NETWORK_PREFIX }.size();
+    let count = range.size().checked_div(size)?;
+    let start = match after {
+        Some(last) if range.contains(last.base) => u64::from(last.first() - range.first()) / size + 1,
+        _ => 0,
+    };
+    for index in (start..count).chain(0..start.min(count)) {
+        let Ok(base) = u32::try_from(u64::from(range.first()) + index * size) else { continue };
+        let subnet = Subnet { base: Ipv4Addr::from(base), prefix: NETWORK_PREFIX };
+        if !used.iter().any(|other| other.overlaps(subnet)) {
+            return Some(subnet);
+        }
+    }
+    None
 }
 
 /// Returns the next free address in a subnet after the last one allocated. It skips the network address, the bridge
@@ -42,10 +46,10 @@ pub fn free_aliasable_ip(
     after: Option<Ipv4Addr>,
 ) -> Option<Ipv4Addr> {
     let taken: BTreeSet<u8> =
-        used.iter().filter(|it| subnet.contains(**it)).map(|it| it.octets()[3]).collect();
+        used.iter().filter(|ip| subnet.contains(**ip)).map(|ip| ip.octets()[3]).collect();
     let first = free_ip(subnet, used, after);
-    let mut candidates = std::iter::successors(first, |it| free_ip(subnet, used, Some(*it))).take(512);
-    candidates.find(|it| !taken.contains(&it.octets()[3])).or(first)
+    let mut candidates = std::iter::successors(first, |ip| free_ip(subnet, used, Some(*ip))).take(512);
+    candidates.find(|ip| !taken.contains(&ip.octets()[3])).or(first)
 }
 
 /// Returns the next free address among `count` addresses starting at `first`.

@@ -5,72 +5,120 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use host_proto::desired::Domain;
-use hosting_model::service::{ContainerSpec, Port, ServiceSpec, SharedResources, VolumeSpec};
+use hosting_model::service::backup::BackupSpec;
+use hosting_model::service::{ContainerSpec, Port, Scale, ServiceSpec, SharedResources, Update, bind};
 
 /// Returns one line per difference; empty if there are none.
 pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     let mut lines = Vec::new();
     diff_container(&before.container, &after.container, &mut lines);
-    let (old, new) = (before.scale.count(), after.scale.count());
-    if old != new {
-        lines.push(format!("replicas {old} → {new}"));
-    } else if before.scale != after.scale {
-        let global = [before.scale, after.scale].contains(&hosting_model::service::Scale::Global);
-        lines.push(if global { "deploy mode" } else { "singleton" }.to_owned());
-    }
+    diff_scale(before.scale, after.scale, &mut lines);
     diff_sets("port", before.ports.iter().map(port), after.ports.iter().map(port), &mut lines);
-    diff_sets("domain", before.domains.iter().map(domain), after.domains.iter().map(domain), &mut lines);
-    let reconfigured =
-        |new: &&Domain| before.domains.iter().any(|old| old != *new && domain(old) == domain(new));
-    lines.extend(after.domains.iter().filter(reconfigured).map(|it| format!("options of domain {it}")));
+    diff_domains(&before.domains, &after.domains, &mut lines);
     if before.placement != after.placement {
         lines.push("placement".to_owned());
     }
-    if before.update.deadline_ms != after.update.deadline_ms {
-        lines.push("update deadline".to_owned());
+    diff_update(&before.update, &after.update, &mut lines);
+    if before.canary != after.canary {
+        lines.push("canary options".to_owned());
     }
-    let [old, new] =
-        [before, after].map(|it| (it.update.monitor_ms, it.update.keeps_failed, it.update.parallelism));
-    lines.extend((old != new).then(|| "update_config".to_owned()));
-    lines.extend((before.update.backup != after.update.backup).then(|| "backup_before_deploy".to_owned()));
-    lines.extend((before.update.reload != after.update.reload).then(|| "major_upgrade".to_owned()));
-    if before.update.order != after.update.order {
-        lines.push(format!("update {} → {}", before.update.order.as_str(), after.update.order.as_str()));
+    if before.image_updates.action != after.image_updates.action
+        || before.image_updates.interval_ms != after.image_updates.interval_ms
+    {
+        lines.push(format!("image updates: {}", after.image_updates.action.as_str()));
     }
-    lines.extend((before.canary != after.canary).then(|| "canary options".to_owned()));
-    let [old, new] = [before, after].map(|it| (it.image_updates.action, it.image_updates.interval_ms));
-    lines.extend((old != new).then(|| format!("image updates: {}", new.0.as_str())));
-    lines.extend(
-        (before.rehearse != after.rehearse).then(|| format!("rehearse: {}", after.rehearse.as_str())),
-    );
-    lines.extend((before.backup != after.backup).then(|| {
-        let name = |it: &hosting_model::service::backup::BackupSpec| match it.max_log_mib {
-            Some(_) => format!("continuous (bases {})", it.cron),
-            None => it.cron.clone(),
-        };
-        match (before.backup_schedule().map(name), after.backup_schedule().map(name)) {
-            (None, Some(new)) => format!("backup schedule {new} added"),
-            (Some(old), None) => format!("backup schedule {old} removed"),
-            (Some(old), Some(new)) if old != new => format!("backup schedule {old} → {new}"),
-            _ => "backup options".to_owned(),
-        }
-    }));
+    if before.rehearse != after.rehearse {
+        lines.push(format!("rehearse: {}", after.rehearse.as_str()));
+    }
+    if before.backup != after.backup {
+        lines.push(backup_change(before, after));
+    }
     if before.depends_on != after.depends_on {
         lines.push("depends_on".to_owned());
     }
-    diff_sets("job", before.jobs.keys(), after.jobs.keys(), &mut lines);
-    let changed =
-        after.jobs.iter().filter(|(name, job)| before.jobs.get(*name).is_some_and(|old| old != *job));
-    lines.extend(changed.map(|(name, _)| format!("options of job {name}")));
+    diff_jobs(before, after, &mut lines);
     diff_shared(&before.shared, &after.shared, &mut lines);
     lines
+}
+
+fn diff_scale(before: Scale, after: Scale, lines: &mut Vec<String>) {
+    if before == after {
+        return;
+    }
+    if before.count() != after.count() {
+        lines.push(format!("replicas {} → {}", before.count(), after.count()));
+    } else if before == Scale::Global || after == Scale::Global {
+        lines.push("deploy mode".to_owned());
+    } else {
+        lines.push("singleton".to_owned());
+    }
+}
+
+fn diff_domains(before: &[Domain], after: &[Domain], lines: &mut Vec<String>) {
+    diff_sets("domain", before.iter().map(domain), after.iter().map(domain), lines);
+    for new in after {
+        if before.iter().any(|old| old != new && is_same_route(old, new)) {
+            lines.push(format!("options of domain {new}"));
+        }
+    }
+}
+
+/// Whether two domains agree in all that [`domain`] shows.
+fn is_same_route(old: &Domain, new: &Domain) -> bool {
+    old.key() == new.key() && old.https == new.https && old.port == new.port
+}
+
+fn diff_update(before: &Update, after: &Update, lines: &mut Vec<String>) {
+    if before.deadline_ms != after.deadline_ms {
+        lines.push("update deadline".to_owned());
+    }
+    if before.monitor_ms != after.monitor_ms
+        || before.keeps_failed != after.keeps_failed
+        || before.parallelism != after.parallelism
+    {
+        lines.push("update_config".to_owned());
+    }
+    if before.backup != after.backup {
+        lines.push("backup_before_deploy".to_owned());
+    }
+    if before.reload != after.reload {
+        lines.push("major_upgrade".to_owned());
+    }
+    if before.order != after.order {
+        lines.push(format!("update {} → {}", before.order.as_str(), after.order.as_str()));
+    }
+}
+
+fn backup_change(before: &ServiceSpec, after: &ServiceSpec) -> String {
+    match (before.backup_schedule().map(schedule), after.backup_schedule().map(schedule)) {
+        (None, Some(new)) => format!("backup schedule {new} added"),
+        (Some(old), None) => format!("backup schedule {old} removed"),
+        (Some(old), Some(new)) if old != new => format!("backup schedule {old} → {new}"),
+        _ => "backup options".to_owned(),
+    }
+}
+
+fn schedule(backup: &BackupSpec) -> String {
+    match backup.max_log_mib {
+        Some(_) => format!("continuous (bases {})", backup.cron),
+        None => backup.cron.clone(),
+    }
+}
+
+fn diff_jobs(before: &ServiceSpec, after: &ServiceSpec, lines: &mut Vec<String>) {
+    diff_sets("job", before.jobs.keys(), after.jobs.keys(), lines);
+    for (name, job) in &after.jobs {
+        if before.jobs.get(name).is_some_and(|old| old != job) {
+            lines.push(format!("options of job {name}"));
+        }
+    }
 }
 
 /// Describes changes to existing networks and volumes. Additions and removals are reported with the container.
 fn diff_shared(before: &SharedResources, after: &SharedResources, lines: &mut Vec<String>) {
     for network in &after.networks {
         let name = &network.name;
-        match (before.network(name).map(|it| it.internal), network.internal) {
+        match (before.network(name).map(|old| old.internal), network.internal) {
             (Some(false), true) => {
                 lines.push(format!("network {name} becomes internal: outbound traffic is blocked"));
             }
@@ -80,8 +128,11 @@ fn diff_shared(before: &SharedResources, after: &SharedResources, lines: &mut Ve
             (Some(_) | None, _) => {}
         }
     }
-    let changed = |volume: &&VolumeSpec| before.volume(&volume.name).is_some_and(|old| old != *volume);
-    lines.extend(after.volumes.iter().filter(changed).map(|it| format!("options of the volume {}", it.name)));
+    for volume in &after.volumes {
+        if before.declaration(&volume.name).is_some_and(|old| old != volume) {
+            lines.push(format!("options of the volume {}", volume.name));
+        }
+    }
 }
 
 /// Formats a domain with its container port: `https://shop.example.com → 3000`.
@@ -100,20 +151,15 @@ fn diff_container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec
         lines.push(format!("image {} → {}", before.image.short(), after.image.short()));
     }
     diff_sets("platform", before.platform_images.keys(), after.platform_images.keys(), lines);
-    for (platform, new) in after.platform_images.iter().filter(|(_, it)| **it != after.image) {
-        let old = before.platform_images.get(platform).filter(|old| *old != new);
-        lines.extend(old.map(|old| format!("image for {platform} {} → {}", old.short(), new.short())));
+    for (platform, new) in after.platform_images.iter().filter(|(_, image)| **image != after.image) {
+        if let Some(old) = before.platform_images.get(platform)
+            && old != new
+        {
+            lines.push(format!("image for {platform} {} → {}", old.short(), new.short()));
+        }
     }
     diff_environment(before, after, lines);
-    let changed =
-        after.uploads.iter().filter(|(path, new)| before.uploads.get(*path).is_some_and(|old| old != *new));
-    lines.extend(changed.map(|(path, new)| {
-    let display_path = hosting_model::service::bind::relative_path(path);
-    match before.uploads.get(path).map(|old| old.files).filter(|old| (1..*old).contains(&new.files)) {
-        Some(old) => format!("content of {display_path}: {old} → {} files; removed files are deleted on the host unless a container changed them", new.files),
-        None => format!("content of {display_path}"),
-    }
-}));
+    diff_uploads(before, after, lines);
     let parts = [
         ("command", before.command != after.command || before.entrypoint != after.entrypoint),
         ("health check", before.health != after.health),
@@ -138,6 +184,22 @@ fn diff_container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec
     lines.extend(parts.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()));
 }
 
+fn diff_uploads(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<String>) {
+    for (path, new) in &after.uploads {
+        let Some(old) = before.uploads.get(path).filter(|old| *old != new) else { continue };
+        let path = bind::relative_path(path);
+        if new.files > 0 && new.files < old.files {
+            lines.push(format!(
+                "content of {path}: {} → {} files; removed files are deleted on the host unless a container \
+                 changed them",
+                old.files, new.files
+            ));
+        } else {
+            lines.push(format!("content of {path}"));
+        }
+    }
+}
+
 fn diff_environment(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<String>) {
     diff_sets("variable", before.env.keys(), after.env.keys(), lines);
     let changed =
@@ -154,8 +216,8 @@ fn diff_sets<T: Display>(
     after: impl Iterator<Item = T>,
     lines: &mut Vec<String>,
 ) {
-    let before: BTreeSet<String> = before.map(|it| it.to_string()).collect();
-    let after: BTreeSet<String> = after.map(|it| it.to_string()).collect();
+    let before: BTreeSet<String> = before.map(|member| member.to_string()).collect();
+    let after: BTreeSet<String> = after.map(|member| member.to_string()).collect();
     lines.extend(before.difference(&after).map(|removed| format!("{kind} {removed} removed")));
     lines.extend(after.difference(&before).map(|new| format!("{kind} {new} added")));
 }

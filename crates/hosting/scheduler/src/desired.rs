@@ -4,19 +4,21 @@
 mod cache;
 mod isolation;
 pub(crate) mod names;
+mod namespaces;
 mod part;
 mod replicas;
 mod routes;
 mod uploads;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 pub use cache::ProjectCache;
 use host_proto::desired::{
     DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, ReplicaSpec,
     Volume, VolumeOrigin, VolumeState,
 };
-use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
+use host_proto::id::{FileId, HostId, NetworkId, ReplicaId, VolumeId};
 use host_proto::secret::Secret;
 use hosting_model::hosting::{
     Address, Host, HostMode, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Service,
@@ -29,8 +31,8 @@ pub use routes::{route_of, routes_of};
 use self::part::Part;
 use crate::blocks::is_internal;
 use crate::host_view::IsolatedNetworks;
-use crate::mobility::uses;
-use crate::restore::{REPLACED, RESTORING, base_name, is_anonymous};
+use crate::mobility::uses_volume;
+use crate::restore::is_anonymous;
 use crate::storage::directories::is_for_directory;
 
 /// DNS zone that only containers can resolve.
@@ -76,10 +78,10 @@ pub struct FileContent {
 /// Computes the desired state of a host, without its hashes.
 pub fn desired_state<P: std::borrow::Borrow<ProjectSnapshot>>(inputs: &HostInputs<'_, P>) -> DesiredState {
     let projects: Vec<&ProjectSnapshot> = inputs.projects.iter().map(P::borrow).collect();
-    let parts: Vec<_> = projects.iter().map(|it| Part::new(it, &projects, inputs.host)).collect();
+    let parts: Vec<_> = projects.iter().map(|project| Part::new(project, &projects, inputs.host)).collect();
     let mut state = assemble(inputs, &parts.iter().collect::<Vec<_>>());
-    state.replicas = parts.into_iter().flat_map(|it| it.replicas).collect();
-    for names in projects.iter().map(|it| names::local(it, &inputs.host.id)) {
+    state.replicas = parts.into_iter().flat_map(|part| part.replicas).collect();
+    for names in projects.iter().map(|project| names::local(project, &inputs.host.id)) {
         state.dns.records.extend(names.records);
         state.dns.service_addresses.extend(names.service_addresses);
     }
@@ -114,16 +116,18 @@ fn assemble<P>(inputs: &HostInputs<'_, P>, parts: &[&Part]) -> DesiredState {
         // Ports are cheap to open again, so their removal needs no budget of its own.
         state.removals.routes = u32::MAX;
     }
-    if parts.iter().any(|it| it.joins_networks) {
+    if parts.iter().any(|part| part.joins_networks) {
         // The host gets a shared network once. It is internal if any project declares it internal.
-        state
-            .networks
-            .sort_by_cached_key(|it| (it.id.clone(), it.egress == Egress::Allow, it.project_id.clone()));
+        state.networks.sort_by_cached_key(|network| {
+            (network.id.clone(), network.egress == Egress::Allow, network.project_id.clone())
+        });
         state.networks.dedup_by(|a, b| a.id == b.id);
     }
     // Send a host only the credentials that its own images need.
-    let needs = |auth: &&RegistryAuth| parts.iter().flat_map(|it| &it.registries).any(|it| auth.is_for(it));
-    let auth = inputs.registries.iter().filter(needs).cloned().collect();
+    let is_needed = |auth: &&RegistryAuth| {
+        parts.iter().flat_map(|part| &part.registries).any(|registry| auth.is_for(registry))
+    };
+    let auth = inputs.registries.iter().filter(is_needed).cloned().collect();
     state.registry = Registry { address: None, auth };
     state.files.sort_by(|a, b| a.id.cmp(&b.id));
     state.files.dedup_by(|a, b| a.id == b.id);
@@ -162,8 +166,10 @@ fn network(project: &ProjectSnapshot, placement: &NetworkPlacement) -> Network {
 
 /// The engine's name for a network of a project.
 pub fn network_name(project: &str, placement: &NetworkPlacement) -> String {
-    let own = || format!("muster-{project}-{}-{}", placement.spec.name, id_suffix(placement.id.as_str()));
-    placement.spec.joined.as_ref().map_or_else(own, |it| it.name.clone())
+    match &placement.spec.joined {
+        Some(joined) => joined.name.clone(),
+        None => format!("muster-{project}-{}-{}", placement.spec.name, id_suffix(placement.id.as_str())),
+    }
 }
 
 /// Returns a replica of a release as it would be sent to a host, with the longest number and addresses.
@@ -194,8 +200,8 @@ pub(crate) fn probe(
 
 /// Returns the networks in a state that have no external access.
 pub fn internal_networks(state: &DesiredState) -> IsolatedNetworks {
-    let internal = state.networks.iter().filter(|it| it.egress != Egress::Allow);
-    internal.map(|it| it.id.clone()).collect()
+    let internal = state.networks.iter().filter(|network| network.egress != Egress::Allow);
+    internal.map(|network| network.id.clone()).collect()
 }
 
 /// A volume that is marked for deletion stays present. Only [`crate::trash`] deletes one.
@@ -214,31 +220,51 @@ fn volume(project: &ProjectSnapshot, placement: &VolumePlacement) -> Volume {
     }
 }
 
-/// A volume that has had data and that no container mounts is sent as external, so that the host does not hide its loss
-/// by creating an empty one.
+/// How the host finds a volume. `None` stands for a private volume, which the host creates if it is missing.
 fn volume_origin(project: &ProjectSnapshot, placement: &VolumePlacement) -> Option<VolumeOrigin> {
-    let (spec, origin) = (&placement.spec, placement.spec.engine_name.as_ref().map(|(origin, _)| *origin));
+    let spec = &placement.spec;
+    let is_named = !is_anonymous(&spec.name.base);
+    let is_host_path = spec.name.base.starts_with('/');
     // Hosts let no container mount a private volume by name, and a move creates containers before its switch.
-    if crate::moves::mount_name(placement) != spec.name && !spec.name.contains(":/") {
+    if is_move_target(placement) && is_named && !is_host_path {
         return None;
     }
-    let is_staged_directory = |it: &VolumePlacement| {
-        it.host_id == placement.host_id
-            && !it.pending_deletion
-            && it.spec.name.starts_with(RESTORING)
-            && is_for_directory(it)
-    };
-    let receives_directory =
-        spec.name == bind::DATA_VOLUME && project.volumes.iter().any(is_staged_directory);
-    if receives_directory || (spec.loader.is_some() && !is_anonymous(base_name(&spec.name))) {
+    // The job that loads a dump also mounts its volume before the switch.
+    if spec.loader.is_some() && is_named {
         return None;
     }
-    let had_data = !spec.claims.is_empty() || spec.name.starts_with(REPLACED);
+    // A restored directory needs this volume, even on a host that has lost it.
+    if spec.name.is_live_named(bind::DATA_VOLUME) && is_restoring_directory(project, &placement.host_id) {
+        return None;
+    }
+    let origin = spec.engine_name.as_ref().map(|(origin, _)| *origin);
+    let had_data = !spec.claims.is_empty() || spec.name.is_replaced();
+    // A host never creates an external volume, so it cannot hide the loss of this data behind an empty one.
+    if had_data && origin != Some(VolumeOrigin::Anonymous) && !is_mounted(project, placement) {
+        return Some(VolumeOrigin::External);
+    }
+    if origin.is_some() && has_own_name(project, placement) {
+        return None;
+    }
+    origin
+}
+
+/// Whether a move is filling this volume.
+fn is_move_target(volume: &VolumePlacement) -> bool {
+    volume.spec.name.is_restoring() && volume.spec.moving.is_some()
+}
+
+fn is_restoring_directory(project: &ProjectSnapshot, host: &HostId) -> bool {
     let mut local =
-        project.containers().filter(|it| it.host_id == placement.host_id && it.phase != Phase::Removing);
-    let is_kept =
-        had_data && origin != Some(VolumeOrigin::Anonymous) && !local.any(|it| uses(project, it, &spec.name));
-    if is_kept { Some(VolumeOrigin::External) } else { origin.filter(|_| !has_own_name(project, placement)) }
+        project.volumes.iter().filter(|volume| volume.host_id == *host && !volume.pending_deletion);
+    local.any(|volume| volume.spec.name.is_restoring() && is_for_directory(volume))
+}
+
+fn is_mounted(project: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
+    let mut local = project
+        .containers()
+        .filter(|replica| replica.host_id == volume.host_id && replica.phase != Phase::Removing);
+    local.any(|replica| uses_volume(project, replica, &volume.spec.name))
 }
 
 /// Whether a volume has the private name that it was created with. One that was set aside has recorded that name.
@@ -256,7 +282,7 @@ pub fn engine_volume_name(project: &ProjectSnapshot, placement: &VolumePlacement
 }
 
 /// The engine's name for a volume of a project.
-pub(crate) fn volume_name(project: &str, volume: &str, id: &VolumeId) -> String {
+pub(crate) fn volume_name(project: &str, volume: impl Display, id: &VolumeId) -> String {
     format!("muster-{project}-{volume}-{}", id_suffix(id.as_str()))
 }
 

@@ -25,7 +25,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Returns the ingress hosts, oldest first: those labelled `ingress=true` or, if there are none, all except those
 /// labelled `ingress=false`.
 pub fn hosts(all: &[Host]) -> Vec<&Host> {
-    let labelled = |host: &Host, value| host.labels.get(LABEL).is_some_and(|it| it == value);
+    let labelled = |host: &Host, value| host.labels.get(LABEL).is_some_and(|label| label == value);
     let explicit = all.iter().any(|host| labelled(host, "true"));
     let selected = |host: &&Host| if explicit { labelled(host, "true") } else { !labelled(host, "false") };
     let mut hosts: Vec<_> = all.iter().filter(|host| host.facts.ingress).filter(selected).collect();
@@ -42,20 +42,21 @@ pub fn routes<'a>(
     let mut routes: BTreeMap<_, (Claim<'a>, HttpRoute)> = BTreeMap::new();
     for claim in domains.claims() {
         let upstreams = upstreams(&claim, &address);
-        if routes
-            .get(&claim.domain.key())
-            .is_none_or(|(_, first)| first.upstreams.is_empty() && !upstreams.is_empty())
-        {
-            let route = HttpRoute {
-                domain: claim.domain.clone(),
-                service_id: claim.service.id.clone(),
-                service: claim.owner(),
-                upstreams,
-                rules: Vec::new(),
-                canary: split(&claim, &address),
-            };
-            routes.insert(claim.domain.key(), (claim, route));
+        if let Some((_, first)) = routes.get(&claim.domain.key()) {
+            let takes_over = first.upstreams.is_empty() && !upstreams.is_empty();
+            if !takes_over {
+                continue;
+            }
         }
+        let route = HttpRoute {
+            domain: claim.domain.clone(),
+            service_id: claim.service.id.clone(),
+            service: claim.owner(),
+            upstreams,
+            rules: Vec::new(),
+            canary: split(&claim, &address),
+        };
+        routes.insert(claim.domain.key(), (claim, route));
     }
     routes.into_values().collect()
 }
@@ -63,36 +64,46 @@ pub fn routes<'a>(
 /// The healthy replicas, or all serving ones if none is healthy.
 fn upstreams(claim: &Claim<'_>, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Vec<Upstream> {
     let replicas = claim.project.replicas_of(&claim.service.id);
-    let serving: Vec<_> = replicas.filter(|it| it.phase == Phase::Serving && address(it).is_some()).collect();
-    let any_ready = serving.iter().any(|it| it.is_ready());
+    let serving: Vec<_> =
+        replicas.filter(|replica| replica.phase == Phase::Serving && address(replica).is_some()).collect();
+    let any_ready = serving.iter().any(|replica| replica.is_ready());
     serving
         .into_iter()
-        .filter(|it| it.is_ready() || !any_ready)
-        .filter_map(|it| upstream(claim, it, address(it)?))
+        .filter(|replica| replica.is_ready() || !any_ready)
+        .filter_map(|replica| upstream(claim, replica, address(replica)?))
         .collect()
 }
 
 /// A replica is reached on the port of its own release.
 fn upstream(claim: &Claim<'_>, replica: &Replica, ip: Ipv4Addr) -> Option<Upstream> {
-    let own =
-        claim.project.release_of(replica)?.spec.domains.iter().find(|it| it.key() == claim.domain.key());
+    let own = claim
+        .project
+        .release_of(replica)?
+        .spec
+        .domains
+        .iter()
+        .find(|domain| domain.key() == claim.domain.key());
     Some(Upstream { replica_id: replica.id.clone(), ip: ip.into(), port: own.unwrap_or(claim.domain).port })
 }
 
 /// Returns the traffic split of a running canary stage. Without a ready replica, the old release serves the canary's
 /// share, which counts as failed.
 fn split(claim: &Claim<'_>, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Option<Split> {
-    let canary = Canary::of(claim.project, &claim.service.id).filter(|it| it.stage().started_at.is_some())?;
+    let canary =
+        Canary::of(claim.project, &claim.service.id).filter(|canary| canary.stage().started_at.is_some())?;
     // A host that cannot reach the new replicas has nothing to compare.
     canary.replicas().find_map(&address)?;
-    let ready = canary.replicas().filter(|it| it.is_ready());
-    let upstreams = ready.filter_map(|it| upstream(claim, it, address(it)?)).collect();
+    let ready = canary.replicas().filter(|replica| replica.is_ready());
+    let upstreams = ready.filter_map(|replica| upstream(claim, replica, address(replica)?)).collect();
     Some(Split { id: canary.id(), percent: canary.stage().percent, sticky: canary.spec.sticky, upstreams })
 }
 
 /// Lets containers that may reach the internet also reach the domains that their own host serves.
 pub fn hairpin_rule(network: &Network, ingress: &Ingress) -> Option<FirewallRule> {
-    (network.egress == Egress::Allow).then_some(FirewallRule {
+    if network.egress != Egress::Allow {
+        return None;
+    }
+    Some(FirewallRule {
         id: format!("fwr_ingress-{}", network.bridge).parse().ok()?,
         chain: Chain::HostIn,
         action: Action::Accept,
@@ -106,27 +117,29 @@ pub fn hairpin_rule(network: &Network, ingress: &Ingress) -> Option<FirewallRule
     })
 }
 
-/// Keeps draining replicas running while `used_by` names an ingress host that routes to them. The last replica of a
-/// service is not held, because its domain is down until a replacement runs.
+/// Keeps draining replicas running while `used_by` names an ingress host that routes to them.
 pub fn hold_stops(
     step: &mut Step,
     snapshot: &ProjectSnapshot,
     now: RunningTime,
     used_by: impl Fn(&Replica) -> Option<String>,
 ) {
-    for replica in snapshot.replicas.iter().filter(|it| it.phase == Phase::Draining) {
+    for replica in snapshot.replicas.iter().filter(|replica| replica.phase == Phase::Draining) {
         let stop = Change::Phase { replica_id: replica.id.clone(), phase: Phase::Removing };
-        if step.changes.contains(&stop)
-            && now < replica.phase_since.after(RELEASE_TIMEOUT)
-            && snapshot.replicas_of(&replica.service_id).any(|it| it.phase == Phase::Serving)
-            && let Some(host) = used_by(replica)
-        {
-            step.changes.retain(|it| *it != stop);
-            step.pending_reasons.insert(
-                replica.service_id.clone(),
-                format!("the ingress on {host} to drain replica {}", replica.number),
-            );
-            step.requeue_at = step.requeue_at.into_iter().chain([now.after(RECHECK_INTERVAL)]).min();
+        if !step.changes.contains(&stop) {
+            continue;
         }
+        if now >= replica.phase_since.after(RELEASE_TIMEOUT) {
+            continue;
+        }
+        // The last replica of a service is not held, because its domain is down until a replacement runs.
+        if !snapshot.replicas_of(&replica.service_id).any(|other| other.phase == Phase::Serving) {
+            continue;
+        }
+        let Some(host) = used_by(replica) else { continue };
+        step.changes.retain(|change| *change != stop);
+        let description = format!("the ingress on {host} to drain replica {}", replica.number);
+        step.pending_reasons.insert(replica.service_id.clone(), description);
+        step.requeue_by(now.after(RECHECK_INTERVAL));
     }
 }

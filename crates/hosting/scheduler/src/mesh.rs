@@ -44,6 +44,19 @@ pub struct Affected<'a> {
     pub projects: BTreeSet<&'a ProjectId>,
 }
 
+/// An engine network. Projects that share it each have a segment for it, and all need the same alias.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Bridge {
+    host: HostId,
+    subnet: Subnet,
+}
+
+impl Bridge {
+    fn of(segment: &Segment) -> Self {
+        Self { host: segment.network.host_id.clone(), subnet: segment.network.subnet }
+    }
+}
+
 /// A host whose agent supports the mesh.
 #[derive(Debug, PartialEq, Eq)]
 struct Member {
@@ -57,7 +70,7 @@ struct Member {
 
 impl Member {
     fn of(MeshHost { host, observed_ip, settings, .. }: &MeshHost) -> Option<Self> {
-        let detected = host.facts.wg.as_ref().filter(|it| it.mode != "none")?.mtu;
+        let detected = host.facts.wg.as_ref().filter(|wireguard| wireguard.mode != "none")?.mtu;
         let mut own_ips = [host.facts.public_ips.as_slice(), &host.facts.private_ips].concat();
         own_ips.sort_by_key(IpAddr::is_ipv6);
         Some(Self {
@@ -65,7 +78,7 @@ impl Member {
             address: host.mesh_ip,
             mtu: settings.mtu.or(detected).unwrap_or(MAX_MTU).clamp(MIN_MTU, MAX_MTU),
             endpoint: settings.endpoint,
-            observed_ip: observed_ip.filter(|it| !it.is_loopback()),
+            observed_ip: observed_ip.filter(|ip| !ip.is_loopback()),
             own_ips,
         })
     }
@@ -80,52 +93,84 @@ impl Topology {
         mesh_range: Subnet,
         foreign: Vec<Subnet>,
     ) -> (Self, Vec<(NetworkId, Subnet)>) {
-        let members: BTreeMap<_, _> =
-            hosts.iter().filter_map(|it| Some((it.host.id.clone(), Member::of(it)?))).collect();
-        let mut segments: Vec<Segment> = hosts.into_iter().flat_map(|it| it.segments).collect();
-        let ambiguous = ambiguous(&segments, mesh_range);
-        let mut subnets = HostSubnets::new(pool);
-        let allocated =
-            segments.iter().flat_map(|it| it.alias.into_iter().chain([it.network.subnet])).collect();
-        subnets.fleet = Arc::new(FleetSubnets {
+        let mut topology = Self::default();
+        let mut segments = Vec::new();
+        for host in hosts {
+            if let Some(member) = Member::of(&host) {
+                topology.members.insert(host.host.id, member);
+            }
+            segments.extend(host.segments);
+        }
+        let mut allocated = Vec::new();
+        for segment in &segments {
+            allocated.extend(segment.alias);
+            allocated.push(segment.network.subnet);
+        }
+        topology.subnets = Arc::new(FleetSubnets {
             allocated,
             foreign,
             mesh_range: Some(mesh_range),
             ..FleetSubnets::default()
         });
-        // Projects that share a network on a host each have a segment for it, and all need the same alias.
-        let bridge = |it: &Segment| (it.network.host_id.clone(), it.network.subnet);
-        let mut aliases: BTreeMap<_, _> =
-            segments.iter().filter_map(|it| Some((bridge(it), it.alias?))).collect();
-        let fixed: BTreeSet<_> =
-            segments.iter().filter(|it| it.network.spec.subnet.is_some()).map(bridge).collect();
-        let (mut new, mut routed) = (Vec::new(), BTreeMap::new());
-        for segment in
-            segments.iter_mut().filter(|it| members.len() > 1 && members.contains_key(&it.network.host_id))
-        {
-            let (key, id, subnet) = (bridge(segment), segment.network.id.clone(), segment.network.subnet);
-            let is_unique =
-                pool.contains(subnet.base) && !ambiguous.contains(&subnet) && !fixed.contains(&key);
-            if !is_unique && !aliases.contains_key(&key) {
-                let Some(alias) = subnets.next() else { continue };
-                Arc::make_mut(&mut subnets.fleet).allocated.push(alias);
-                aliases.insert(key.clone(), alias);
-            }
-            if segment.alias.is_none() {
-                segment.alias = aliases.get(&key).copied();
-                new.extend(segment.alias.map(|alias| (id.clone(), alias)));
-            }
-            routed.insert(id, segment.alias.unwrap_or(subnet));
-        }
-        let segments = segments.into_iter().map(|it| (it.network.id.clone(), it)).collect();
-        let mut topology = Self { members, segments, routed, subnets: subnets.fleet, ..Self::default() };
-        if topology.members.len() > 1 {
+        let has_peers = topology.members.len() > 1;
+        let new_aliases =
+            if has_peers { topology.route_segments(&mut segments, pool, mesh_range) } else { Vec::new() };
+        topology.segments =
+            segments.into_iter().map(|segment| (segment.network.id.clone(), segment)).collect();
+        if has_peers {
             let blocks = topology.assign_blocks(pool, mesh_range);
             let fleet = Arc::make_mut(&mut topology.subnets);
             fleet.routed = topology.routed.values().copied().chain([mesh_range]).collect();
             fleet.blocks = blocks;
         }
-        (topology.indexed(), new)
+        (topology.indexed(), new_aliases)
+    }
+
+    /// Decides by which subnet each member's segments are reached, and returns the aliases that are new.
+    fn route_segments(
+        &mut self,
+        segments: &mut [Segment],
+        pool: Subnet,
+        mesh_range: Subnet,
+    ) -> Vec<(NetworkId, Subnet)> {
+        let ambiguous = ambiguous(segments, mesh_range);
+        let mut aliases = BTreeMap::new();
+        let mut fixed = BTreeSet::new();
+        for segment in segments.iter() {
+            if let Some(alias) = segment.alias {
+                aliases.insert(Bridge::of(segment), alias);
+            }
+            if segment.network.spec.subnet.is_some() {
+                fixed.insert(Bridge::of(segment));
+            }
+        }
+        let mut allocator =
+            HostSubnets { fleet: std::mem::take(&mut self.subnets), ..HostSubnets::new(pool) };
+        let mut new_aliases = Vec::new();
+        for segment in segments {
+            if !self.is_member(&segment.network.host_id) {
+                continue;
+            }
+            let bridge = Bridge::of(segment);
+            let subnet = bridge.subnet;
+            let is_unique =
+                pool.contains(subnet.base) && !ambiguous.contains(&subnet) && !fixed.contains(&bridge);
+            if !is_unique && !aliases.contains_key(&bridge) {
+                // If the pool is exhausted, the segment stays unrouted, which `lacks_alias` reports.
+                let Some(alias) = allocator.next() else { continue };
+                Arc::make_mut(&mut allocator.fleet).allocated.push(alias);
+                aliases.insert(Bridge::of(segment), alias);
+            }
+            if segment.alias.is_none()
+                && let Some(&alias) = aliases.get(&bridge)
+            {
+                segment.alias = Some(alias);
+                new_aliases.push((segment.network.id.clone(), alias));
+            }
+            self.routed.insert(segment.network.id.clone(), segment.alias.unwrap_or(subnet));
+        }
+        self.subnets = allocator.fleet;
+        new_aliases
     }
 
     /// Returns whose desired states may differ from those of an `old` topology.
@@ -134,17 +179,23 @@ impl Topology {
             return Affected { hosts: self.members().chain(old.members()).collect(), ..Affected::default() };
         }
         let mut affected = Affected::default();
-        for (one, other) in [(self, old), (old, self)] {
-            let differs = |(id, segment): &(&NetworkId, &Segment)| {
-                other.segments.get(*id) != Some(*segment) || other.routed.get(*id) != one.routed.get(*id)
-            };
-            for (_, Segment { name, network, .. }) in one.segments.iter().filter(differs) {
-                let sharing = one.routes(one.by_name.get(name)).map(|(it, _)| &it.network.host_id);
-                affected.hosts.extend(sharing.chain([&network.host_id]));
-                affected.projects.insert(&network.project_id);
+        self.add_differences(old, &mut affected);
+        old.add_differences(self, &mut affected);
+        affected
+    }
+
+    /// Adds whoever shares a network with a segment that `other` lacks, or has in another form.
+    fn add_differences<'a>(&'a self, other: &Self, affected: &mut Affected<'a>) {
+        for (id, segment) in &self.segments {
+            if other.segments.get(id) == Some(segment) && other.routed.get(id) == self.routed.get(id) {
+                continue;
+            }
+            affected.projects.insert(&segment.network.project_id);
+            affected.hosts.insert(&segment.network.host_id);
+            for (sharing, _) in self.routes(self.by_name.get(&segment.name)) {
+                affected.hosts.insert(&sharing.network.host_id);
             }
         }
-        affected
     }
 
     fn indexed(mut self) -> Self {
@@ -178,7 +229,7 @@ impl Topology {
 
     /// The tunnel MTU: the smallest of any host, so that no tunnel depends on path MTU discovery.
     pub fn mtu(&self) -> u16 {
-        self.members.values().map(|it| it.mtu).min().unwrap_or(MAX_MTU)
+        self.members.values().map(|member| member.mtu).min().unwrap_or(MAX_MTU)
     }
 
     /// Returns the subnets that new ones must avoid.
@@ -193,7 +244,7 @@ impl Topology {
 
     /// Whether a member's segment is not routed, although there are peers, because the pool is exhausted.
     pub fn lacks_alias(&self, segment: &NetworkId) -> bool {
-        let is_meshed = |it: &Segment| self.members.len() > 1 && self.is_member(&it.network.host_id);
+        let is_meshed = |known: &Segment| self.members.len() > 1 && self.is_member(&known.network.host_id);
         !self.routed.contains_key(segment) && self.segments.get(segment).is_some_and(is_meshed)
     }
 
@@ -203,7 +254,10 @@ impl Topology {
         if replica.host_id == *from {
             return Some(address.ip);
         }
-        self.mesh_ip(address).filter(|_| self.is_member(from))
+        if !self.is_member(from) {
+            return None;
+        }
+        self.mesh_ip(address)
     }
 
     /// The address that other hosts use for a container. An alias keeps the last byte.
@@ -218,26 +272,26 @@ impl Topology {
         project.networks.iter().all(|placement| {
             self.segments
                 .get(&placement.id)
-                .is_some_and(|it| it.name == placement.global_name(&project.project))
+                .is_some_and(|segment| segment.name == placement.global_name(&project.project))
         })
     }
 
     /// The hosts that resolve a project's names through the mesh.
     pub fn hosts_sharing_with(&self, project: &ProjectId) -> BTreeSet<&HostId> {
         let hosts: BTreeSet<_> =
-            self.connected(self.by_project.get(project)).map(|it| &it.network.host_id).collect();
+            self.connected(self.by_project.get(project)).map(|segment| &segment.network.host_id).collect();
         if hosts.len() > 1 { hosts } else { BTreeSet::new() }
     }
 
     /// The projects on the networks that a host shares with others. It resolves their names too.
     pub fn projects_sharing_with(&self, host: &HostId) -> BTreeSet<&ProjectId> {
-        self.connected(self.spanning.get(host)).map(|it| &it.network.project_id).collect()
+        self.connected(self.spanning.get(host)).map(|segment| &segment.network.project_id).collect()
     }
 
     /// Returns the routed segments that share a network with one of these.
     fn connected<'a>(&'a self, ids: Option<&'a Vec<NetworkId>>) -> impl Iterator<Item = &'a Segment> {
-        let names: BTreeSet<_> = self.routes(ids).map(|(it, _)| &it.name).collect();
-        names.into_iter().flat_map(|name| self.routes(self.by_name.get(name))).map(|(it, _)| it)
+        let names: BTreeSet<_> = self.routes(ids).map(|(segment, _)| &segment.name).collect();
+        names.into_iter().flat_map(|name| self.routes(self.by_name.get(name))).map(|(segment, _)| segment)
     }
 
     /// Looks up the segments of an index entry, each with its routed subnet.
@@ -248,10 +302,11 @@ impl Topology {
 
 /// The subnets that overlap one on another host, or the mesh range.
 fn ambiguous(segments: &[Segment], mesh_range: Subnet) -> BTreeSet<Subnet> {
-    let bridges = segments.iter().map(|it| (it.network.subnet, Some(&it.network.host_id)));
+    let bridges = segments.iter().map(|segment| (segment.network.subnet, Some(&segment.network.host_id)));
     // In this order, a subnet comes right before those that it contains.
     let sorted: BTreeSet<_> = bridges.chain([(mesh_range, None)]).collect();
-    let (mut found, mut outer) = (BTreeSet::new(), None::<Subnet>);
+    let mut found = BTreeSet::new();
+    let mut outer: Option<Subnet> = None;
     for (subnet, _) in sorted {
         match outer {
             Some(outer) if outer.overlaps(subnet) => found.extend([outer, subnet]),

@@ -11,6 +11,7 @@ use hosting_model::service::Order;
 use hosting_model::service::project::StableAddresses;
 use model::RunningTime;
 
+use crate::capacity::has_fixed_address;
 use crate::desired::names::dns_targets;
 
 /// Maximum number of stable addresses per service and network. Higher replica numbers share them.
@@ -22,27 +23,45 @@ fn slot(replica: &Replica) -> u32 {
 
 /// Whether clients reach a release on this network through stable addresses.
 fn is_translated(release: &Release, network: &str) -> bool {
-    let attachments = &release.spec.container.networks;
-    !release.spec.placement.direct_addresses
-        && !release.spec.one_shot
-        && release.spec.shared.networks.iter().any(|it| it.name == network)
-        && !attachments.iter().any(|it| it.network == network && it.ipv4_address.is_some())
+    if release.spec.placement.direct_addresses || release.spec.one_shot {
+        return false;
+    }
+    // A fixed address already outlives its replica.
+    if has_fixed_address(release, network) {
+        return false;
+    }
+    release.spec.shared.network(network).is_some()
 }
 
-/// The service and slot of each replica that needs a stable address on a network.
-fn needed<'a>(snapshot: &'a ProjectSnapshot, placement: &NetworkPlacement) -> BTreeSet<(&'a str, u32)> {
-    let need = |replica: &'a Replica| {
-        snapshot.release_of(replica).filter(|it| is_translated(it, &placement.spec.name))?;
-        Some((snapshot.service_of(replica)?.name.as_str(), slot(replica)))
-    };
-    snapshot.replicas.iter().filter(|it| it.is_active()).filter_map(need).collect()
+fn has_stable_address(snapshot: &ProjectSnapshot, replica: &Replica, network: &NetworkPlacement) -> bool {
+    snapshot.release_of(replica).is_some_and(|release| is_translated(release, &network.spec.name))
+}
+
+/// What one stable address stands for.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ServiceSlot<'a> {
+    service: &'a str,
+    slot: u32,
+}
+
+/// The slots that need a stable address on a network.
+fn needed<'a>(snapshot: &'a ProjectSnapshot, placement: &NetworkPlacement) -> BTreeSet<ServiceSlot<'a>> {
+    let mut needed = BTreeSet::new();
+    for replica in snapshot.replicas.iter().filter(|replica| replica.is_active()) {
+        if has_stable_address(snapshot, replica, placement)
+            && let Some(service) = snapshot.service_of(replica)
+        {
+            needed.insert(ServiceSlot { service: &service.name, slot: slot(replica) });
+        }
+    }
+    needed
 }
 
 /// Whether `assign` may change anything, given the addresses that the project itself uses.
 pub fn is_due(snapshot: &ProjectSnapshot, placement: &NetworkPlacement, used: &BTreeSet<Ipv4Addr>) -> bool {
     let stable = &placement.spec.stable;
     stable.ips().any(|ip| used.contains(&ip))
-        || needed(snapshot, placement).iter().any(|(service, slot)| stable.get(service, *slot).is_none())
+        || needed(snapshot, placement).iter().any(|need| stable.get(need.service, need.slot).is_none())
 }
 
 /// Returns the stable addresses that a network should have. `used` holds the addresses of containers and of other
@@ -58,25 +77,34 @@ pub fn assign(
     now: RunningTime,
 ) -> StableAddresses {
     let mut stable = placement.spec.stable.clone();
-    stable.services.values_mut().for_each(|slots| slots.retain(|_, ip| !used.contains(ip)));
+    for slots in stable.services.values_mut() {
+        slots.retain(|_, ip| !used.contains(ip));
+    }
     let needed = needed(snapshot, placement);
-    for (service, slot) in &needed {
-        if stable.get(service, *slot).is_some() {
+    for &ServiceSlot { service, slot } in &needed {
+        if stable.get(service, slot).is_some() {
             continue;
         }
-        let free = |stable: &StableAddresses| {
-            let assigned: BTreeSet<Ipv4Addr> = stable.ips().chain([placement.gateway()]).collect();
-            candidates(placement.subnet).find(|ip| !used.contains(ip) && !assigned.contains(ip))
-        };
-        let ip = free(&stable).or_else(|| {
-            stable.services.retain(|name, _| needed.iter().any(|(service, _)| service == name));
-            free(&stable)
-        });
-        let Some(ip) = ip else { break };
-        stable.services.entry((*service).to_owned()).or_default().insert(*slot, ip);
-        stable.since_ms.get_or_insert(now.0);
+        let mut free = free_address(placement, &stable, used);
+        if free.is_none() {
+            // Only now are the addresses of removed services reused.
+            stable.services.retain(|name, _| needed.iter().any(|need| need.service == name));
+            free = free_address(placement, &stable, used);
+        }
+        let Some(ip) = free else { break };
+        stable.services.entry(service.to_owned()).or_default().insert(slot, ip);
+        stable.since.get_or_insert(now);
     }
     stable
+}
+
+fn free_address(
+    placement: &NetworkPlacement,
+    stable: &StableAddresses,
+    used: &BTreeSet<Ipv4Addr>,
+) -> Option<Ipv4Addr> {
+    let assigned: BTreeSet<Ipv4Addr> = stable.ips().chain([placement.gateway()]).collect();
+    candidates(placement.subnet).find(|ip| !used.contains(ip) && !assigned.contains(ip))
 }
 
 fn candidates(subnet: Subnet) -> impl Iterator<Item = Ipv4Addr> {
@@ -88,17 +116,19 @@ fn candidates(subnet: Subnet) -> impl Iterator<Item = Ipv4Addr> {
 /// Whether a container of another service may have cached the direct address of one of this service's replicas, because
 /// it was created before its network had stable addresses.
 pub fn direct_address_may_be_cached(snapshot: &ProjectSnapshot, release: &Release) -> bool {
-    let predates = |replica: &Replica, address: &Address| {
-        let placement = snapshot.networks.iter().find(|it| it.id == address.network_id);
-        placement.is_some_and(|it| {
-            is_translated(release, &it.spec.name)
-                && it.spec.stable.since_ms.is_none_or(|since| replica.created_at.0 < since)
-        })
-    };
-    let others = snapshot.replicas.iter().filter(|it| it.service_id != release.service_id && it.is_active());
-    others
-        .filter(|it| !snapshot.is_completed(it))
-        .any(|it| it.addresses.iter().any(|address| predates(it, address)))
+    for client in snapshot.replicas.iter().filter(|replica| replica.service_id != release.service_id) {
+        if !client.is_active() || snapshot.is_completed(client) {
+            continue;
+        }
+        for network in snapshot.networks.iter().filter(|network| crate::blocks::is_attached(client, network))
+        {
+            let predates_stable = network.spec.stable.since.is_none_or(|since| client.created_at < since);
+            if predates_stable && is_translated(release, &network.spec.name) {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Adds a project's stable addresses on a host. `resolve` returns the address at which the host reaches a replica.
@@ -109,37 +139,41 @@ pub(crate) fn add(
     resolve: impl Fn(&Address) -> Option<Ipv4Addr>,
     addresses: &mut Vec<ServiceAddress>,
 ) {
-    let names: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, &it.spec.name)).collect();
-    for placement in project.networks.iter().filter(|it| it.host_id == *host) {
+    let names: BTreeMap<_, _> =
+        project.networks.iter().map(|network| (&network.id, &network.spec.name)).collect();
+    for placement in project.networks.iter().filter(|network| network.host_id == *host) {
         let ip_of = |replica: &&Replica| {
-            let is_on_network = |it: &&Address| names.get(&it.network_id) == Some(&&placement.spec.name);
+            let is_on_network =
+                |address: &&Address| names.get(&address.network_id) == Some(&&placement.spec.name);
             resolve(replica.addresses.iter().find(is_on_network)?)
         };
         for service in &project.services {
             let Some(slots) = placement.spec.stable.services.get(&service.name) else { continue };
-            let all: Vec<_> = replicas.iter().copied().filter(|it| it.service_id == service.id).collect();
+            let all: Vec<_> =
+                replicas.iter().copied().filter(|replica| replica.service_id == service.id).collect();
             let targets = dns_targets(&all);
             for (number, ip) in slots {
-                let own: Vec<_> = all.iter().copied().filter(|it| slot(it) == *number).collect();
+                let own: Vec<_> = all.iter().copied().filter(|replica| slot(replica) == *number).collect();
                 let mut backends: Vec<_> =
-                    targets.iter().filter(|it| slot(it) == *number).filter_map(ip_of).collect();
+                    targets.iter().filter(|replica| slot(replica) == *number).filter_map(ip_of).collect();
+                // Clients that cached this address reach the other replicas while its own does not work.
                 if backends.is_empty() {
                     backends = targets.iter().filter_map(ip_of).collect();
                 }
-                let releases = || own.iter().filter_map(|it| project.release_of(it));
-                let is_named = |it: &&&Replica| {
-                    project.release_of(it).is_some_and(|it| is_translated(it, &placement.spec.name))
-                };
+                let translated = own.iter().filter(|replica| has_stable_address(project, replica, placement));
                 addresses.push(ServiceAddress {
                     ip: *ip,
                     network_id: placement.engine_id().clone(),
                     service_id: service.id.clone(),
-                    replicas: own.iter().filter(is_named).filter_map(ip_of).collect(),
+                    replicas: translated.filter_map(ip_of).collect(),
                     backends,
-                    stateful: releases()
-                        .all(|it| it.spec.container.has_volume() && it.spec.update.order == Order::StopFirst),
+                    stateful: own.iter().filter_map(|replica| project.release_of(replica)).all(is_stateful),
                 });
             }
         }
     }
+}
+
+fn is_stateful(release: &Release) -> bool {
+    release.spec.container.has_volume() && release.spec.update.order == Order::StopFirst
 }

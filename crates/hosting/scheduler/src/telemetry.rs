@@ -22,27 +22,34 @@ fn is_source(release: &Release) -> bool {
 
 /// Whether a host needs the project's Collector. It stays until the last source is removed, so that it receives that
 /// source's final logs.
-pub(crate) fn needs_collector(host_view: &ProjectSnapshot, host: &HostId) -> bool {
-    host_view.replicas.iter().any(|it| it.host_id == *host && host_view.release_of(it).is_some_and(is_source))
+pub(crate) fn needs_collector(snapshot: &ProjectSnapshot, host: &HostId) -> bool {
+    snapshot
+        .replicas
+        .iter()
+        .any(|replica| replica.host_id == *host && snapshot.release_of(replica).is_some_and(is_source))
 }
 
 /// The attributes of a service. Its own `OTEL_*` variables win, so that its logs and its spans have the same resource.
 fn resource(project: &str, service: &str, release: &Release) -> BTreeMap<String, String> {
     let env = &release.spec.container.env;
-    let own =
-        env.get(ATTRIBUTES).into_iter().flat_map(|it| it.split(',')).filter_map(|it| it.split_once('='));
-    let name =
-        env.get("OTEL_SERVICE_NAME").filter(|it| !it.is_empty()).map(|it| ("service.name", it.as_str()));
-    let defaults = [("service.namespace", project), ("service.name", service)];
-    let all = defaults
-        .into_iter()
-        .chain(own)
-        .chain(name)
-        .chain([("muster.project", project), ("muster.service", service)]);
-    all.map(|(key, value)| {
-        (key.trim().to_owned(), percent_decode_str(value.trim()).decode_utf8_lossy().into_owned())
-    })
-    .collect()
+    let mut attributes = BTreeMap::new();
+    let mut set = |key: &str, value: &str| {
+        let value = percent_decode_str(value.trim()).decode_utf8_lossy().into_owned();
+        attributes.insert(key.trim().to_owned(), value);
+    };
+    set("service.namespace", project);
+    set("service.name", service);
+    if let Some(list) = env.get(ATTRIBUTES) {
+        for (key, value) in list.split(',').filter_map(|pair| pair.split_once('=')) {
+            set(key, value);
+        }
+    }
+    if let Some(name) = env.get("OTEL_SERVICE_NAME").filter(|name| !name.is_empty()) {
+        set("service.name", name);
+    }
+    set("muster.project", project);
+    set("muster.service", service);
+    attributes
 }
 
 /// Adds what differs between replicas and releases, and so must not be part of the container's hash.
@@ -60,9 +67,9 @@ pub(crate) fn extend(spec: &mut ReplicaSpec, release: &Release, host: &Host) {
             .map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, RESERVED)))
             .collect();
         spec.env.insert(ATTRIBUTES.to_owned(), Secret::new(pairs.join(",")));
-        spec.env.extend(
-            resource.get("service.name").map(|it| ("OTEL_SERVICE_NAME".to_owned(), Secret::new(it.as_str()))),
-        );
+        if let Some(name) = resource.get("service.name") {
+            spec.env.insert("OTEL_SERVICE_NAME".to_owned(), Secret::new(name.as_str()));
+        }
         spec.telemetry = Some(Telemetry::Source { resource });
     }
 }
@@ -76,14 +83,9 @@ pub(crate) fn server_rules<'a>(
         let TelemetryRole::Collector { opamp_port: port } = release.spec.container.telemetry? else {
             return None;
         };
+        let replica_suffix = crate::desired::id_suffix(replica.id.as_str());
         Some(FirewallRule {
-            id: format!(
-                "fwr_opamp-{}-{}",
-                crate::desired::id_suffix(replica.id.as_str()),
-                address.ip.to_bits()
-            )
-            .parse()
-            .ok()?,
+            id: format!("fwr_opamp-{replica_suffix}-{}", address.ip.to_bits()).parse().ok()?,
             chain: Chain::HostIn,
             action: Action::Accept,
             proto: Some(Protocol::Tcp),
@@ -102,28 +104,40 @@ pub fn exports(
     address: impl Fn(&Replica) -> Option<Ipv4Addr>,
 ) -> BTreeMap<String, RequestExport> {
     let mut exports = BTreeMap::new();
-    for host_view in projects {
-        let is_collector = |it: &&Replica| {
-            it.phase == Phase::Serving && host_view.release_of(it).is_some_and(|it| it.spec.is_collector())
-        };
-        let mut collectors: Vec<_> = host_view.replicas.iter().filter(is_collector).collect();
-        collectors.sort_by_key(|it| host.is_some_and(|host| host.id != it.host_id));
-        for service in &host_view.services {
-            let Some(release) = host_view.desired(service).release.filter(|it| is_source(it)) else {
+    for snapshot in projects {
+        let collectors = serving_collectors(snapshot, host);
+        for service in &snapshot.services {
+            let Some(release) = snapshot.desired(service).release.filter(|release| is_source(release)) else {
                 continue;
             };
-            let backend = |it| Some((address(it)?.into(), host_view.release_of(it)?.number));
-            let mut resource = resource(&host_view.project.name, &service.name, release);
+            let backend = |replica| Some((address(replica)?.into(), snapshot.release_of(replica)?.number));
+            let mut resource = resource(&snapshot.project.name, &service.name, release);
             // Each ingress host writes its own series.
-            resource
-                .extend(host.map(|it| ("service.instance.id".to_owned(), format!("ingress-{}", it.name))));
+            if let Some(host) = host {
+                resource.insert("service.instance.id".to_owned(), format!("ingress-{}", host.name));
+            }
             let export = RequestExport {
-                collectors: collectors.iter().filter_map(|it| address(it)).collect(),
+                collectors: collectors.iter().filter_map(|collector| address(collector)).collect(),
                 resource,
-                releases: host_view.replicas_of(&service.id).filter_map(backend).collect(),
+                releases: snapshot.replicas_of(&service.id).filter_map(backend).collect(),
             };
-            exports.insert(format!("{}/{}", host_view.project.name, service.name), export);
+            exports.insert(format!("{}/{}", snapshot.project.name, service.name), export);
         }
     }
     exports
+}
+
+/// A project's Collectors, the one on `host` first.
+fn serving_collectors<'a>(snapshot: &'a ProjectSnapshot, host: Option<&Host>) -> Vec<&'a Replica> {
+    let is_collector =
+        |replica: &Replica| snapshot.release_of(replica).is_some_and(|release| release.spec.is_collector());
+    let mut collectors: Vec<_> = snapshot
+        .replicas
+        .iter()
+        .filter(|replica| replica.phase == Phase::Serving && is_collector(replica))
+        .collect();
+    if let Some(host) = host {
+        collectors.sort_by_key(|collector| collector.host_id != host.id);
+    }
+    collectors
 }

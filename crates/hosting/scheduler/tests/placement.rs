@@ -255,8 +255,7 @@ fn with_volume(hosts: Vec<HostView>) -> Fleet {
         propagation: None,
         subpath: None,
     }];
-    spec.shared.volumes =
-        vec![VolumeSpec { name: "data".to_owned(), options: BTreeMap::new(), ..VolumeSpec::default() }];
+    spec.shared.volumes = vec![VolumeSpec::named("data")];
     fleet
 }
 
@@ -314,7 +313,7 @@ fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
     let refused = |hosts: Vec<HostView>| {
         let placement = with_volume(hosts).placement();
         assert_eq!(placement.host, None);
-        (placement.failure_reason(), placement.transient)
+        (placement.failure().to_string(), placement.transient)
     };
     // Unknown containers may write to the volume.
     let mut existing = adopting(with_leftovers(host(2, None), &[7]));
@@ -455,7 +454,8 @@ fn a_replica_goes_only_to_a_host_of_its_platform_unless_it_names_the_host() {
     assert_eq!(with_platform("linux/arm64", Some("h1")).added(), ["h1"]);
     let fleet = with_platform("linux/s390x", None);
     let reason = place(&fleet.snapshot, &fleet.snapshot.services[0], fleet.release(), &fleet.hosts, &[])
-        .failure_reason();
+        .failure()
+        .to_string();
     assert!(reason.contains("h1 does not run linux/s390x images"), "{reason}");
 }
 

@@ -32,8 +32,7 @@ pub struct DomainFacts<'a> {
 
 /// Computes a domain's condition.
 pub fn condition(facts: &DomainFacts<'_>) -> Condition {
-    let DomainFacts { name, certificate, calendar, .. } = *facts;
-    let now = calendar.to_wall(facts.now);
+    let name = facts.name;
     let rule = Rule::CertificateExpiring;
     let unserved = |reason, cause: &str| {
         Condition::unmet(rule, reason, format!("Domain {name} is not served: {cause}."))
@@ -46,32 +45,42 @@ pub fn condition(facts: &DomainFacts<'_>) -> Condition {
     if facts.has_outdated_ingress {
         return unserved("ingress_outdated", "an ingress host is too old for its access rules");
     }
-    let unmet =
-        |reason, text: &str| Condition::unmet(rule, reason, format!("The certificate of {name} {text}."));
-    let condition = match (certificate, facts.order_error) {
-        _ if !facts.https => return Condition::met(rule),
-        (Some(it), _) if it.not_after <= now => unmet("expired", "has expired"),
-        (Some(it), _) if warn_at(it, facts.acme_directory) <= now => {
-            let hours = it.not_after.since(now).as_secs() / 3600;
-            let left =
-                if hours < 48 { format!("{} h", hours + 1) } else { format!("{} days", hours / 24 + 1) };
-            unmet("expiring", &format!("expires within {left}"))
-                .since(calendar.to_running(warn_at(it, facts.acme_directory), facts.now))
-        }
-        (Some(_), Some(_)) => unmet("order_failed", "could not be renewed"),
-        (Some(_), None) => return Condition::met(rule),
-        (None, Some(_)) => unmet("order_failed", "could not be ordered"),
-        // An attempt that hangs times out, and then has an error.
-        (None, None) => {
-            Condition::unknown(rule, "ordering", format!("The certificate of {name} is being ordered."))
-                .expected()
-        }
-    };
+    if !facts.https {
+        return Condition::met(rule);
+    }
+    let Some(condition) = certificate_problem(facts) else { return Condition::met(rule) };
     let next_step = match facts.order_error {
         Some(_) => format!("muster domains retry '{name}'"),
         None => "muster ingress certificates list".to_owned(),
     };
     condition.detail(facts.order_error.unwrap_or_default()).next_step(next_step)
+}
+
+fn certificate_problem(facts: &DomainFacts<'_>) -> Option<Condition> {
+    let rule = Rule::CertificateExpiring;
+    let message = |text: &str| format!("The certificate of {} {text}.", facts.name);
+    let Some(certificate) = facts.certificate else {
+        if facts.order_error.is_some() {
+            return Some(Condition::unmet(rule, "order_failed", message("could not be ordered")));
+        }
+        // An attempt that hangs times out, and then has an error.
+        return Some(Condition::unknown(rule, "ordering", message("is being ordered")).expected());
+    };
+    let now = facts.calendar.to_wall(facts.now);
+    if certificate.not_after <= now {
+        return Some(Condition::unmet(rule, "expired", message("has expired")));
+    }
+    let warning_start = warn_at(certificate, facts.acme_directory);
+    if warning_start <= now {
+        let hours = certificate.not_after.since(now).as_secs() / 3600;
+        let left = if hours < 48 { format!("{} h", hours + 1) } else { format!("{} days", hours / 24 + 1) };
+        let expiring = Condition::unmet(rule, "expiring", message(&format!("expires within {left}")));
+        return Some(expiring.since(facts.calendar.to_running(warning_start, facts.now)));
+    }
+    if facts.order_error.is_some() {
+        return Some(Condition::unmet(rule, "order_failed", message("could not be renewed")));
+    }
+    None
 }
 
 fn warn_at(certificate: &Certificate, directory: &str) -> WallTime {

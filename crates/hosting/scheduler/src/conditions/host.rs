@@ -58,60 +58,58 @@ struct Fault {
     next_step: String,
 }
 
+impl Fault {
+    fn new(reason: &'static str, summary: &str, next_step: String) -> Self {
+        Self { reason, summary: summary.to_owned(), lines: Vec::new(), next_step }
+    }
+
+    fn listed_as(self, lines: Vec<String>) -> Self {
+        Self { lines, ..self }
+    }
+}
+
 /// Computes a host's conditions.
 pub fn conditions(facts: &HostFacts<'_>) -> Vec<Condition> {
-    let (name, connected) = (&facts.host.name, facts.connected());
-    let masked = |rule| masked_by(&connected, rule, name);
-    // A full disk is a common reason for an engine to fail.
-    let disk = match facts.disk_problems.join(" and ") {
-        _ if !facts.is_connected => masked(Rule::DiskFilling),
-        problems if problems.is_empty() => Condition::met(Rule::DiskFilling),
-        problems => {
-            let (trash, next_step) = match &facts.trash {
-                Some(trash) => (format!(" {trash}"), "muster trash list".to_owned()),
-                None => (String::new(), facts.show()),
-            };
-            let message = format!("On host {name}, {problems}.{trash}");
-            Condition::unmet(Rule::DiskFilling, "disk_full", message).next_step(next_step)
-        }
-    };
+    let name = &facts.host.name;
+    if facts.has_never_connected() {
+        let message = format!("Host {name} joined but never connected; check that its agent is running.");
+        let unmet =
+            Condition::unmet(Rule::HostDegraded, "never_connected", message).next_step(facts.show_command());
+        return vec![
+            masked_by(&unmet, Rule::HostOffline, name),
+            masked_by(&unmet, Rule::DiskFilling, name),
+            unmet,
+        ];
+    }
+    let connected = facts.connected();
+    // The disk is judged even while the engine is down, because a full disk is a common reason for that.
+    let disk = if facts.is_connected { facts.disk() } else { masked_by(&connected, Rule::DiskFilling, name) };
     let reconciled = if connected.status == Status::True {
         facts.reconciled()
-    } else if facts.has_never_connected() {
-        let message = format!("Host {name} joined but never connected; check that its agent is running.");
-        let unmet = Condition::unmet(Rule::HostDegraded, "never_connected", message).next_step(facts.show());
-        let masked = |rule| masked_by(&unmet, rule, name);
-        return vec![masked(Rule::HostOffline), masked(Rule::DiskFilling), unmet];
     } else {
-        masked(Rule::HostDegraded)
+        masked_by(&connected, Rule::HostDegraded, name)
     };
     vec![connected, disk, reconciled]
 }
 
 /// Lists a host's problems, most severe first.
 pub fn problems(facts: &HostFacts<'_>) -> Vec<String> {
-    let has_connected = facts.is_connected || facts.host.last_seen.is_some();
-    let connection = match facts.presence.presence {
-        _ if facts.is_connected => None,
-        _ if facts.has_never_connected() => {
-            Some("joined but never connected; check that its agent is running, and the agent log")
-        }
-        _ if !has_connected => None,
-        Presence::Online => Some("disconnected less than a minute ago; its containers keep running"),
-        Presence::Awaited | Presence::Offline => Some("not connected; its containers keep running unchanged"),
-    };
-    let had_no_engine = has_connected && !facts.is_connected && facts.host.facts.docker.is_none();
-    let engine = (facts.presence.engine_down || had_no_engine)
-        .then_some("the container engine is not responding; start it, or install Docker");
-    let mut problems: Vec<String> = connection.into_iter().chain(engine).map(str::to_owned).collect();
-    problems.extend(facts.faults().into_iter().flat_map(|it| it.lines));
-    let describe = |it: &ItemResult| format!("{}: {}", it.name, it.error.as_deref().unwrap_or("waiting"));
+    let mut problems = Vec::new();
+    problems.extend(facts.connection_problem().map(str::to_owned));
+    let has_disconnected = !facts.is_connected && facts.host.last_seen.is_some();
+    let had_no_engine = has_disconnected && facts.host.facts.docker.is_none();
+    if facts.presence.engine_down || had_no_engine {
+        problems.push("the container engine is not responding; start it, or install Docker".to_owned());
+    }
+    problems.extend(facts.faults().into_iter().flat_map(|fault| fault.lines));
+    let describe =
+        |item: &ItemResult| format!("{}: {}", item.name, item.error.as_deref().unwrap_or("waiting"));
     problems.extend(facts.items.iter().take(MAX_LISTED_ITEMS).map(describe));
     if facts.items.len() > MAX_LISTED_ITEMS {
         problems.push(format!("{} more similar problems", facts.items.len() - MAX_LISTED_ITEMS));
     }
     problems.extend(facts.disk_problems.iter().cloned());
-    match facts.down_replicas().filter(|it| it.phase == Phase::Serving).count() {
+    match facts.down_replicas().filter(|replica| replica.phase == Phase::Serving).count() {
         0 => {}
         1 => problems.push("1 replica is failing".to_owned()),
         count => problems.push(format!("{count} replicas are failing")),
@@ -124,15 +122,18 @@ impl HostFacts<'_> {
     pub fn replicas(&self) -> impl Iterator<Item = &Replica> {
         self.projects.iter().flat_map(move |project| {
             let replicas = project.replicas.iter();
-            replicas
-                .filter(move |it| it.host_id == self.host.id && it.is_active() && !has_finished(project, it))
+            replicas.filter(move |replica| {
+                replica.host_id == self.host.id && replica.is_active() && !has_finished(project, replica)
+            })
         })
     }
 
     /// The number of replicas that are known to serve.
     pub fn ready(&self) -> usize {
-        let is_serving = |it: &&Replica| it.phase == Phase::Serving && self.is_up(it);
-        if self.presence.is_known() { self.replicas().filter(is_serving).count() } else { 0 }
+        if !self.presence.is_known() {
+            return 0;
+        }
+        self.replicas().filter(|replica| replica.phase == Phase::Serving && self.is_up(replica)).count()
     }
 
     fn is_up(&self, replica: &Replica) -> bool {
@@ -140,10 +141,10 @@ impl HostFacts<'_> {
     }
 
     fn down_replicas(&self) -> impl Iterator<Item = &Replica> {
-        self.replicas().filter(|it| !self.is_up(it))
+        self.replicas().filter(|replica| !self.is_up(replica))
     }
 
-    fn show(&self) -> String {
+    fn show_command(&self) -> String {
         format!("muster hosts show {}", self.host.name)
     }
 
@@ -153,32 +154,74 @@ impl HostFacts<'_> {
             && self.now.since(self.host.joined_at) >= self.offline_after
     }
 
+    fn connection_problem(&self) -> Option<&'static str> {
+        if self.has_never_connected() {
+            return Some("joined but never connected; check that its agent is running, and the agent log");
+        }
+        let is_joining = self.host.last_seen.is_none();
+        if self.is_connected || is_joining {
+            return None;
+        }
+        Some(match self.presence.presence {
+            Presence::Online => "disconnected less than a minute ago; its containers keep running",
+            Presence::Awaited | Presence::Offline => "not connected; its containers keep running unchanged",
+        })
+    }
+
     fn connected(&self) -> Condition {
-        let (rule, name) = (Rule::HostOffline, &self.host.name);
+        if self.is_connected && !self.presence.engine_down {
+            return Condition::met(Rule::HostOffline);
+        }
+        self.outage().next_step(self.show_command())
+    }
+
+    /// The condition of a host that is disconnected, or whose engine is down.
+    fn outage(&self) -> Condition {
+        let rule = Rule::HostOffline;
+        let name = &self.host.name;
         let unknown = |reason, text: &str| Condition::unknown(rule, reason, format!("Host {name} {text}."));
-        let condition = match (self.presence.presence, self.host.last_seen) {
-            _ if self.is_connected && !self.presence.engine_down => return Condition::met(rule),
-            _ if self.presence.is_in_maintenance(self.now) => {
-                unknown("maintenance", "is down for maintenance").expected()
-            }
-            _ if self.is_connected => {
-                Condition::unmet(rule, "engine_down", format!("Docker on host {name} is not responding."))
-            }
-            (_, None) => unknown("joining", "has joined, and has not connected yet").expected(),
-            (Presence::Awaited, _) => {
+        if self.presence.is_in_maintenance(self.now) {
+            return unknown("maintenance", "is down for maintenance").expected();
+        }
+        if self.is_connected {
+            return Condition::unmet(
+                rule,
+                "engine_down",
+                format!("Docker on host {name} is not responding."),
+            );
+        }
+        let Some(last_seen) = self.host.last_seen else {
+            return unknown("joining", "has joined, and has not connected yet").expected();
+        };
+        match self.presence.presence {
+            Presence::Awaited => {
                 unknown(SERVER_STARTING, "has not connected since the server started").expected()
             }
-            (Presence::Online, at) => unknown("disconnected", "has just disconnected").since(at),
-            (Presence::Offline, Some(at)) => {
+            Presence::Online => unknown("disconnected", "has just disconnected").since(last_seen),
+            Presence::Offline => {
+                let offline_at = last_seen.after(self.offline_after);
                 Condition::unmet(rule, "offline", format!("Host {name} is offline."))
-                    .since(Some(at.after(self.offline_after)).filter(|since| *since <= self.now))
+                    .since((offline_at <= self.now).then_some(offline_at))
             }
-        };
-        condition.next_step(self.show())
+        }
+    }
+
+    fn disk(&self) -> Condition {
+        let rule = Rule::DiskFilling;
+        if self.disk_problems.is_empty() {
+            return Condition::met(rule);
+        }
+        let message = format!("On host {}, {}.", self.host.name, self.disk_problems.join(" and "));
+        match &self.trash {
+            Some(trash) => Condition::unmet(rule, "disk_full", format!("{message} {trash}"))
+                .next_step("muster trash list"),
+            None => Condition::unmet(rule, "disk_full", message).next_step(self.show_command()),
+        }
     }
 
     fn reconciled(&self) -> Condition {
-        let (rule, name) = (Rule::HostDegraded, &self.host.name);
+        let rule = Rule::HostDegraded;
+        let name = &self.host.name;
         if let Some(fault) = self.faults().into_iter().next() {
             let message = format!("Host {name} {}.", fault.summary);
             let cause = self.host.adopting.then(|| (Rule::ChangeHeld, format!("host:{name}")));
@@ -190,7 +233,7 @@ impl HostFacts<'_> {
         // What a held item waits for has its own condition if it fails.
         if self.own_items().next().is_some() {
             let message = format!("Host {name} is applying its desired state.");
-            return Condition::unknown(rule, "applying", message).expected().next_step(self.show());
+            return Condition::unknown(rule, "applying", message).expected().next_step(self.show_command());
         }
         Condition::met(rule)
     }
@@ -198,73 +241,76 @@ impl HostFacts<'_> {
     /// The unapplied items, except the images and containers of replicas that are down: their services report those.
     fn own_items(&self) -> impl Iterator<Item = &ItemResult> {
         let has_down_replica = self.down_replicas().next().is_some();
-        self.items.iter().filter(move |it| !(has_down_replica && it.section == Section::Replicas))
+        self.items.iter().filter(move |item| !(has_down_replica && item.section == Section::Replicas))
     }
 
     /// Most severe first.
     fn faults(&self) -> Vec<Fault> {
         let name = &self.host.name;
         let mut faults = Vec::new();
-        let mut add = |reason, summary: &str, lines: Vec<String>, next_step: String| {
-            faults.push(Fault { reason, summary: summary.to_owned(), lines, next_step });
-        };
         if self.host.adopting {
             let next_step = format!("muster hosts set {name} --adopting=false");
+            let line = self.describe_adoption(&next_step);
             let summary = "removes nothing, because the server's data is older than its state";
-            add("adopting", summary, vec![self.describe_adoption(&next_step)], next_step);
+            faults.push(Fault::new("adopting", summary, next_step).listed_as(vec![line]));
         }
         if !self.incidents.is_empty() {
-            add("incident", "had an incident in the last hour", self.incidents.clone(), self.show());
+            let summary = "had an incident in the last hour";
+            faults
+                .push(Fault::new("incident", summary, self.show_command()).listed_as(self.incidents.clone()));
         }
         if self.is_stalled {
+            let next_step = format!("muster hosts log {name}");
             let line = "connected, but reconciliation is stalled; check the agent log".to_owned();
-            add("stalled", "has stopped reconciling", vec![line], format!("muster hosts log {name}"));
+            faults.push(Fault::new("stalled", "has stopped reconciling", next_step).listed_as(vec![line]));
         }
-        if self.items.iter().any(|it| it.id == mesh::FORWARDING) {
+        if self.items.iter().any(|item| item.id == mesh::FORWARDING) {
             let summary = format!(
                 "has a firewall in the way of the mesh; let it forward from and to {}",
                 mesh::INTERFACE
             );
-            add("mesh_blocked", &summary, Vec::new(), self.show());
+            faults.push(Fault::new("mesh_blocked", &summary, self.show_command()));
         }
-        if self.own_items().any(|it| it.state != ItemState::Held) {
-            add("apply_failed", "cannot apply part of its desired state", Vec::new(), self.show());
+        if self.own_items().any(|item| item.state != ItemState::Held) {
+            faults.push(Fault::new(
+                "apply_failed",
+                "cannot apply part of its desired state",
+                self.show_command(),
+            ));
         }
         if self.is_mesh_failed {
-            add(
-                "mesh_failed",
-                "reaches no other host through the mesh",
-                Vec::new(),
-                "muster mesh status".to_owned(),
-            );
+            let next_step = "muster mesh status".to_owned();
+            faults.push(Fault::new("mesh_failed", "reaches no other host through the mesh", next_step));
         }
         if let Some(id) = self.failed_upgrade {
-            add(
-                "upgrade_failed",
-                "could not upgrade its agent",
-                Vec::new(),
-                format!("muster hosts upgrades show {id}"),
-            );
+            let next_step = format!("muster hosts upgrades show {id}");
+            faults.push(Fault::new("upgrade_failed", "could not upgrade its agent", next_step));
         }
-        if let Some(skew) = self.skew_ms.filter(|skew| skew.abs() > MAX_SKEW_MS) {
-            let offset = format!("{} s {}", skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
-            let summary =
-                format!("connected with its clock {offset}; correct the clock and restart its agent");
-            add("clock_skew", &summary, vec![format!("its clock is {offset}")], self.show());
-        }
+        faults.extend(self.clock_skew());
         let volumes: Vec<_> = self.unknown_volumes().into_iter().chain(self.shadowed_volumes()).collect();
         if !volumes.is_empty() {
-            add("unknown_volumes", "has volumes that this server does not know", volumes, self.show());
+            let summary = "has volumes that this server does not know";
+            faults.push(Fault::new("unknown_volumes", summary, self.show_command()).listed_as(volumes));
         }
         faults
     }
 
+    fn clock_skew(&self) -> Option<Fault> {
+        let skew = self.skew_ms.filter(|skew| skew.abs() > MAX_SKEW_MS)?;
+        let offset = format!("{} s {}", skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
+        let summary = format!("connected with its clock {offset}; correct the clock and restart its agent");
+        Some(
+            Fault::new("clock_skew", &summary, self.show_command())
+                .listed_as(vec![format!("its clock is {offset}")]),
+        )
+    }
+
     fn describe_adoption(&self, command: &str) -> String {
         // The count is known only while the host is connected.
-        let unknown = match self.unknown_replicas {
-            _ if !self.is_connected => String::new(),
-            1 => " (1 unknown container)".to_owned(),
-            count => format!(" ({count} unknown containers)"),
+        let unknown = match self.is_connected.then_some(self.unknown_replicas) {
+            None => String::new(),
+            Some(1) => " (1 unknown container)".to_owned(),
+            Some(count) => format!(" ({count} unknown containers)"),
         };
         format!(
             "removals are suspended because the server's data is older than the host's state{unknown}; \
@@ -277,8 +323,8 @@ impl HostFacts<'_> {
         let unowned: Vec<&str> = self
             .leftover_volumes
             .iter()
-            .filter(|it| it.host_id.is_none())
-            .map(|it| it.name.as_str())
+            .filter(|volume| volume.host_id.is_none())
+            .map(|volume| volume.name.as_str())
             .collect();
         let named = match unowned.split_first()? {
             (first, []) => format!("the volume {first}"),
@@ -294,18 +340,23 @@ impl HostFacts<'_> {
     /// Describes project volumes that have a same-named leftover volume, created when this machine was a different host.
     fn shadowed_volumes(&self) -> Vec<String> {
         let mut lines = Vec::new();
+        if self.leftover_volumes.is_empty() {
+            return lines;
+        }
         for snapshot in &self.projects {
             let project = &snapshot.project.name;
-            let local =
-                snapshot.volumes.iter().filter(|it| it.host_id == self.host.id && !it.pending_deletion);
-            lines.extend(local.filter_map(|it| {
-                let other = crate::leftover::from_other_host(project, &it.spec.name, &self.leftover_volumes)?;
-                Some(format!(
-                    "volume {} of {project} was created empty; the data may be in {}, created when this machine \
-                     was a different host",
-                    it.spec.name, other.name
-                ))
-            }));
+            let local = snapshot.volumes.iter().filter(|volume| volume.host_id == self.host.id);
+            for volume in local.filter(|volume| !volume.pending_deletion) {
+                let name = volume.spec.name.to_string();
+                if let Some(other) = crate::leftover::from_other_host(project, &name, &self.leftover_volumes)
+                {
+                    lines.push(format!(
+                        "volume {name} of {project} was created empty; the data may be in {}, created when \
+                         this machine was a different host",
+                        other.name
+                    ));
+                }
+            }
         }
         lines
     }

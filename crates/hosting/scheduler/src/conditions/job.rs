@@ -19,36 +19,46 @@ pub fn condition(subject: &str, runs: &[Task], now: RunningTime) -> Condition {
     let rule = Rule::JobFailed;
     let message = |text: &str| format!("Job {subject} {text}.");
     let logs = |run: &Task| format!("muster jobs logs {}", run.id);
-    let history = format!("muster jobs history {subject}");
-    let is_truncated = runs.len() >= RECENT_RUNS as usize;
-    let since_success = || runs.iter().take_while(|it| !it.has_succeeded());
-    let failures: Vec<_> = since_success().filter_map(|it| Some((it, describe_failure(it)?))).collect();
     let has_succeeded = runs.iter().any(Task::has_succeeded);
-    let mut scheduled = failures.iter().filter(|(run, _)| run.kind == TaskKind::Cron);
-    if let Some(latest @ (run, text)) = scheduled.next() {
-        let (first, _) = scheduled.next_back().unwrap_or(latest);
-        return Condition::unmet(rule, "run_failed", message(text))
-            .since(first.finished_at.filter(|_| has_succeeded || !is_truncated))
-            .next_step(logs(run));
+    // The last success, if there was one, is older than these runs.
+    let is_truncated = !has_succeeded && runs.len() >= RECENT_RUNS as usize;
+    let failures = failures_since_success(runs);
+    let mut scheduled = failures.iter().filter(|failure| failure.run.kind == TaskKind::Cron);
+    if let Some(latest) = scheduled.next() {
+        let first = scheduled.next_back().unwrap_or(latest);
+        let since = if is_truncated { None } else { first.run.finished_at };
+        return Condition::unmet(rule, "run_failed", message(&latest.description))
+            .since(since)
+            .next_step(logs(latest.run));
     }
-    match failures.first() {
-        Some((run, text)) => {
-            let message = message(&format!("{text} in its latest run, which was not scheduled"));
-            let condition = match run.finished_at.is_some_and(|at| is_within(at, FAILURE_RETENTION, now)) {
-                true => Condition::unknown(rule, "unscheduled_run_failed", message),
-                false => Condition::unmet(rule, "unscheduled_run_failed", message).expected(),
-            };
-            condition.since(run.finished_at).next_step(logs(run))
-        }
-        None if has_succeeded => Condition::met(rule),
-        None if is_truncated => {
-            let text = format!("has no result: its last {RECENT_RUNS} runs were skipped or cancelled");
-            Condition::unknown(rule, "no_result", message(&text)).next_step(history)
-        }
-        None => Condition::unmet(rule, "not_run", message("has not finished a run yet"))
-            .expected()
-            .next_step(history),
+    if let Some(FailedRun { run, description }) = failures.first() {
+        let message = message(&format!("{description} in its latest run, which was not scheduled"));
+        let condition = if run.finished_at.is_some_and(|at| is_within(at, FAILURE_RETENTION, now)) {
+            Condition::unknown(rule, "unscheduled_run_failed", message)
+        } else {
+            Condition::unmet(rule, "unscheduled_run_failed", message).expected()
+        };
+        return condition.since(run.finished_at).next_step(logs(run));
     }
+    if has_succeeded {
+        return Condition::met(rule);
+    }
+    let history = format!("muster jobs history {subject}");
+    if is_truncated {
+        let text = format!("has no result: its last {RECENT_RUNS} runs were skipped or cancelled");
+        return Condition::unknown(rule, "no_result", message(&text)).next_step(history);
+    }
+    Condition::unmet(rule, "not_run", message("has not finished a run yet")).expected().next_step(history)
+}
+
+struct FailedRun<'a> {
+    run: &'a Task,
+    description: String,
+}
+
+fn failures_since_success(runs: &[Task]) -> Vec<FailedRun<'_>> {
+    let since_success = runs.iter().take_while(|run| !run.has_succeeded());
+    since_success.filter_map(|run| Some(FailedRun { run, description: describe_failure(run)? })).collect()
 }
 
 fn describe_failure(run: &Task) -> Option<String> {

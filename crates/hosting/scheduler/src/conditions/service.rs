@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hosting_model::hosting::{
-    Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica, Service, Task,
+    Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Service, Task,
 };
 use hosting_model::service::image_update::{Action, Check, State, TrackedImage};
 use hosting_model::states::{ReplicaStatus, ServiceState};
@@ -51,12 +51,17 @@ pub fn availability(
     hosts: &Hosts,
     now: RunningTime,
 ) -> Availability {
-    let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
-    let required = current.map_or(0, |it| snapshot.replica_count(it)).min(snapshot.desired(service).count);
+    let required = required_replicas(snapshot, service);
     let replicas = || snapshot.replicas_of(&service.id);
-    let ready = count(replicas().filter(|it| replica::is_working(snapshot, it, hosts, now)).count());
-    let states: Vec<_> = replicas().map(|it| replica::status(snapshot, it, hosts, now)).collect();
+    let ready =
+        count(replicas().filter(|replica| replica::is_working(snapshot, replica, hosts, now)).count());
+    let states: Vec<_> = replicas().map(|replica| replica::status(snapshot, replica, hosts, now)).collect();
     Availability { required, ready, state: state(required, ready, &states) }
+}
+
+fn required_replicas(snapshot: &ProjectSnapshot, service: &Service) -> u32 {
+    let Some(current) = service.current.as_ref().and_then(|id| snapshot.releases.get(id)) else { return 0 };
+    snapshot.replica_count(current).min(snapshot.desired(service).count)
 }
 
 fn count(number: usize) -> u32 {
@@ -64,26 +69,40 @@ fn count(number: usize) -> u32 {
 }
 
 fn state(required: u32, ready: u32, replicas: &[ReplicaStatus]) -> ServiceState {
-    let are_all = |status| !replicas.is_empty() && replicas.iter().all(|it| *it == status);
-    match ready {
-        _ if required == 0 => ServiceState::Stopped,
-        0 if are_all(ReplicaStatus::Stranded) => ServiceState::Stranded,
-        0 => ServiceState::Failed,
-        _ if ready < required => ServiceState::Degraded,
-        _ if are_all(ReplicaStatus::Completed) => ServiceState::Completed,
-        // Without a health check, all that is known is that the processes run.
-        _ if replicas.contains(&ReplicaStatus::Running) => ServiceState::Running,
-        _ => ServiceState::Healthy,
+    let are_all = |wanted| !replicas.is_empty() && replicas.iter().all(|status| *status == wanted);
+    if required == 0 {
+        return ServiceState::Stopped;
     }
+    if ready == 0 {
+        return if are_all(ReplicaStatus::Stranded) { ServiceState::Stranded } else { ServiceState::Failed };
+    }
+    if ready < required {
+        return ServiceState::Degraded;
+    }
+    if are_all(ReplicaStatus::Completed) {
+        return ServiceState::Completed;
+    }
+    // Without a health check, all that is known is that the processes run.
+    if replicas.contains(&ReplicaStatus::Running) {
+        return ServiceState::Running;
+    }
+    ServiceState::Healthy
 }
 
 /// Whether a deployment in progress changes the service.
 pub fn is_updating(snapshot: &ProjectSnapshot, service: &Service) -> bool {
-    snapshot.deployment.iter().any(|it| !it.state.is_finished() && item(it, service).is_some())
+    snapshot
+        .deployment
+        .iter()
+        .any(|deployment| !deployment.state.is_finished() && item(deployment, service).is_some())
 }
 
 fn item<'a>(deployment: &'a Deployment, service: &Service) -> Option<&'a DeploymentItem> {
-    deployment.items.iter().find(|it| it.service_id == service.id)
+    deployment.items.iter().find(|item| item.service_id == service.id)
+}
+
+fn has_failed(item: &DeploymentItem) -> bool {
+    matches!(item.outcome, ItemOutcome::Failed(_))
 }
 
 /// A service's name in alerts and silences.
@@ -104,9 +123,10 @@ impl ServiceFacts<'_> {
     /// `Available` and `Ready`.
     fn replicas(&self, service: &Service, subject: &str) -> Vec<Condition> {
         let desired = self.snapshot.desired(service);
-        let (down, degraded) = (Rule::ServiceDown, Rule::ServiceDegraded);
+        let down = Rule::ServiceDown;
+        let degraded = Rule::ServiceDegraded;
         // An app telemetry collector has no replica until the project has one.
-        if desired.count == 0 && !desired.release.is_some_and(|it| it.spec.is_collector()) {
+        if desired.count == 0 && !desired.release.is_some_and(|release| release.spec.is_collector()) {
             let next_step = match service.current {
                 Some(_) => format!("muster services start {subject}"),
                 None => format!("muster services releases {subject}"),
@@ -114,13 +134,15 @@ impl ServiceFacts<'_> {
             let stopped = Condition::unmet(down, "stopped", format!("Service {subject} is stopped."));
             return vec![stopped.expected().next_step(next_step)];
         }
-        let (working, outages) = self.outages(service, subject);
+        let working_numbers = self.working_numbers(service);
+        let working = count(working_numbers.len());
         if working >= desired.count {
             return vec![Condition::met(down), self.within_memory(service, subject)];
         }
+        let outages = self.outages(service, subject, &working_numbers);
         let partial = format!("has {working} of {} replicas working", desired.count);
         // A replica's own failure comes first, because a host's alert would inhibit the message about it.
-        let outage = outages.iter().min_by_key(|it| (it.is_expected, it.host.is_some())).cloned();
+        let outage = outages.iter().min_by_key(|outage| (outage.is_expected, outage.host.is_some())).cloned();
         let outage = outage.unwrap_or_else(|| {
             Outage::expected(
                 "deploying",
@@ -133,8 +155,9 @@ impl ServiceFacts<'_> {
         if working > 0 {
             return vec![Condition::met(down), condition(degraded, &partial)];
         }
+        // A replica on a host that is still reconnecting may be working.
         if !outage.is_expected
-            && let Some(awaited) = outages.iter().find(|it| it.reason == SERVER_STARTING)
+            && let Some(awaited) = outages.iter().find(|other| other.reason == SERVER_STARTING)
         {
             let unknown = outage_condition(down, format!("Service {subject} may be down"), awaited);
             return vec![unknown, condition(degraded, &partial)];
@@ -149,33 +172,38 @@ impl ServiceFacts<'_> {
     fn within_memory(&self, service: &Service, subject: &str) -> Condition {
         let rule = Rule::ServiceDegraded;
         let is_recent = |at| is_within(at, OOM_RETENTION, self.now);
-        let replicas = self.snapshot.replicas_of(&service.id).filter(|it| it.is_active());
+        let replicas = self.snapshot.replicas_of(&service.id).filter(|replica| replica.is_active());
         let latest = replicas
-            .filter(|it| it.history.oom_reported_at.is_some_and(is_recent))
-            .max_by_key(|it| it.history.oom_reported_at);
-        match latest.and_then(|it| replica::oom_kills(self.snapshot, it)) {
+            .filter(|replica| replica.history.oom_reported_at.is_some_and(is_recent))
+            .max_by_key(|replica| replica.history.oom_reported_at);
+        match latest.and_then(|replica| replica::oom_kills(self.snapshot, replica)) {
             None => Condition::met(rule),
             Some(kills) => Condition::unmet(rule, "out_of_memory", format!("In service {subject}, {kills}."))
                 .next_step(format!("muster logs {subject}")),
         }
     }
 
-    /// Returns how many replica numbers have a working replica, and why each of the others has none.
-    fn outages(&self, service: &Service, subject: &str) -> (u32, Vec<Outage>) {
+    /// The replica numbers that have a working replica.
+    fn working_numbers(&self, service: &Service) -> BTreeSet<u32> {
+        let Self { snapshot, hosts, now, .. } = *self;
+        let replicas = snapshot.replicas_of(&service.id);
+        let working = replicas.filter(|replica| replica::is_working(snapshot, replica, hosts, now));
+        working.map(|replica| replica.number).collect()
+    }
+
+    /// Returns why each of the other replica numbers has none.
+    fn outages(&self, service: &Service, subject: &str, working: &BTreeSet<u32>) -> Vec<Outage> {
         let Self { snapshot, hosts, backups, now, .. } = *self;
-        let replicas = || snapshot.replicas_of(&service.id);
-        let working: BTreeSet<u32> = replicas()
-            .filter(|it| replica::is_working(snapshot, it, hosts, now))
-            .map(|it| it.number)
-            .collect();
-        let explain = |replica: &Replica| {
-            let (release, host) = (snapshot.release_of(replica)?, hosts.get(&replica.host_id)?);
-            DownReplica { snapshot, replica, release, host, backups, subject, now }.outage()
-        };
-        let mut down: Vec<_> = replicas()
-            .filter(|it| !working.contains(&it.number))
-            .filter_map(|it| Some((it, explain(it)?)))
-            .collect();
+        let mut down = Vec::new();
+        for replica in snapshot.replicas_of(&service.id).filter(|replica| !working.contains(&replica.number))
+        {
+            let Some(release) = snapshot.release_of(replica) else { continue };
+            let Some(host) = hosts.get(&replica.host_id) else { continue };
+            let facts = DownReplica { snapshot, replica, release, host, backups, subject, now };
+            if let Some(outage) = facts.outage() {
+                down.push((replica, outage));
+            }
+        }
         // A replacement that is starting does not excuse the replica that should be serving meanwhile.
         down.sort_by_key(|(replica, outage)| (replica.phase != Phase::Serving, !outage.is_expected));
         let mut by_number = BTreeMap::new();
@@ -183,25 +211,18 @@ impl ServiceFacts<'_> {
             by_number.entry(replica.number).or_insert(outage);
         }
         let mut outages: Vec<_> = by_number.into_values().collect();
-        if count(working.len() + outages.len()) < availability(snapshot, service, hosts, now).required {
+        if count(working.len() + outages.len()) < required_replicas(snapshot, service) {
             let text = "a replica is waiting for a host or a dependency";
             outages.push(Outage::fault("waiting", text, format!("muster services show {subject}")));
         }
-        (count(working.len()), outages)
+        outages
     }
 
     /// `Deployed`.
     fn deployed(&self, service: &Service, subject: &str) -> Condition {
         let rule = Rule::DeploymentFailed;
-        let latest = (self.deployments.iter().chain(&self.snapshot.deployment))
-            .filter(|it| item(it, service).is_some())
-            .max_by_key(|it| it.id)
-            .filter(|it| it.finished_at.is_none_or(|at| is_within(at, FAILURE_RETENTION, self.now)));
-        let Some(deployment) = latest else { return Condition::met(rule) };
-        let (id, cause) = (deployment.id.0, deployment.reason.as_deref().unwrap_or_default());
-
-        let has_failed = |it: &&DeploymentItem| matches!(it.outcome, ItemOutcome::Failed(_));
-        let is_culprit = item(deployment, service).filter(has_failed).is_some();
+        let Some(deployment) = self.recent_deployment(service) else { return Condition::met(rule) };
+        let is_culprit = item(deployment, service).is_some_and(has_failed);
         let (reason, outcome) = match deployment.state {
             DeploymentState::Done | DeploymentState::Superseded => return Condition::met(rule),
             DeploymentState::Running => return self.deploying(service, subject, deployment),
@@ -216,31 +237,44 @@ impl ServiceFacts<'_> {
             DeploymentState::RollingBack => ("rolling_back", "is being rolled back"),
             DeploymentState::RolledBack => ("rolled_back", "was rolled back"),
         };
-        let culprit =
-            deployment.items.iter().find(has_failed).filter(|_| !is_culprit).map(|it| &it.service_name);
+        let culprit = if is_culprit {
+            None
+        } else {
+            deployment.items.iter().find(|other| has_failed(other)).map(|other| &other.service_name)
+        };
         let remedy = match deployment.state {
             DeploymentState::RolledBack => "; deploy a fix, or the previous files to keep what runs",
             _ => "",
         };
         let because = culprit.map(|name| format!(", because {name} failed")).unwrap_or_default();
-        let condition = Condition::unmet(
-            rule,
-            reason,
-            format!("Deployment {id} of {subject} {outcome}{because}{remedy}."),
-        )
+        let id = deployment.id.0;
+        let message = format!("Deployment {id} of {subject} {outcome}{because}{remedy}.");
         // Further lines are logs, which not every role may read.
-        .detail(cause.lines().next().unwrap_or_default())
-        .since(deployment.finished_at)
-        .next_step(format!("muster deployments show {id}"));
+        let cause = deployment.reason.as_deref().and_then(|reason| reason.lines().next());
+        let condition = Condition::unmet(rule, reason, message)
+            .detail(cause.unwrap_or_default())
+            .since(deployment.finished_at)
+            .next_step(format!("muster deployments show {id}"));
         match culprit {
             Some(name) => condition.caused_by(rule, format!("{}/{name}", self.snapshot.project.name)),
             None => condition,
         }
     }
 
+    /// The service's latest deployment, unless it ended too long ago to need attention.
+    fn recent_deployment(&self, service: &Service) -> Option<&Deployment> {
+        let all = self.deployments.iter().chain(&self.snapshot.deployment);
+        let own = all.filter(|deployment| item(deployment, service).is_some());
+        let latest = own.max_by_key(|deployment| deployment.id)?;
+        latest.finished_at.is_none_or(|at| is_within(at, FAILURE_RETENTION, self.now)).then_some(latest)
+    }
+
     fn deploying(&self, service: &Service, subject: &str, deployment: &Deployment) -> Condition {
-        let (rule, id) = (Rule::DeploymentFailed, deployment.id.0);
-        if Canary::of(self.snapshot, &service.id).is_some_and(|it| it.stage().state.accepts_approval()) {
+        let rule = Rule::DeploymentFailed;
+        let id = deployment.id.0;
+        if Canary::of(self.snapshot, &service.id)
+            .is_some_and(|canary| canary.stage().state.accepts_approval())
+        {
             let message = format!("The canary of {subject} waits for traffic or for approval.");
             return Condition::unknown(rule, "canary_waiting", message)
                 .next_step(format!("muster deployments approve {id}"));
@@ -254,22 +288,25 @@ impl ServiceFacts<'_> {
     /// `ImageChecked` and `ImageCurrent`, for a running service whose tag is tracked.
     fn image(&self, service: &Service, subject: &str) -> Vec<Condition> {
         let current = service.current.as_ref().and_then(|id| self.snapshot.releases.get(id));
-        let Some(release) = current.filter(|it| it.spec.scale.count() > 0) else { return Vec::new() };
-        let (tracked, action) =
-            (TrackedImage::new(release, self.image_checks), release.spec.image_updates.action);
-        let (checked, outdated) = (Rule::ImageCheckFailed, Rule::ImageOutdated);
+        let Some(release) = current.filter(|release| release.spec.scale.count() > 0) else {
+            return Vec::new();
+        };
+        let action = release.spec.image_updates.action;
+        if action == Action::Off {
+            return Vec::new();
+        }
+        let tracked = TrackedImage::new(release, self.image_checks);
+        let checked = Rule::ImageCheckFailed;
+        let outdated = Rule::ImageOutdated;
         let tag = format!("The tag {} of service {subject}", release.spec.container.image.short());
-        let check = format!("muster images check {}", self.snapshot.project.name);
-        let is_changing =
-            is_updating(self.snapshot, service) || (action == Action::Deploy && self.is_image_update_due);
         let unchecked = match tracked.state() {
-            _ if action == Action::Off => return Vec::new(),
             State::Current => return vec![Condition::met(checked), Condition::met(outdated)],
             State::Available => {
-                let moved = match is_changing {
-                    true => Condition::unknown(outdated, "updating", format!("{tag} is being updated."))
-                        .expected(),
-                    false => Condition::unmet(outdated, "tag_moved", format!("{tag} has moved.")),
+                let is_due = action == Action::Deploy && self.is_image_update_due;
+                let moved = if is_due || is_updating(self.snapshot, service) {
+                    Condition::unknown(outdated, "updating", format!("{tag} is being updated.")).expected()
+                } else {
+                    Condition::unmet(outdated, "tag_moved", format!("{tag} has moved."))
                 };
                 return vec![
                     Condition::met(checked),
@@ -281,12 +318,12 @@ impl ServiceFacts<'_> {
                     .expected()
             }
             State::Failed | State::Untracked => {
-                let error = tracked.check.and_then(|it| it.result.clone().err());
+                let error = tracked.check.and_then(|check| check.result.clone().err());
                 Condition::unmet(checked, "check_failed", format!("{tag} cannot be checked."))
                     .detail(error.unwrap_or_else(|| "the image has no tag in a registry".to_owned()))
             }
         };
-        let unchecked = unchecked.next_step(check);
+        let unchecked = unchecked.next_step(format!("muster images check {}", self.snapshot.project.name));
         let masked = masked_by(&unchecked, outdated, subject);
         vec![unchecked, masked]
     }
@@ -294,9 +331,10 @@ impl ServiceFacts<'_> {
 
 fn outage_condition(rule: Rule, state: String, outage: &Outage) -> Condition {
     let message = state + ": " + &outage.text + ".";
-    let condition = match outage.is_expected {
-        true => Condition::unknown(rule, outage.reason, message).expected(),
-        false => Condition::unmet(rule, outage.reason, message),
+    let condition = if outage.is_expected {
+        Condition::unknown(rule, outage.reason, message).expected()
+    } else {
+        Condition::unmet(rule, outage.reason, message)
     };
     Condition {
         detail: outage.detail.clone(),

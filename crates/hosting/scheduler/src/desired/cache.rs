@@ -58,29 +58,31 @@ impl ProjectCache {
             *self = Self { host: Some(host.clone()), ..Self::default() };
         }
         self.update_parts(inputs.projects, &host);
-        let mut state = assemble(inputs, &self.parts.iter().map(|(_, it)| &it.part).collect::<Vec<_>>());
+        let mut state =
+            assemble(inputs, &self.parts.iter().map(|(_, cached)| &cached.part).collect::<Vec<_>>());
         let spanning = topology.spanning_segments(&host.id, &state.networks);
         let projects: Vec<_> = inputs.projects.iter().chain(remote).collect();
         self.update_names(&projects, &host.id, topology, &spanning, is_reachable);
-        let names = || self.names.iter().map(|(_, it)| it);
+        let names = || self.names.iter().map(|(_, cached)| cached);
         let mut shared = Shared {
-            replicas: Some(List::new(self.parts.iter().flat_map(|(_, it)| it.replicas.items()))),
-            records: Some(List::new(names().flat_map(|it| it.records.items()))),
-            service_addresses: Some(List::new(names().flat_map(|it| it.service_addresses.items()))),
+            replicas: Some(List::new(self.parts.iter().flat_map(|(_, cached)| cached.replicas.items()))),
+            records: Some(List::new(names().flat_map(|cached| cached.records.items()))),
+            service_addresses: Some(List::new(names().flat_map(|cached| cached.service_addresses.items()))),
             ..Shared::default()
         };
         state.mesh = topology.mesh(&host.id, &spanning, &mut shared);
         if let Some(mesh) = &mut state.mesh {
-            mesh.aliases = names().flat_map(|it| &it.aliases).copied().collect();
+            mesh.aliases = names().flat_map(|cached| &cached.aliases).copied().collect();
         }
         (state, shared)
     }
 
     fn update_parts(&mut self, projects: &[Arc<ProjectSnapshot>], host: &Host) {
         let all: Vec<&ProjectSnapshot> = projects.iter().map(Arc::as_ref).collect();
-        align(&mut self.parts, all.iter().map(|it| &it.project.id));
+        align(&mut self.parts, all.iter().map(|snapshot| &snapshot.project.id));
         for (project, (_, cached)) in projects.iter().zip(&mut self.parts) {
-            if replace(&mut cached.project, project) || cached.part.joins_namespaces {
+            let has_changed = track(&mut cached.project, project);
+            if has_changed || cached.part.joins_namespaces {
                 cached.part = Part::new(project, &all, host);
                 cached.replicas.update(&std::mem::take(&mut cached.part.replicas));
             }
@@ -95,18 +97,19 @@ impl ProjectCache {
         spanning: &[&Segment],
         is_reachable: impl Fn(&HostId) -> bool,
     ) {
-        let is_rewired =
-            replace(&mut self.topology, topology) || self.spanning.iter().ne(spanning.iter().copied());
+        let is_new_topology = track(&mut self.topology, topology);
+        let is_rewired = is_new_topology || self.spanning.iter().ne(spanning.iter().copied());
         if is_rewired {
             self.spanning = spanning.iter().copied().cloned().collect();
         }
-        align(&mut self.names, projects.iter().map(|it| &it.project.id));
+        align(&mut self.names, projects.iter().map(|snapshot| &snapshot.project.id));
         for (&project, (_, cached)) in projects.iter().zip(&mut self.names) {
-            let hosts = project.replicas.iter().map(|it| &it.host_id);
+            let hosts = project.replicas.iter().map(|replica| &replica.host_id);
             let unreachable: BTreeSet<_> =
-                hosts.filter(|it| *it != host && !is_reachable(it)).cloned().collect();
-            if replace(&mut cached.project, project) || is_rewired || cached.unreachable != unreachable {
-                let names = topology.names(project, host, spanning, |it| !unreachable.contains(it));
+                hosts.filter(|other| *other != host && !is_reachable(other)).cloned().collect();
+            let has_changed = track(&mut cached.project, project);
+            if has_changed || is_rewired || cached.unreachable != unreachable {
+                let names = topology.names(project, host, spanning, |other| !unreachable.contains(other));
                 cached.records.update(&names.records);
                 cached.service_addresses.update(&names.service_addresses);
                 cached.aliases = topology.aliases(project, host);
@@ -117,7 +120,7 @@ impl ProjectCache {
 }
 
 /// Makes `known` refer to `current`, and returns whether that changed it.
-fn replace<T>(known: &mut Weak<T>, current: &Arc<T>) -> bool {
+fn track<T>(known: &mut Weak<T>, current: &Arc<T>) -> bool {
     let differs = !std::ptr::eq(known.as_ptr(), Arc::as_ptr(current));
     if differs {
         *known = Arc::downgrade(current);

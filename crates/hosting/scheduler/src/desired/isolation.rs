@@ -5,65 +5,74 @@ use std::path::Path;
 
 use host_proto::desired as wire;
 use hosting_model::hosting::{ProjectSnapshot, Replica};
-use hosting_model::service::MountSource;
+use hosting_model::service::{Mount, MountSource};
 
 use crate::data_steps::is_isolated;
 use crate::hash::spec_hash;
-use crate::restore::{base_name, is_anonymous, loaded_by};
+use crate::restore::{is_anonymous, loaded_by};
 
 /// Not `localhost`: the MariaDB image drops the account `root@HOSTNAME` when it initialises a database.
 const HOSTNAME: &str = "isolated";
 /// Where databases put their Unix sockets.
 const SOCKET_DIRECTORIES: [&str; 3] = ["/run", "/tmp", "/var/run"];
+/// Path components that mark a directory as scratch space.
+const SCRATCH_NAMES: [&str; 4] = ["log", "logs", "run", "tmp"];
 
 /// Removes an isolated replica's networks, and stops a replica that could reach one through a socket.
 pub(super) fn apply(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::ReplicaSpec) {
-    if project.deployment.is_none() && !project.volumes.iter().any(|it| it.spec.isolated) {
+    // Only a deployment or a restore isolates a replica, so most projects skip the scans below.
+    if project.deployment.is_none() && !project.volumes.iter().any(|volume| volume.spec.isolated) {
         return;
     }
-    if !is_isolated(project, replica) {
-        if spec.desired == wire::DesiredRun::Running && shares_socket(project, replica) {
-            spec.desired = wire::DesiredRun::Stopped;
-        }
-        return;
+    if is_isolated(project, replica) {
+        return cut_off(project, replica, spec);
     }
-    cut_off(project, replica, spec);
+    let can_stop =
+        spec.desired == wire::DesiredRun::Running && crate::mobility::is_stoppable(project, replica);
+    if can_stop && shares_socket(project, replica) {
+        spec.desired = wire::DesiredRun::Stopped;
+    }
 }
 
 /// Puts a job that loads a dump on its new volume. The service goes on running, so the job can write to nothing else.
 pub(super) fn apply_to_loader(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::ReplicaSpec) {
-    let Some((volume, release)) = loaded_by(project, replica).zip(project.release_of(replica)) else {
-        return;
-    };
+    let Some(volume) = loaded_by(project, replica) else { return };
+    let Some(release) = project.release_of(replica) else { return };
     cut_off(project, replica, spec);
     spec.sole_writer.clear();
-    let name = base_name(&volume.spec.name);
-    if let Some((_, target)) = name.split_once(':').filter(|_| is_anonymous(name)) {
+    let name = volume.spec.name.base.as_str();
+    if is_anonymous(name)
+        && let Some((_, target)) = name.split_once(':')
+    {
         spec.inherited_volumes.insert(target.to_owned(), super::engine_volume_name(project, volume));
     }
     for (mount, sent) in release.spec.container.mounts.iter().zip(&mut spec.mounts) {
         let is_missing = match &sent.source {
-            wire::MountSource::Volume { volume_id } => project.volumes.iter().all(|it| it.id != *volume_id),
+            wire::MountSource::Volume { volume_id } => {
+                !project.volumes.iter().any(|known| known.id == *volume_id)
+            }
             wire::MountSource::HostPath { .. } => false,
             wire::MountSource::File { .. } | wire::MountSource::Tmpfs { .. } => continue,
         };
-        let is_scratch =
-            ["log", "logs", "run", "tmp"].iter().any(|it| mount.target.split('/').any(|part| part == *it));
-        let is_file =
-            Path::new(&mount.target).extension().is_some() || mount.target.starts_with("/run/secrets");
-        if mount.directory().as_deref() == Some(name)
-            || matches!(&mount.source, MountSource::Volume { volume, .. } if volume == name)
-        {
+        if mount.directory().as_deref() == Some(name) || super::uploads::is_in(mount, name) {
             sent.source = wire::MountSource::Volume { volume_id: volume.id.clone() };
             sent.options = wire::MountOptions::default();
             continue;
         }
-        sent.read_only |= !is_scratch || is_file;
+        if !is_scratch_directory(&mount.target) {
+            sent.read_only = true;
+        }
+        // What stays writable must not reach the running service's files.
         if is_missing || !sent.read_only {
             sent.source = wire::MountSource::Tmpfs { size_bytes: None };
             sent.options = wire::MountOptions { mode: Some(0o1777), ..wire::MountOptions::default() };
         }
     }
+}
+
+fn is_scratch_directory(target: &str) -> bool {
+    let is_file = Path::new(target).extension().is_some() || target.starts_with("/run/secrets");
+    !is_file && target.split('/').any(|component| SCRATCH_NAMES.contains(&component))
 }
 
 fn cut_off(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::ReplicaSpec) {
@@ -72,25 +81,39 @@ fn cut_off(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::Replic
     spec.spec_hash = spec_hash(&format!("{}\0isolated", spec.spec_hash), []);
     // Health checks and restore commands may use the service's names.
     let hostname = spec.hostname.get_or_insert_with(|| HOSTNAME.to_owned()).clone();
-    let attachments = project.release_of(replica).into_iter().flat_map(|it| &it.spec.container.networks);
-    let names = attachments.flat_map(|it| it.aliases.clone()).chain([spec.service.clone(), hostname]);
-    spec.extra_hosts = names.map(|it| format!("{it}:127.0.0.1")).collect();
+    let attachments =
+        project.release_of(replica).into_iter().flat_map(|release| &release.spec.container.networks);
+    let names =
+        attachments.flat_map(|attachment| attachment.aliases.clone()).chain([spec.service.clone(), hostname]);
+    spec.extra_hosts = names.map(|name| format!("{name}:127.0.0.1")).collect();
+    // The host makes these checks over the network.
     if matches!(spec.health.check, wire::HealthCheck::Http { .. } | wire::HealthCheck::Tcp { .. }) {
         spec.health = wire::Health { check: wire::HealthCheck::Disabled, ..wire::Health::default() };
     }
 }
 
+/// Whether a replica mounts a directory in which an isolated one may have its socket.
 fn shares_socket(project: &ProjectSnapshot, replica: &Replica) -> bool {
-    let mounts = |it| project.release_of(it).into_iter().flat_map(|it| &it.spec.container.mounts);
-    let isolated =
-        project.replicas.iter().filter(|it| it.host_id == replica.host_id && is_isolated(project, it));
-    let mut sockets = isolated.flat_map(mounts).filter(|it| {
-        matches!(it.source, MountSource::Volume { .. } | MountSource::HostPath { .. })
-            && !it.read_only
-            && SOCKET_DIRECTORIES.iter().any(|directory| Path::new(&it.target).starts_with(directory))
-    });
-    crate::mobility::is_stoppable(project, replica)
-        && sockets.any(|socket| {
-            mounts(replica).any(|it| (&it.source, &it.subpath) == (&socket.source, &socket.subpath))
-        })
+    let own_mounts = mounts_of(project, replica);
+    let isolated = project
+        .replicas
+        .iter()
+        .filter(|other| other.host_id == replica.host_id && is_isolated(project, other));
+    let mut sockets =
+        isolated.flat_map(|database| mounts_of(project, database)).filter(|mount| may_hold_socket(mount));
+    sockets.any(|socket| {
+        own_mounts.iter().any(|own| own.source == socket.source && own.subpath == socket.subpath)
+    })
+}
+
+fn mounts_of<'a>(project: &'a ProjectSnapshot, replica: &Replica) -> &'a [Mount] {
+    project.release_of(replica).map_or(&[], |release| release.spec.container.mounts.as_slice())
+}
+
+fn may_hold_socket(mount: &Mount) -> bool {
+    let is_shareable = matches!(mount.source, MountSource::Volume { .. } | MountSource::HostPath { .. });
+    if !is_shareable || mount.read_only {
+        return false;
+    }
+    SOCKET_DIRECTORIES.iter().any(|directory| Path::new(&mount.target).starts_with(directory))
 }

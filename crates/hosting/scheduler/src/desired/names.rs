@@ -2,12 +2,12 @@
 //! They resolve to the working replicas or, if there are none, to the existing ones, so that starting replicas can be
 //! found by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use host_proto::desired::{DnsPolicy, DnsRecord, DnsValue, RecordType, ServiceAddress};
 use host_proto::id::{HostId, NetworkId};
-use hosting_model::hosting::{Address, Phase, ProjectSnapshot, Replica};
+use hosting_model::hosting::{Address, NetworkPlacement, Phase, ProjectSnapshot, Replica, Service};
 
 use crate::readiness::takes_traffic;
 
@@ -18,22 +18,42 @@ pub(crate) struct Names {
     pub(crate) service_addresses: Vec<ServiceAddress>,
 }
 
+/// How a host's DNS answers for one address of a replica.
+pub(crate) struct Answer {
+    pub(crate) ip: Ipv4Addr,
+    /// The local network that may query it.
+    pub(crate) network_id: NetworkId,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RecordName {
+    name: String,
+    /// Reverse lookups do not return it.
+    forward_only: bool,
+}
+
 impl Names {
-    /// `answer` maps an address to the IP to return and the local network that may query it, if any.
+    /// `answer` returns `None` for an address that the host cannot reach.
     pub(crate) fn new(
         project: &ProjectSnapshot,
         host: &HostId,
         is_visible: impl Fn(&HostId) -> bool,
-        answer: impl Fn(&Address) -> Option<(Ipv4Addr, NetworkId)>,
+        answer: impl Fn(&Address) -> Option<Answer>,
     ) -> Self {
         let running: Vec<_> = project
             .replicas
             .iter()
-            .filter(|it| it.phase != Phase::Removing && is_visible(&it.host_id))
+            .filter(|replica| replica.phase != Phase::Removing && is_visible(&replica.host_id))
             .collect();
         let mut names = Self::default();
         add_records(project, &running, &answer, &mut names.records);
-        crate::stable::add(project, host, &running, |it| Some(answer(it)?.0), &mut names.service_addresses);
+        crate::stable::add(
+            project,
+            host,
+            &running,
+            |address| Some(answer(address)?.ip),
+            &mut names.service_addresses,
+        );
         names
     }
 }
@@ -41,45 +61,35 @@ impl Names {
 /// The names on a host without peers.
 pub(crate) fn local(project: &ProjectSnapshot, host: &HostId) -> Names {
     let answer = |address: &Address| {
-        let placement = project.networks.iter().find(|it| it.id == address.network_id)?;
-        Some((address.ip, placement.engine_id().clone()))
+        let placement = project.networks.iter().find(|network| network.id == address.network_id)?;
+        Some(Answer { ip: address.ip, network_id: placement.engine_id().clone() })
     };
-    Names::new(project, host, |it| it == host, answer)
+    Names::new(project, host, |other| other == host, answer)
 }
 
 fn add_records(
     project: &ProjectSnapshot,
     running: &[&Replica],
-    answer: impl Fn(&Address) -> Option<(Ipv4Addr, NetworkId)>,
+    answer: impl Fn(&Address) -> Option<Answer>,
     records: &mut Vec<DnsRecord>,
 ) {
-    let mut names: BTreeMap<(String, bool), Vec<DnsValue>> = BTreeMap::new();
-    let placements: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, it)).collect();
+    let mut names: BTreeMap<RecordName, Vec<DnsValue>> = BTreeMap::new();
+    let networks: BTreeMap<_, _> = project.networks.iter().map(|network| (&network.id, network)).collect();
     for service in &project.services {
-        let all: Vec<&Replica> = running.iter().copied().filter(|it| it.service_id == service.id).collect();
-        for replica in dns_targets(&all) {
-            let aliases = project.release_of(replica).map_or(&[][..], |it| &it.spec.container.networks);
+        let replicas: Vec<&Replica> =
+            running.iter().copied().filter(|replica| replica.service_id == service.id).collect();
+        for replica in dns_targets(&replicas) {
             for address in &replica.addresses {
-                let placement = placements.get(&address.network_id);
-                let Some((placement, (ip, network_id))) = placement.zip(answer(address)) else { continue };
+                let Some(network) = networks.get(&address.network_id) else { continue };
+                let Some(Answer { ip, network_id }) = answer(address) else { continue };
                 let value = DnsValue { ip: ip.into(), network_id, host_id: Some(replica.host_id.clone()) };
-                let extra_names = aliases.iter().find(|it| it.network == placement.spec.name);
-                let extra_names = extra_names.map_or(&[][..], |it| &it.aliases).iter().cloned();
-                let numbered = format!("{}-{}", service.name, replica.number);
-                let container = format!("{}-{numbered}", project.project.name);
-                let network = placement.global_name(&project.project);
-                let mut base_names: BTreeMap<String, bool> =
-                    extra_names.chain([service.name.clone()]).map(|it| (it, false)).collect();
-                base_names.entry(container).or_insert(true);
-                let qualified: Vec<_> =
-                    base_names.keys().map(|it| (format!("{it}.{network}"), true)).collect();
-                for name in base_names.into_iter().chain(qualified).chain([(numbered, false)]) {
+                for name in record_names(project, service, replica, network) {
                     names.entry(name).or_default().push(value.clone());
                 }
             }
         }
     }
-    records.extend(names.into_iter().map(|((name, forward_only), values)| DnsRecord {
+    records.extend(names.into_iter().map(|(RecordName { name, forward_only }, values)| DnsRecord {
         project_id: project.project.id.clone(),
         name,
         kind: RecordType::A,
@@ -89,15 +99,47 @@ fn add_records(
     }));
 }
 
+/// All names of a replica on one network.
+fn record_names(
+    project: &ProjectSnapshot,
+    service: &Service,
+    replica: &Replica,
+    network: &NetworkPlacement,
+) -> Vec<RecordName> {
+    let mut own_names = BTreeSet::new();
+    own_names.insert(&service.name);
+    if let Some(release) = project.release_of(replica) {
+        let mut attachments = release.spec.container.networks.iter();
+        if let Some(attachment) = attachments.find(|attachment| attachment.network == network.spec.name) {
+            own_names.extend(&attachment.aliases);
+        }
+    }
+    let suffix = network.global_name(&project.project);
+    let mut names = Vec::with_capacity(2 * own_names.len() + 3);
+    for &name in &own_names {
+        names.push(RecordName { name: format!("{name}.{suffix}"), forward_only: true });
+        names.push(RecordName { name: name.clone(), forward_only: false });
+    }
+    let numbered = format!("{}-{}", service.name, replica.number);
+    let compose_container = format!("{}-{numbered}", project.project.name);
+    if !own_names.contains(&compose_container) {
+        names.push(RecordName { name: format!("{compose_container}.{suffix}"), forward_only: true });
+        names.push(RecordName { name: compose_container, forward_only: true });
+    }
+    names.push(RecordName { name: numbered, forward_only: false });
+    names
+}
+
 /// Returns the replicas that DNS names resolve to.
 pub(crate) fn dns_targets<'a>(all: &[&'a Replica]) -> Vec<&'a Replica> {
-    let ready: Vec<&Replica> = all.iter().copied().filter(|it| takes_traffic(it)).collect();
+    let ready: Vec<&Replica> = all.iter().copied().filter(|replica| takes_traffic(replica)).collect();
     if !ready.is_empty() {
         return ready;
     }
-    let serving: Vec<&Replica> = all.iter().copied().filter(|it| it.phase == Phase::Serving).collect();
+    let serving: Vec<&Replica> =
+        all.iter().copied().filter(|replica| replica.phase == Phase::Serving).collect();
     if !serving.is_empty() {
         return serving;
     }
-    all.iter().copied().filter(|it| it.phase == Phase::Starting).collect()
+    all.iter().copied().filter(|replica| replica.phase == Phase::Starting).collect()
 }

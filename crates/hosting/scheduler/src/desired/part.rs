@@ -7,7 +7,7 @@ use host_proto::id::NetworkId;
 use hosting_model::hosting::{Host, HostMode, Phase, ProjectSnapshot};
 
 use super::replicas::{self, BuiltReplica, FileUse};
-use super::{network, routes, volume};
+use super::{namespaces, network, routes, volume};
 
 #[derive(Default)]
 pub(super) struct Part {
@@ -32,39 +32,42 @@ pub(super) struct Part {
 impl Part {
     /// `all` are the projects on the host.
     pub(super) fn new(project: &ProjectSnapshot, all: &[&ProjectSnapshot], host: &Host) -> Self {
-        let containers = || project.containers().filter(|it| it.host_id == host.id);
+        let containers = || project.containers().filter(|replica| replica.host_id == host.id);
         let used: BTreeSet<&NetworkId> =
-            containers().flat_map(|it| &it.addresses).map(|it| &it.network_id).collect();
-        let networks: Vec<_> =
-            project.networks.iter().filter(|it| it.host_id == host.id && used.contains(&it.id)).collect();
-        let volumes = project.volumes.iter().filter(|it| it.host_id == host.id);
+            containers().flat_map(|replica| &replica.addresses).map(|address| &address.network_id).collect();
+        let networks: Vec<_> = project
+            .networks
+            .iter()
+            .filter(|placement| placement.host_id == host.id && used.contains(&placement.id))
+            .collect();
+        let volumes = project.volumes.iter().filter(|placement| placement.host_id == host.id);
         let mut part = Self {
-            networks: networks.iter().map(|it| network(project, it)).collect(),
-            volumes: volumes.map(|it| volume(project, it)).collect(),
+            networks: networks.iter().map(|placement| network(project, placement)).collect(),
+            volumes: volumes.map(|placement| volume(project, placement)).collect(),
             routes: routes::of_project(project, host),
-            removing: containers().filter(|it| it.phase == Phase::Removing).count(),
-            joins_networks: project.networks.iter().any(|it| it.spec.joined.is_some()),
+            removing: containers().filter(|replica| replica.phase == Phase::Removing).count(),
+            joins_networks: project.networks.iter().any(|placement| placement.spec.joined.is_some()),
             ..Self::default()
         };
         part.add_containers(project, host);
         for spec in &mut part.replicas {
-            part.joins_namespaces |= replicas::join_other_projects(all, host, spec);
+            part.joins_namespaces |= namespaces::join_other_projects(all, host, spec);
         }
-        for attachment in part.replicas.iter_mut().flat_map(|it| &mut it.networks) {
-            if let Some(placement) = networks.iter().find(|it| it.id == attachment.network_id) {
+        // The host knows a shared network by its engine ID.
+        for attachment in part.replicas.iter_mut().flat_map(|spec| &mut spec.networks) {
+            if let Some(placement) = networks.iter().find(|placement| placement.id == attachment.network_id) {
                 attachment.network_id.clone_from(placement.engine_id());
             }
         }
-        if project.adoption.as_ref().is_some_and(|it| it.host_id == host.id) {
+        if project.adoption.as_ref().is_some_and(|adoption| adoption.host_id == host.id) {
             part.takeovers.extend(crate::adoption::takeover(project));
         }
         part
     }
 
     fn add_containers(&mut self, project: &ProjectSnapshot, host: &Host) {
-        for replica in
-            project.replicas.iter().filter(|it| it.host_id == host.id && it.phase != Phase::Removing)
-        {
+        let local = project.replicas.iter().filter(|replica| replica.host_id == host.id);
+        for replica in local.filter(|replica| replica.phase != Phase::Removing) {
             let Some(release) = project.release_of(replica) else { continue };
             let Some(service) = project.service_of(replica) else { continue };
             self.firewall.extend(crate::telemetry::server_rules(replica, release));
@@ -77,8 +80,12 @@ impl Part {
             }
             self.add(built);
         }
-        let jobs = project.jobs.iter().filter(|it| it.replica.host_id == host.id && it.replica.is_active());
-        jobs.filter_map(|it| replicas::job(project, it, host)).for_each(|built| self.add(built));
+        for job in project.jobs.iter().filter(|job| job.replica.host_id == host.id && job.replica.is_active())
+        {
+            if let Some(built) = replicas::job(project, job, host) {
+                self.add(built);
+            }
+        }
     }
 
     fn add(&mut self, built: BuiltReplica) {

@@ -9,7 +9,8 @@ use hosting_model::hosting::{
     FileKind, Host, JobContainer, Phase, ProjectSnapshot, Release, Replica, Service,
 };
 use hosting_model::service::{
-    Check, FileAccess, HostAddress, MountSource, Order, Pull, Restart, Scale, ServiceSpec,
+    Check, ContainerSpec, FileAccess, HostAddress, Mount, MountSource, Order, Pull, Restart, Scale,
+    ServiceSpec, Ulimit,
 };
 
 use crate::hash::spec_hash;
@@ -38,20 +39,15 @@ pub(super) fn replica(
     let networks: Vec<wire::Attachment> = replica
         .addresses
         .iter()
-        .map(|it| wire::Attachment { network_id: it.network_id.clone(), ip: it.ip, aliases: Vec::new() })
+        .map(|address| wire::Attachment {
+            network_id: address.network_id.clone(),
+            ip: address.ip,
+            aliases: Vec::new(),
+        })
         .collect();
     let mut files = Vec::new();
-    let mount = |mount: &hosting_model::service::Mount| {
-        let source = source(project, release, &mount.source, host, &mut files);
-        let read_only = mount.read_only || matches!(source, wire::MountSource::File { .. });
-        wire::Mount {
-            source,
-            target: mount.target.clone(),
-            read_only,
-            options: mount_options(container, mount),
-        }
-    };
-    let mounts = container.mounts.iter().map(mount).collect();
+    let mounts =
+        container.mounts.iter().map(|declared| mount(project, release, declared, host, &mut files)).collect();
     let mut spec = wire::ReplicaSpec {
         replica_id: replica.id.clone(),
         service_id: replica.service_id.clone(),
@@ -60,7 +56,10 @@ pub(super) fn replica(
         service: service.name.clone(),
         number: replica.number,
         name: super::container_name(&project.project.name, &service.name, replica.number, &replica.id),
-        spec_hash: spec_hash(&release.container_hash, replica.addresses.iter().map(|it| &it.network_id)),
+        spec_hash: spec_hash(
+            &release.container_hash,
+            replica.addresses.iter().map(|address| &address.network_id),
+        ),
         desired: desired_run(release, replica),
         kind: match scale {
             Scale::Singleton => wire::Kind::Singleton,
@@ -100,16 +99,18 @@ pub(super) fn replica(
     crate::telemetry::extend(&mut spec, release, host);
     spec.labels.extend(compose_labels(project, service, replica));
     for name in container.engine.joined_services() {
-        join(project, host, name, &mut spec);
+        super::namespaces::join(project, host, name, &mut spec);
     }
     super::isolation::apply(project, replica, &mut spec);
     BuiltReplica { spec, files }
 }
 
 fn desired_run(release: &Release, replica: &Replica) -> wire::DesiredRun {
+    // If its container is pruned, the new one must not run the job again.
+    if release.spec.one_shot && replica.is_completed(release) {
+        return wire::DesiredRun::Stopped;
+    }
     match replica.phase {
-        // If its container is pruned, the new one must not run the job again.
-        _ if release.spec.one_shot && replica.is_completed(release) => wire::DesiredRun::Stopped,
         Phase::Preparing => wire::DesiredRun::Stopped,
         Phase::Starting | Phase::Serving | Phase::Draining | Phase::Removing => wire::DesiredRun::Running,
     }
@@ -137,77 +138,6 @@ pub(super) fn job(project: &ProjectSnapshot, job: &JobContainer, host: &Host) ->
     // A replaced namespace owner must not recreate the container.
     spec.spec_hash = spec_hash(job.task_id.as_str(), []);
     Some(built)
-}
-
-/// Joins the namespaces of a service's newest replica. That replica's ID is part of the hash, so the container is
-/// recreated whenever it is replaced, and stays stopped until the replacement runs.
-fn join(project: &ProjectSnapshot, host: &Host, service: &str, spec: &mut wire::ReplicaSpec) {
-    let target = follow_namespace_owner(Some(project), host, service, spec);
-    spec.joins.extend(target.map(|it| (service.to_owned(), it.id.clone())));
-}
-
-/// Like `join`, for `container:PROJECT/SERVICE`, which is sent to the host as that container's name. Returns
-/// whether the replica has such a reference.
-pub(super) fn join_other_projects(
-    projects: &[&ProjectSnapshot],
-    host: &Host,
-    spec: &mut wire::ReplicaSpec,
-) -> bool {
-    let mut joins = false;
-    let job_hash = (spec.desired == wire::DesiredRun::Job).then(|| spec.spec_hash.clone());
-    for field in wire::NAMESPACE_MODES {
-        let mode = spec.engine.host_config.get(field).and_then(|it| it.as_str()).map(str::to_owned);
-        let Some((project, service)) =
-            mode.as_deref().and_then(|it| it.strip_prefix("container:")?.split_once('/'))
-        else {
-            continue;
-        };
-        joins = true;
-        if let Some(target) = follow_namespace_owner(
-            projects.iter().copied().find(|it| it.project.name == project),
-            host,
-            service,
-            spec,
-        ) {
-            let name = super::container_name(project, service, target.number, &target.id);
-            spec.engine.host_config.insert(field.to_owned(), format!("container:{name}").into());
-        }
-    }
-    if let Some(hash) = job_hash {
-        spec.desired = wire::DesiredRun::Job;
-        spec.spec_hash = hash;
-    }
-    joins
-}
-
-/// Ties a container to the replica that owns its namespace, and returns that replica.
-fn follow_namespace_owner<'a>(
-    project: Option<&'a ProjectSnapshot>,
-    host: &Host,
-    service: &str,
-    spec: &mut wire::ReplicaSpec,
-) -> Option<&'a Replica> {
-    let replicas =
-        project.and_then(|it| Some(it.replicas_of(&it.service(service)?.id))).into_iter().flatten();
-    let is_open = |it: &&Replica| !project.is_some_and(|project| crate::data_steps::is_isolated(project, it));
-    let local = replicas.filter(|it| it.host_id == host.id && it.phase != Phase::Removing).filter(is_open);
-    let target = local.max_by_key(|it| {
-        (
-            it.phase != Phase::Preparing,
-            std::cmp::Reverse(it.number),
-            it.phase == Phase::Serving,
-            it.created_at,
-        )
-    });
-    let Some(target) = target.filter(|it| it.has_container()) else {
-        spec.desired = wire::DesiredRun::Absent;
-        return None;
-    };
-    if target.is_pending() && target.report.as_ref().is_none_or(|it| it.started_at.is_none()) {
-        spec.desired = wire::DesiredRun::Stopped;
-    }
-    spec.spec_hash = spec_hash(&format!("{}\0{}", spec.spec_hash, target.id), []);
-    Some(target)
 }
 
 /// Published ports are exposed too, as under Docker: proxies that watch the engine find a container's port that way.
@@ -239,7 +169,7 @@ fn labels(project: &ProjectSnapshot, spec: &ServiceSpec, host: &Host) -> BTreeMa
         && let Some(placement) = project
             .networks
             .iter()
-            .find(|it| it.host_id == host.id && it.global_name(&project.project) == *name)
+            .find(|network| network.host_id == host.id && network.global_name(&project.project) == *name)
     {
         *name = super::network_name(&project.project.name, placement);
     }
@@ -259,10 +189,24 @@ fn image(spec: &ServiceSpec, host: &Host) -> wire::Image {
     }
 }
 
-fn mount_options(
-    container: &hosting_model::service::ContainerSpec,
-    mount: &hosting_model::service::Mount,
-) -> wire::MountOptions {
+fn mount(
+    project: &ProjectSnapshot,
+    release: &Release,
+    mount: &Mount,
+    host: &Host,
+    files: &mut Vec<FileUse>,
+) -> wire::Mount {
+    let source = source(project, release, &mount.source, host, files);
+    let read_only = mount.read_only || matches!(source, wire::MountSource::File { .. });
+    wire::Mount {
+        source,
+        target: mount.target.clone(),
+        read_only,
+        options: mount_options(&release.spec.container, mount),
+    }
+}
+
+fn mount_options(container: &ContainerSpec, mount: &Mount) -> wire::MountOptions {
     let none = wire::MountOptions::default();
     match mount.source {
         MountSource::Volume { no_copy, .. } => {
@@ -287,13 +231,15 @@ fn source(
 ) -> wire::MountSource {
     match source {
         MountSource::Volume { volume, .. } => {
-            let local = |it: &&hosting_model::hosting::VolumePlacement| {
-                crate::moves::mount_name(it) == volume && it.host_id == host.id
-            };
+            let local = project.volumes.iter().filter(|placement| placement.host_id == host.id);
+            let named =
+                local.filter(|placement| crate::moves::mount_name(placement) == Some(volume.as_str()));
             // Prefer a volume that is not marked for deletion.
-            let placement = project.volumes.iter().filter(local).min_by_key(|it| it.pending_deletion);
+            let placement = named.min_by_key(|placement| placement.pending_deletion);
             let missing_volume = || VolumeId::generate(0, [0; 10]);
-            wire::MountSource::Volume { volume_id: placement.map_or_else(missing_volume, |it| it.id.clone()) }
+            wire::MountSource::Volume {
+                volume_id: placement.map_or_else(missing_volume, |placement| placement.id.clone()),
+            }
         }
         MountSource::HostPath { path, .. } => wire::MountSource::HostPath { path: path.clone() },
         MountSource::Tmpfs { size_bytes, .. } => wire::MountSource::Tmpfs { size_bytes: *size_bytes },
@@ -310,26 +256,22 @@ fn file(
     files: &mut Vec<FileUse>,
 ) -> wire::MountSource {
     let FileAccess { uid, gid, mode } = access;
-    let known = release.files.get(&(kind, name.to_owned())).and_then(|file| {
-        let id: FileId = format!("{file}-{uid}-{gid}-{mode:o}").parse().ok()?;
-        Some((id, file.clone()))
-    });
-    let Some((id, file)) = known else {
-        return wire::MountSource::File { file_id: FileId::generate(0, [0; 10]) };
-    };
-    files.push(FileUse { id: id.clone(), file, access });
+    let missing = || wire::MountSource::File { file_id: FileId::generate(0, [0; 10]) };
+    let Some(file) = release.files.get(&(kind, name.to_owned())) else { return missing() };
+    let Ok(id) = format!("{file}-{uid}-{gid}-{mode:o}").parse::<FileId>() else { return missing() };
+    files.push(FileUse { id: id.clone(), file: file.clone(), access });
     wire::MountSource::File { file_id: id }
 }
 
 fn extra_hosts(release: &Release, replica: &Replica, project: &ProjectSnapshot) -> Vec<String> {
     let first = replica.addresses.first();
-    let placement =
-        first.and_then(|it| project.networks.iter().find(|placement| placement.id == it.network_id));
+    let placement = first
+        .and_then(|address| project.networks.iter().find(|placement| placement.id == address.network_id));
     let hosts = release.spec.container.extra_hosts.iter().map(|host| {
         let ip = match &host.address {
             HostAddress::Ip(ip) => ip.to_string(),
             HostAddress::Gateway => {
-                placement.map_or_else(|| "host-gateway".to_owned(), |it| it.gateway().to_string())
+                placement.map_or_else(|| "host-gateway".to_owned(), |network| network.gateway().to_string())
             }
         };
         format!("{}:{ip}", host.name)
@@ -339,7 +281,7 @@ fn extra_hosts(release: &Release, replica: &Replica, project: &ProjectSnapshot) 
 
 fn resources(spec: &ServiceSpec) -> wire::Resources {
     let settings = &spec.container.resources;
-    let limit = |(name, limit): (&String, &hosting_model::service::Ulimit)| {
+    let limit = |(name, limit): (&String, &Ulimit)| {
         (name.clone(), wire::Ulimit { soft: limit.soft, hard: limit.hard })
     };
     wire::Resources {
@@ -385,19 +327,18 @@ fn health(spec: &ServiceSpec) -> wire::Health {
         start_period_ms: health.start_period_ms,
         retries: health.retries,
         success_threshold: health.success_threshold,
-        headers: match &health.check {
-            Check::Http { host_header, headers, .. } => {
-                let host = host_header.iter().map(|host| ("Host".to_owned(), host.clone()));
-                headers
-                    .clone()
-                    .into_iter()
-                    .chain(host)
-                    .map(|(name, value)| (name, Secret::new(value)))
-                    .collect()
-            }
-            _ => BTreeMap::new(),
-        },
+        headers: health_headers(&health.check),
     }
+}
+
+fn health_headers(check: &Check) -> BTreeMap<String, Secret> {
+    let Check::Http { host_header, headers, .. } = check else { return BTreeMap::new() };
+    let mut all: BTreeMap<_, _> =
+        headers.iter().map(|(name, value)| (name.clone(), Secret::new(value.as_str()))).collect();
+    if let Some(host) = host_header {
+        all.insert("Host".to_owned(), Secret::new(host.as_str()));
+    }
+    all
 }
 
 fn logging(spec: &ServiceSpec) -> wire::Logging {

@@ -36,68 +36,100 @@ struct PortClaim<'a> {
 impl PortClaim<'_> {
     /// A port that passes to another service, as in a rename, stays with the old one until the new one serves it.
     fn yields_to(&self, other: &Self) -> bool {
-        let new_owner = if self.is_desired { self } else { other };
-        let serves = !new_owner.route.upstreams.is_empty();
-        self.service.id != other.service.id
-            && self.is_desired != other.is_desired
-            && self.port.collides(other.port)
-            && serves == other.is_desired
+        if self.service.id == other.service.id || !self.port.collides(other.port) {
+            return false;
+        }
+        let is_handover = self.is_desired != other.is_desired;
+        if !is_handover {
+            return false;
+        }
+        if self.is_desired { !self.is_served() } else { other.is_served() }
+    }
+
+    fn is_served(&self) -> bool {
+        !self.route.upstreams.is_empty()
     }
 }
 
 pub(super) fn of_project(project: &ProjectSnapshot, host: &Host) -> Vec<Route> {
-    let mut all: Vec<PortClaim<'_>> = Vec::new();
+    let is_adopting = crate::adoption::pending(project).is_some();
+    let mut claims = Vec::new();
     for service in &project.services {
         let local: Vec<&Replica> = project
             .replicas_of(&service.id)
-            .filter(|it| it.host_id == host.id && it.phase != Phase::Removing)
+            .filter(|replica| replica.host_id == host.id && replica.phase != Phase::Removing)
             .collect();
-        // Until an adopted replica starts, the original container has its ports.
-        let adopting = crate::adoption::pending(project).is_some();
-        if local.iter().all(|it| adopting && it.phase == Phase::Preparing) {
+        if local.is_empty() {
             continue;
         }
-        let current = service.current.as_ref().and_then(|id| project.releases.get(id));
-        let mut ports: BTreeMap<RouteId, (&Release, &Port)> = BTreeMap::new();
-        for release in [current, project.desired(service).release].into_iter().flatten() {
-            let routed = |port| Some((route_of(service, port)?, (release, port)));
-            ports.extend(release.spec.ports.iter().filter_map(routed));
+        // Until an adopted replica starts, the original container has its ports.
+        if is_adopting && local.iter().all(|replica| replica.phase == Phase::Preparing) {
+            continue;
         }
-        for (id, (release, port)) in ports {
-            let upstreams = upstreams(project, &local, release, port);
-            let is_desired = project.desired(service).release.is_some_and(|it| it.id == release.id);
-            let route = Route {
-                id,
-                kind: match port.protocol {
-                    Protocol::Tcp => RouteKind::Tcp,
-                    Protocol::Udp => RouteKind::Udp,
-                },
-                listen_ip: port.host_ip,
-                listen_port: Some(port.host),
-                hosts: Vec::new(),
-                upstreams,
-            };
-            all.push(PortClaim { service, port, is_desired, route });
-        }
+        add_claims(project, service, &local, &mut claims);
     }
-    let open = all.iter().filter(|claim| !all.iter().any(|other| claim.yields_to(other)));
-    open.map(|it| it.route.clone()).collect()
+    let open = claims.iter().filter(|claim| !claims.iter().any(|other| claim.yields_to(other)));
+    open.map(|claim| claim.route.clone()).collect()
 }
 
-/// Returns the upstreams for a release's port: the working replicas or, if there are none, the serving ones. A replica
-/// of another release that lacks the port also qualifies if its container is identical, since only the ports changed.
+/// Claims the ports of a service's current and desired releases. The desired one defines a port that both have.
+fn add_claims<'a>(
+    project: &'a ProjectSnapshot,
+    service: &'a Service,
+    local: &[&Replica],
+    claims: &mut Vec<PortClaim<'a>>,
+) {
+    let current = service.current.as_ref().and_then(|id| project.releases.get(id));
+    let desired = project.desired(service).release;
+    let mut ports = BTreeMap::new();
+    for release in [current, desired].into_iter().flatten() {
+        for port in &release.spec.ports {
+            if let Some(id) = route_of(service, port) {
+                ports.insert(id, (release, port));
+            }
+        }
+    }
+    for (id, (release, port)) in ports {
+        let route = Route {
+            id,
+            kind: match port.protocol {
+                Protocol::Tcp => RouteKind::Tcp,
+                Protocol::Udp => RouteKind::Udp,
+            },
+            listen_ip: port.host_ip,
+            listen_port: Some(port.host),
+            hosts: Vec::new(),
+            upstreams: upstreams(project, local, release, port),
+        };
+        let is_desired = desired.is_some_and(|desired| desired.id == release.id);
+        claims.push(PortClaim { service, port, is_desired, route });
+    }
+}
+
+/// Returns the upstreams for a release's port: the working replicas or, if there are none, the serving ones.
 fn upstreams(project: &ProjectSnapshot, local: &[&Replica], release: &Release, port: &Port) -> Vec<Upstream> {
-    let to_upstream = |replica: &&Replica| {
-        let replica_release = project.release_of(replica)?;
-        let own_port = replica_release.spec.ports.iter().find(|own_port| own_port.collides(port));
-        let own_port =
-            own_port.or((replica_release.container_hash == release.container_hash).then_some(port))?;
-        let ip = replica.addresses.first()?.ip;
-        Some(Upstream { replica_id: replica.id.clone(), ip: ip.into(), port: own_port.container })
-    };
-    let ready: Vec<Upstream> = local.iter().filter(|it| takes_traffic(it)).filter_map(to_upstream).collect();
+    let to_upstream = |replica: &&Replica| upstream(project, replica, release, port);
+    let ready: Vec<Upstream> =
+        local.iter().filter(|replica| takes_traffic(replica)).filter_map(to_upstream).collect();
     if !ready.is_empty() {
         return ready;
     }
-    local.iter().filter(|it| it.phase == Phase::Serving).filter_map(to_upstream).collect()
+    local.iter().filter(|replica| replica.phase == Phase::Serving).filter_map(to_upstream).collect()
+}
+
+fn upstream(
+    project: &ProjectSnapshot,
+    replica: &Replica,
+    release: &Release,
+    port: &Port,
+) -> Option<Upstream> {
+    let own_release = project.release_of(replica)?;
+    let container_port = match own_release.spec.ports.iter().find(|own| own.collides(port)) {
+        Some(own) => own.container,
+        // Only the ports have changed, so the same container serves the new one.
+        None if own_release.container_hash == release.container_hash => port.container,
+        None => return None,
+    };
+    let ip = replica.addresses.first()?.ip;
+    Some(Upstream { replica_id: replica.id.clone(), ip: ip.into(), port: container_port })
 }

@@ -9,38 +9,44 @@ use crate::moves::mount_name;
 /// The subpath of a mount. A read-only upload is named by its content, so each release sees its own files.
 pub(super) fn subpath(container: &ContainerSpec, mount: &Mount) -> Option<String> {
     let path = mount.subpath.as_ref()?;
-    Some(match container.uploads.get(path).filter(|_| is_in(mount, bind::UPLOAD_VOLUME)) {
-        Some(archive) => {
-            format!("{}/{}", Upload::SNAPSHOTS, crate::hash::spec_hash(&archive.chunks.concat(), []))
-        }
-        None => path.clone(),
-    })
+    if is_in(mount, bind::UPLOAD_VOLUME)
+        && let Some(archive) = container.uploads.get(path)
+    {
+        let content_hash = crate::hash::spec_hash(&archive.chunks.concat(), []);
+        return Some(format!("{}/{content_hash}", Upload::SNAPSHOTS));
+    }
+    Some(path.clone())
 }
 
 /// The relative bind mounts in a volume. The newest replica decides the content of a writable path, so removing the
 /// replica of a failed update restores the previous files.
 pub(super) fn volume_uploads(project: &ProjectSnapshot, placement: &VolumePlacement) -> Vec<Upload> {
-    let local = project.containers().filter(|it| it.host_id == placement.host_id);
-    let mut local: Vec<_> = local
-        .filter(|it| it.phase != Phase::Removing || placement.spec.name == bind::UPLOAD_VOLUME)
-        .collect();
-    local.sort_by_key(|it| (it.created_at, &it.id));
+    let Some(name) = mount_name(placement) else { return Vec::new() };
+    let mut local: Vec<_> =
+        project.containers().filter(|replica| replica.host_id == placement.host_id).collect();
+    // Read-only uploads stay until their container is gone.
+    if !placement.spec.name.is_live_named(bind::UPLOAD_VOLUME) {
+        local.retain(|replica| replica.phase != Phase::Removing);
+    }
+    local.sort_by_key(|replica| (replica.created_at, &replica.id));
     let mut uploads: Vec<Upload> = Vec::new();
-    for container in local.into_iter().filter_map(|it| project.release_of(it)).map(|it| &it.spec.container) {
-        for mount in container.mounts.iter().filter(|it| is_in(it, mount_name(placement))) {
-            let Some((source, path)) = mount.bind_subpath().zip(subpath(container, mount)) else { continue };
-            let earlier = uploads.iter().position(|it| it.path == path).map(|at| uploads.remove(at));
-            uploads.push(Upload {
-                path,
-                chunks: container.uploads.get(source).map(|it| it.chunks.clone()).unwrap_or_default(),
-                writable: !mount.read_only || earlier.is_some_and(|it| it.writable),
-                deferred: mount_name(placement) != placement.spec.name,
-            });
+    for release in local.into_iter().filter_map(|replica| project.release_of(replica)) {
+        let container = &release.spec.container;
+        for mount in container.mounts.iter().filter(|mount| is_in(mount, name)) {
+            let Some(source) = mount.bind_subpath() else { continue };
+            let Some(path) = subpath(container, mount) else { continue };
+            let mut writable = !mount.read_only;
+            if let Some(earlier) = uploads.iter().position(|upload| upload.path == path) {
+                writable |= uploads.remove(earlier).writable;
+            }
+            let chunks =
+                container.uploads.get(source).map(|archive| archive.chunks.clone()).unwrap_or_default();
+            uploads.push(Upload { path, chunks, writable, deferred: super::is_move_target(placement) });
         }
     }
     uploads
 }
 
-fn is_in(mount: &Mount, name: &str) -> bool {
+pub(super) fn is_in(mount: &Mount, name: &str) -> bool {
     matches!(&mount.source, MountSource::Volume { volume, .. } if volume == name)
 }

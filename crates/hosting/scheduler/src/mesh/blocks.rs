@@ -19,35 +19,59 @@ fn block_at(address: u32) -> Subnet {
     Subnet { base: Ipv4Addr::from(address - address % SIZE), prefix: PREFIX }
 }
 
+/// Who has routed subnets in a block.
+#[derive(PartialEq, Eq)]
+enum Owner<'a> {
+    Host(&'a HostId),
+    SeveralHosts,
+}
+
+/// The block that has the same position in the pool as a host's address has in the mesh range.
+fn default_block(address: Ipv4Addr, pool: Subnet, mesh_range: Subnet) -> Option<Subnet> {
+    if !mesh_range.contains(address) {
+        return None;
+    }
+    let position = (u32::from(address) - mesh_range.first()).saturating_sub(1);
+    Some(block_at(position.checked_mul(SIZE)?.checked_add(pool.first())?))
+}
+
 impl Topology {
     /// Assigns the blocks. One that overlaps anything but its host's routed subnets is left out, because a host routes
     /// no block that contains a network of its own.
     pub(super) fn assign_blocks(&self, pool: Subnet, mesh_range: Subnet) -> BTreeMap<HostId, Vec<Subnet>> {
-        let mut owners: BTreeMap<Subnet, Option<&HostId>> = BTreeMap::new();
-        let mut others = [self.subnets.foreign.as_slice(), &[mesh_range]].concat();
-        for (id, segment) in &self.segments {
-            let (host, routed) = (&segment.network.host_id, self.routed_subnet(id));
-            others.extend(Some(segment.network.subnet).filter(|it| Some(*it) != routed));
-            match routed {
-                Some(subnet) if subnet.prefix >= PREFIX => {
-                    owners.entry(block_at(subnet.first())).or_insert(Some(host)).take_if(|it| *it != host);
-                }
-                wide => others.extend(wide),
-            }
-        }
-        for (host, member) in self.members.iter().filter(|(_, it)| mesh_range.contains(it.address)) {
-            let position = (u32::from(member.address) - mesh_range.first()).saturating_sub(1);
-            if let Some(address) = position.checked_mul(SIZE).and_then(|it| it.checked_add(pool.first())) {
-                owners.entry(block_at(address)).or_insert(Some(host));
-            }
-        }
-        others.retain(|it| it.overlaps(pool));
         let mut blocks: BTreeMap<HostId, Vec<Subnet>> = BTreeMap::new();
-        for (block, host) in owners.into_iter().filter_map(|(block, host)| Some((block, host?))) {
-            if pool.prefix <= PREFIX
-                && pool.contains(block.base)
-                && !others.iter().any(|it| it.overlaps(block))
-            {
+        // The pool is smaller than one block.
+        if pool.prefix > PREFIX {
+            return blocks;
+        }
+        let mut owners = BTreeMap::new();
+        let mut obstacles = [self.subnets.foreign.as_slice(), &[mesh_range]].concat();
+        for (id, segment) in &self.segments {
+            let routed = self.routed_subnet(id);
+            if routed != Some(segment.network.subnet) {
+                obstacles.push(segment.network.subnet);
+            }
+            let Some(routed) = routed else { continue };
+            let is_wider_than_block = routed.prefix < PREFIX;
+            if is_wider_than_block {
+                obstacles.push(routed);
+                continue;
+            }
+            let host = &segment.network.host_id;
+            let owner = owners.entry(block_at(routed.first())).or_insert(Owner::Host(host));
+            if *owner != Owner::Host(host) {
+                *owner = Owner::SeveralHosts;
+            }
+        }
+        for (host, member) in &self.members {
+            if let Some(block) = default_block(member.address, pool, mesh_range) {
+                owners.entry(block).or_insert(Owner::Host(host));
+            }
+        }
+        obstacles.retain(|obstacle| obstacle.overlaps(pool));
+        for (block, owner) in owners {
+            let Owner::Host(host) = owner else { continue };
+            if pool.contains(block.base) && !obstacles.iter().any(|obstacle| obstacle.overlaps(block)) {
                 blocks.entry(host.clone()).or_default().push(block);
             }
         }

@@ -22,24 +22,47 @@ pub(super) struct EncodedPeer {
     address: Item,
 }
 
+/// Where another host is, relative to a member.
+#[derive(Clone, Copy)]
+enum Location {
+    /// The server sees both at one address, so they are behind the same NAT or proxy.
+    SameNat,
+    Outside,
+}
+
 impl Member {
+    fn candidate_ips(&self, from: Location) -> impl Iterator<Item = &IpAddr> {
+        let observed = match from {
+            Location::Outside => self.observed_ip.as_ref(),
+            Location::SameNat => None,
+        };
+        observed.into_iter().chain(&self.own_ips)
+    }
+
     /// Returns the addresses at which another host may reach this one, best first. `its_ips` are the other's own.
-    fn endpoints(&self, is_same_nat: bool, its_ips: &[IpAddr]) -> Vec<SocketAddr> {
-        let observed = self.observed_ip.filter(|_| !is_same_nat);
-        let ips = observed.iter().chain(&self.own_ips).filter(|it| !its_ips.contains(it));
-        let mut seen = BTreeSet::new();
-        let all = self.endpoint.into_iter().chain(ips.map(|ip| SocketAddr::new(*ip, PORT)));
-        all.filter(|it| seen.insert(*it)).take(MAX_ENDPOINTS).collect()
+    fn endpoints(&self, from: Location, its_ips: &[IpAddr]) -> Vec<SocketAddr> {
+        let mut endpoints = Vec::from_iter(self.endpoint);
+        for ip in self.candidate_ips(from).filter(|ip| !its_ips.contains(ip)) {
+            let endpoint = SocketAddr::new(*ip, PORT);
+            if endpoints.len() < MAX_ENDPOINTS && !endpoints.contains(&endpoint) {
+                endpoints.push(endpoint);
+            }
+        }
+        endpoints
     }
 }
 
 impl Topology {
     pub(super) fn encode_peers(&self) -> Vec<EncodedPeer> {
         let encode = |(id, member): (&HostId, &Member)| {
-            let peer = |is_same_nat| self.encode_peer(id, member, member.endpoints(is_same_nat, &[]));
-            let from_outside = peer(false);
+            let peer = |from| self.encode_peer(id, member, member.endpoints(from, &[]));
+            let from_outside = peer(Location::Outside);
             EncodedPeer {
-                from_same_nat: if member.observed_ip.is_some() { peer(true) } else { from_outside.clone() },
+                from_same_nat: if member.observed_ip.is_some() {
+                    peer(Location::SameNat)
+                } else {
+                    from_outside.clone()
+                },
                 from_outside,
                 address: Item::entry(id.as_str(), &member.address),
             }
@@ -49,9 +72,10 @@ impl Topology {
 
     fn encode_peer(&self, id: &HostId, member: &Member, endpoints: Vec<SocketAddr>) -> Item {
         let blocks = self.subnets.blocks_of(id);
-        let subnets = self.routes(self.by_host.get(id)).map(|(_, it)| it);
-        let outside = subnets.filter(|it| !blocks.iter().any(|block| block.contains(it.base)));
-        let subnets: BTreeSet<_> = outside.chain(blocks.iter().copied()).map(|it| it.to_string()).collect();
+        let subnets = self.routes(self.by_host.get(id)).map(|(_, subnet)| subnet);
+        let outside = subnets.filter(|subnet| !blocks.iter().any(|block| block.contains(subnet.base)));
+        let subnets: BTreeSet<_> =
+            outside.chain(blocks.iter().copied()).map(|subnet| subnet.to_string()).collect();
         Item::element(&Peer {
             host_id: id.clone(),
             public_key: member.public_key.clone(),
@@ -65,20 +89,21 @@ impl Topology {
 
     /// Sets the peers of the member `from`, and their mesh addresses.
     pub(super) fn add_peers(&self, from: &Member, shared: &mut Shared) {
-        let others = || self.members.iter().zip(&self.peers).filter(|((_, it), _)| !std::ptr::eq(*it, from));
+        let others =
+            || self.members.iter().zip(&self.peers).filter(|((_, member), _)| !std::ptr::eq(*member, from));
         let peers = others().map(|((id, member), encoded)| {
-            // Hosts that the server sees at one address are behind the same NAT or proxy.
-            let is_same_nat = member.observed_ip == from.observed_ip;
-            let observed = member.observed_ip.filter(|_| !is_same_nat);
-            if observed.iter().chain(&member.own_ips).any(|it| from.own_ips.contains(it)) {
-                self.encode_peer(id, member, member.endpoints(is_same_nat, &from.own_ips))
-            } else if is_same_nat {
-                encoded.from_same_nat.clone()
-            } else {
-                encoded.from_outside.clone()
+            let location =
+                if member.observed_ip == from.observed_ip { Location::SameNat } else { Location::Outside };
+            // An address that both have would lead the host to itself.
+            if member.candidate_ips(location).any(|ip| from.own_ips.contains(ip)) {
+                return self.encode_peer(id, member, member.endpoints(location, &from.own_ips));
+            }
+            match location {
+                Location::SameNat => encoded.from_same_nat.clone(),
+                Location::Outside => encoded.from_outside.clone(),
             }
         });
         shared.peers = Some(List::new(peers));
-        shared.mesh_addresses = Some(List::new(others().map(|(_, it)| it.address.clone())));
+        shared.mesh_addresses = Some(List::new(others().map(|(_, encoded)| encoded.address.clone())));
     }
 }

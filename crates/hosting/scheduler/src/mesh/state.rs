@@ -7,10 +7,10 @@ use host_proto::desired::Network;
 use host_proto::encoded::Shared;
 use host_proto::id::{HostId, NetworkId};
 use host_proto::mesh::Mesh;
-use hosting_model::hosting::{Address, ProjectSnapshot, Segment};
+use hosting_model::hosting::{Address, NetworkPlacement, ProjectSnapshot, Segment};
 
 use super::{Member, Topology};
-use crate::desired::names::{self, Names};
+use crate::desired::names::{self, Answer, Names};
 
 impl Topology {
     fn member_with_peers(&self, host: &HostId) -> Option<&Member> {
@@ -20,10 +20,10 @@ impl Topology {
     /// The segments by which a host with these networks shares them with other hosts.
     pub(crate) fn spanning_segments(&self, host: &HostId, networks: &[Network]) -> Vec<&Segment> {
         let Some(ids) = self.spanning.get(host) else { return Vec::new() };
-        let bridges: BTreeSet<&NetworkId> = networks.iter().map(|it| &it.id).collect();
+        let bridges: BTreeSet<&NetworkId> = networks.iter().map(|network| &network.id).collect();
         self.routes(Some(ids))
-            .map(|(it, _)| it)
-            .filter(|it| bridges.contains(it.network.engine_id()))
+            .map(|(segment, _)| segment)
+            .filter(|segment| bridges.contains(segment.network.engine_id()))
             .collect()
     }
 
@@ -44,27 +44,37 @@ impl Topology {
         if self.member_with_peers(host).is_none() {
             return names::local(project, host);
         }
-        let placements: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, it)).collect();
+        let placements: BTreeMap<_, _> =
+            project.networks.iter().map(|network| (&network.id, network)).collect();
+        let is_visible = |other: &HostId| other == host || (self.is_member(other) && is_reachable(other));
         let answer = |address: &Address| {
             let placement = placements.get(&address.network_id)?;
             if placement.host_id == *host {
-                return Some((address.ip, placement.engine_id().clone()));
+                return Some(Answer { ip: address.ip, network_id: placement.engine_id().clone() });
             }
-            let name = &self.segments.get(&placement.id)?.name;
-            let local_segment = spanning
-                .iter()
-                .filter(|it| it.name == *name)
-                .max_by_key(|it| it.network.project_id == placement.project_id)?;
-            Some((self.mesh_ip(address)?, local_segment.network.engine_id().clone()))
+            self.remote_answer(address, placement, spanning)
         };
-        Names::new(project, host, |it| it == host || (self.is_member(it) && is_reachable(it)), answer)
+        Names::new(project, host, is_visible, answer)
+    }
+
+    /// A replica on another host is found from the local segment of its network, preferably its own project's.
+    fn remote_answer(
+        &self,
+        address: &Address,
+        remote: &NetworkPlacement,
+        spanning: &[&Segment],
+    ) -> Option<Answer> {
+        let name = &self.segments.get(&remote.id)?.name;
+        let same_network = spanning.iter().filter(|segment| segment.name == *name);
+        let local = same_network.max_by_key(|segment| segment.network.project_id == remote.project_id)?;
+        Some(Answer { ip: self.mesh_ip(address)?, network_id: local.network.engine_id().clone() })
     }
 
     fn remote_subnets(&self, host: &HostId, local: &[&Segment]) -> BTreeMap<NetworkId, Vec<String>> {
         let mut remote: BTreeMap<&NetworkId, BTreeSet<String>> = BTreeMap::new();
         for local_segment in local {
             let segments = self.routes(self.by_name.get(&local_segment.name));
-            for (_, subnet) in segments.filter(|(it, _)| it.network.host_id != *host) {
+            for (_, subnet) in segments.filter(|(segment, _)| segment.network.host_id != *host) {
                 remote.entry(local_segment.network.engine_id()).or_default().insert(subnet.to_string());
             }
         }
@@ -73,8 +83,15 @@ impl Topology {
 
     /// The addresses of a project's containers on a host that other hosts know by an alias, with that alias.
     pub(crate) fn aliases(&self, project: &ProjectSnapshot, host: &HostId) -> Vec<(Ipv4Addr, Ipv4Addr)> {
-        let replicas = project.containers().filter(|it| it.host_id == *host);
-        let pairs = replicas.flat_map(|it| &it.addresses).filter_map(|it| Some((it.ip, self.mesh_ip(it)?)));
-        pairs.filter(|(local, alias)| local != alias).collect()
+        let mut aliases = Vec::new();
+        let local = project.containers().filter(|replica| replica.host_id == *host);
+        for address in local.flat_map(|replica| &replica.addresses) {
+            if let Some(alias) = self.mesh_ip(address)
+                && alias != address.ip
+            {
+                aliases.push((address.ip, alias));
+            }
+        }
+        aliases
     }
 }

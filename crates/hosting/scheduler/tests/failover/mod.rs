@@ -194,6 +194,7 @@ fn a_cancelled_drain_stops_a_singleton_at_most_for_its_move() {
 
 mod full {
     #[test]
+    #[ignore = "runs in make test-full"]
     fn ten_thousand_fault_sequences() {
         super::fault_sequences(10_000);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use host_proto::canary::Comparison;
 use hosting_model::service::canary::{Stage, StageState};
-use scheduler::canary::Canary;
+use scheduler::canary::{Canary, StageTraffic};
 
 use super::Sim;
 
@@ -20,8 +20,11 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn report(&self, id: &str) -> (Comparison, bool) {
-        (self.stages.get(id).cloned().unwrap_or_default(), !self.unreported)
+    pub(super) fn report(&self, id: &str) -> StageTraffic {
+        StageTraffic {
+            requests: self.stages.get(id).cloned().unwrap_or_default(),
+            is_complete: !self.unreported,
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use model::RunningTime;
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{ContainerState, Observed, StepErrorKind};
 use scheduler::failover::{Monitor, Timers};
+use scheduler::mobility::{StatefulReplicas, check_fence};
 use scheduler::{Change, HostInputs, HostView, Presence, desired_state, step};
 
 use super::Sim;
@@ -119,7 +120,9 @@ impl Cluster {
     }
 
     pub(crate) fn check_fence(&self, host: usize) -> Result<(), String> {
-        scheduler::mobility::check_fence(&self.sim.snapshot, &self.views[host].host, true, &self.views)
+        let host = &self.views[host].host;
+        check_fence(&self.sim.snapshot, host, StatefulReplicas::StartEmpty, &self.views)
+            .map_err(|refusal| refusal.to_string())
     }
 
     pub(crate) fn is_reachable(&self, host: usize) -> bool {

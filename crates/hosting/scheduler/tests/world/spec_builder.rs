@@ -61,10 +61,7 @@ impl SpecBuilder {
     }
 
     pub(crate) fn volume(mut self, name: &str) -> Self {
-        self.0
-            .shared
-            .volumes
-            .push(hosting_model::service::VolumeSpec { name: name.to_owned(), ..Default::default() });
+        self.0.shared.volumes.push(hosting_model::service::VolumeSpec::named(name));
         self.unknown_volume(name).order(Order::StopFirst)
     }
 

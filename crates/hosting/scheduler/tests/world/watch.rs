@@ -28,7 +28,7 @@ impl Sim {
                 let past =
                     RollbackInputs { runs: &[], deployed: &deployed, is_latest: true, is_frozen: false };
                 let blocker = inputs.rollback_blocker(item, &past).filter(|_| deployment.state.is_finished());
-                inputs.fail(item, &cause, blocker.as_deref())
+                inputs.fail(item, &cause, blocker.map(|blocker| blocker.to_string()).as_deref())
             }
         };
         self.snapshot.deployment = Some(deployment.clone());
