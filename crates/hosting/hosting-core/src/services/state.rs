@@ -9,12 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 use host_proto::desired::RegistryAuth;
 use host_proto::encoded::{EncodedState, StateCache};
 use host_proto::generation::StateVersion;
-use host_proto::id::{FileId, HostId};
+use host_proto::id::{FileId, HostId, ReplicaId};
 use host_proto::server::{Input, Plan};
 use host_proto::{DesiredState, Secret};
-use hosting_model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredential};
+use hosting_model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredential, Replica};
 use hosting_model::service::ServiceSpec;
 use hosting_store::HostRows;
+use hosting_store::host_holds::HostHold;
 use scheduler::desired::ProjectCache;
 use scheduler::{FileContent, HostInputs};
 use sha2::{Digest, Sha256};
@@ -26,8 +27,38 @@ use crate::live::DepartingReplicas;
 
 /// Returns the specs of a project's replicas and job runs on a host.
 pub fn specs_on<'a>(project: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = &'a ServiceSpec> {
-    let local = project.containers().filter(move |it| it.host_id == *host);
-    local.filter_map(|it| project.release_of(it)).map(|release| &release.spec)
+    let local = project.containers().filter(move |replica| replica.host_id == *host);
+    local.filter_map(|replica| project.release_of(replica)).map(|release| &release.spec)
+}
+
+fn containers_on<'a>(
+    projects: &'a [Arc<ProjectSnapshot>],
+    host: &'a HostId,
+) -> impl Iterator<Item = &'a Replica> {
+    projects.iter().flat_map(|project| project.containers()).filter(move |replica| replica.host_id == *host)
+}
+
+fn departing_replicas(projects: &[Arc<ProjectSnapshot>], host: &HostId) -> DepartingReplicas {
+    let mut departing = DepartingReplicas::default();
+    for replica in containers_on(projects, host) {
+        match replica.phase {
+            Phase::Removing => departing.removing.push(replica.id.clone()),
+            Phase::Draining => {
+                departing.draining.insert(replica.id.clone());
+            }
+            Phase::Preparing | Phase::Starting | Phase::Serving => {}
+        }
+    }
+    departing
+}
+
+/// A new machine would create the volumes without claims, such as a global service's, which would then seem to have
+/// survived. They are sent only once the project has a container there.
+fn withhold_unclaimed_volumes(project: &mut ProjectSnapshot, host: &HostId) {
+    if project.containers().any(|replica| replica.host_id == *host && replica.phase != Phase::Removing) {
+        return;
+    }
+    project.volumes.retain(|volume| volume.host_id != *host || !volume.spec.claims.is_empty());
 }
 
 /// A desired state that has passed the guard and is recorded as sent. Only [`Services::next_state`] builds one.
@@ -83,26 +114,33 @@ impl Services {
         else {
             return Ok(NextState::Nothing);
         };
-        if self.live.with_current_connection(id, number, |_| ()).is_none() {
+        let is_current_connection = self.live.with_current_connection(id, number, |_| ()).is_some();
+        if !is_current_connection {
             return Ok(NextState::Nothing);
         }
-        if last.as_ref().is_some_and(|it| it.epoch != state.epoch || it.generation > state.generation) {
+        if last.as_ref().is_some_and(|seen| seen.epoch != state.epoch || seen.generation > state.generation) {
             return Ok(NextState::HistoryLost);
         }
-        let above = (plan.first || would_send(&encoded)).then_some(plan.above);
-        let changes = if above.is_some() || admitted.must_record { admitted.changes } else { Vec::new() };
-        // A project's record waits for the end of its deployment.
+        let sends = plan.first || would_send(&encoded);
+        let changes = if sends || admitted.must_record { admitted.changes } else { Vec::new() };
         let is_deploying = !changes.is_empty()
-            && changes.iter().all(|it| it.part.as_ref().is_some_and(|it| it.deployment.is_some()));
-        let generation = self.guard.record(id, changes, above).await?;
+            && changes
+                .iter()
+                .all(|change| change.part.as_ref().is_some_and(|part| part.deployment.is_some()));
+        // A generation is committed before it is sent.
+        let generation = self.guard.record(id, changes, sends.then_some(plan.above)).await?;
         // Their confirmations may be used up.
-        admitted.confirmed.into_iter().for_each(|project| self.enqueue_reconcile(project));
+        for project in admitted.confirmed {
+            self.enqueue_reconcile(project);
+        }
         let Some(generation) = generation else {
             self.handle_unchanged_state(id, number, departing).await?;
             return Ok(NextState::Nothing);
         };
-        (state.generation, encoded.generation) = (generation, generation);
+        state.generation = generation;
+        encoded.generation = generation;
         *last = Some(StateVersion::new(state.epoch.clone(), generation));
+        // A project's record waits for the end of its deployment.
         if !is_deploying {
             self.records_due.notify_one();
         }
@@ -131,24 +169,8 @@ impl Services {
             self.recount_unknown_replicas(id).await?;
         }
         let files = self.decrypt_files(id, &projects).await?;
-        let mut registries = self.credentials(registries);
-        if !registries.is_empty() {
-            let grants = self.store.registry_grants_for(id.clone()).await?;
-            registries.retain(|auth| {
-                let mut granted =
-                    projects.iter().filter(|it| grants.allows(&auth.registry, id, &it.project.name));
-                granted.any(|it| specs_on(it, id).any(|spec| auth.is_for(spec.container.image.registry())))
-            });
-        }
-        let local = projects.iter().flat_map(|it| it.containers()).filter(|it| it.host_id == *id);
-        let mut departing = DepartingReplicas::default();
-        for replica in local {
-            match replica.phase {
-                Phase::Removing => departing.removing.push(replica.id.clone()),
-                Phase::Draining => drop(departing.draining.insert(replica.id.clone())),
-                Phase::Preparing | Phase::Starting | Phase::Serving => {}
-            }
-        }
+        let registries = self.granted_credentials(id, &projects, registries).await?;
+        let departing = departing_replicas(&projects, id);
         let retired =
             if host.adopting { self.withhold_replicas(id, &mut projects).await? } else { Vec::new() };
         let ingress = self.ingress.snapshot().await?;
@@ -166,6 +188,15 @@ impl Services {
         let (mut state, mut shared) =
             cache.projects.state(&inputs, &remote, &topology, |host| self.live.is_reachable(host));
         state.retired_replica_ids = retired;
+        let rows = &ingress.rows;
+        for project in &projects {
+            state.ready_ports.extend(scheduler::readiness::ready_ports(
+                project,
+                id,
+                &rows.domains.manual,
+                &rows.rules,
+            ));
+        }
         scheduler::trash::add_to_state(&mut state, trash.iter().filter_map(super::trash::volume));
         ingress.add_to_desired_state(id, &self.sealer, &topology, &mut state, &mut shared);
         Ok(Some((
@@ -174,25 +205,66 @@ impl Services {
         )))
     }
 
+    /// Decrypts the registry credentials that a project on the host both needs and may use.
+    async fn granted_credentials(
+        &self,
+        host: &HostId,
+        projects: &[Arc<ProjectSnapshot>],
+        sealed: Vec<(RegistryCredential, SealedSecret)>,
+    ) -> Result<Vec<RegistryAuth>, StoreError> {
+        let mut credentials = self.credentials(sealed);
+        if credentials.is_empty() {
+            return Ok(credentials);
+        }
+        let grants = self.store.registry_grants_for(host.clone()).await?;
+        credentials.retain(|auth| {
+            let granted = projects
+                .iter()
+                .filter(|snapshot| grants.allows(&auth.registry, host, &snapshot.project.name));
+            let mut specs = granted.flat_map(|snapshot| specs_on(snapshot, host));
+            specs.any(|spec| auth.is_for(spec.container.image.registry()))
+        });
+        Ok(credentials)
+    }
+
     /// A replica that is being removed is left out of the state but keeps its networks, and an adopting host removes
     /// only those that this returns.
     async fn withhold_replicas(
         &self,
         id: &HostId,
         projects: &mut [Arc<ProjectSnapshot>],
-    ) -> Result<Vec<host_proto::id::ReplicaId>, StoreError> {
-        let Some(hold) = self.store.host_holds(Some(id.clone())).await?.pop() else { return Ok(Vec::new()) };
-        let since = self.retires_since(&hold);
-        let containers = projects.iter().flat_map(|it| it.containers());
-        let removed = containers.filter(|it| it.host_id == *id && it.phase == Phase::Removing);
-        let retired = removed
-            .filter(|it| since.is_some_and(|at| it.phase_since > at))
-            .map(|it| it.id.clone())
-            .collect();
+    ) -> Result<Vec<ReplicaId>, StoreError> {
+        let hold = match self.store.host_holds(Some(id.clone())).await?.pop() {
+            Some(hold) => hold,
+            // The hold has ended since the projects were read, so they may list replicas that must not start.
+            None => HostHold {
+                host_id: id.clone(),
+                since: None,
+                discarded: false,
+                replicas: containers_on(projects, id).map(|replica| replica.id.clone()).collect(),
+                deployments: BTreeSet::new(),
+                is_new_machine: false,
+            },
+        };
+        let mut retired = Vec::new();
+        if let Some(since) = self.retires_since(&hold) {
+            for replica in containers_on(projects, id) {
+                if replica.phase == Phase::Removing && replica.phase_since > since {
+                    retired.push(replica.id.clone());
+                }
+            }
+        }
         let withheld = self.withheld_replicas(&hold, &*projects);
-        for ProjectSnapshot { replicas, jobs, .. } in projects.iter_mut().map(Arc::make_mut) {
-            let containers = replicas.iter_mut().chain(jobs.iter_mut().map(|it| &mut it.replica));
-            containers.filter(|it| withheld.contains(&it.id)).for_each(|it| it.phase = Phase::Removing);
+        for project in projects.iter_mut().map(Arc::make_mut) {
+            let jobs = project.jobs.iter_mut().map(|job| &mut job.replica);
+            for replica in project.replicas.iter_mut().chain(jobs) {
+                if withheld.contains(&replica.id) {
+                    replica.phase = Phase::Removing;
+                }
+            }
+            if hold.is_new_machine {
+                withhold_unclaimed_volumes(project, id);
+            }
         }
         Ok(retired)
     }
@@ -205,10 +277,10 @@ impl Services {
     ) -> Result<BTreeMap<FileId, FileContent>, StoreError> {
         let mut file_ids = BTreeSet::new();
         for project in projects {
-            for replica in project.containers().filter(|it| it.host_id == *host) {
-                file_ids.extend(
-                    project.release_of(replica).into_iter().flat_map(|it| it.files.values().cloned()),
-                );
+            for replica in project.containers().filter(|replica| replica.host_id == *host) {
+                if let Some(release) = project.release_of(replica) {
+                    file_ids.extend(release.files.values().cloned());
+                }
             }
         }
         if file_ids.is_empty() {
@@ -251,7 +323,8 @@ impl Services {
                     password: Secret::new(password),
                 }),
                 Err(error) => {
-                    let (registry, error): (_, &dyn std::error::Error) = (&credential.registry, &error);
+                    let registry = &credential.registry;
+                    let error: &dyn std::error::Error = &error;
                     tracing::error!(error, registry, "cannot decrypt the credential for {registry}");
                 }
             }
