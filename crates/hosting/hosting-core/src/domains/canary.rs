@@ -4,6 +4,7 @@ use host_proto::canary::Comparison;
 use hosting_model::hosting::ProjectSnapshot;
 use model::RunningTime;
 use scheduler::Step;
+use scheduler::canary::StageTraffic;
 use server_base::lock;
 use store::StoreError;
 
@@ -16,23 +17,34 @@ impl Ingress {
         project: &ProjectSnapshot,
         now: RunningTime,
     ) -> Result<(), StoreError> {
-        if project.deployment.iter().flat_map(|it| &it.items).any(|it| !it.canary.is_empty()) {
+        if project
+            .deployment
+            .iter()
+            .flat_map(|deployment| &deployment.items)
+            .any(|item| !item.canary.is_empty())
+        {
             let snapshot = self.snapshot().await?;
             scheduler::canary::advance(step, project, now, |id| self.canary_traffic(&snapshot, id));
         }
         Ok(())
     }
 
-    /// Returns a stage's traffic summed over all ingress hosts, and whether every reachable host has reported to this
-    /// server.
-    pub fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> (Comparison, bool) {
-        let (reports, mut total) = (lock(&self.reports), Comparison::default());
-        let host_traffic =
-            snapshot.hosts.iter().filter_map(|it| reports.get(&it.id)?.canaries.as_ref()?.get(id));
-        host_traffic.for_each(|it| total.add(it));
-        (
-            total,
-            snapshot.hosts.iter().all(|it| reports.contains_key(&it.id) || !snapshot.is_reachable(&it.id)),
-        )
+    /// Returns what the ingress hosts have reported to this server about a stage.
+    pub fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> StageTraffic {
+        let reports = lock(&self.reports);
+        let mut traffic = StageTraffic { requests: Comparison::default(), is_complete: true };
+        for host in &snapshot.hosts {
+            let Some(report) = reports.get(&host.id) else {
+                // An unreachable host is not awaited.
+                if snapshot.is_reachable(&host.id) {
+                    traffic.is_complete = false;
+                }
+                continue;
+            };
+            if let Some(requests) = report.canaries.as_ref().and_then(|stages| stages.get(id)) {
+                traffic.requests.add(requests);
+            }
+        }
+        traffic
     }
 }

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use host_proto::desired::SERVICE_ADDRESSES;
-use host_proto::id::{HostId, NetworkId, ReplicaId, ServiceId, VolumeId};
+use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use hosting_model::hosting::{
-    Address, Adoption, DeploymentId, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica,
-    VolumePlacement,
+    Address, Adoption, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Subnet, VolumePlacement,
 };
-use hosting_model::service::{JoinedNetwork, NetworkSpec};
-use hosting_store::ProjectWrite;
+use hosting_model::service::{JoinedNetwork, NetworkSpec, VolumeSpec};
+use hosting_store::{Consent, ProjectWrite};
 use model::RunningTime;
 use scheduler::address::free_aliasable_ip;
 use scheduler::blocks::{existing_network, subnet_conflict};
+use scheduler::host_view::find_view;
 use scheduler::leftover::{Leftover, find_leftover};
 use scheduler::place::undefined_reference;
 use scheduler::{Change, HostView, stable};
@@ -22,26 +22,35 @@ use store::StoreError;
 
 use super::Services;
 
-/// In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
-fn previous_addresses(
-    snapshot: &ProjectSnapshot,
-    service: &ServiceId,
-    number: u32,
-    phase: Phase,
-) -> Vec<Address> {
-    let previous =
-        snapshot.replicas_of(service).filter(|it| it.number == number && phase == Phase::Preparing);
-    previous.flat_map(|it| it.addresses.clone()).collect()
+/// Turns the changes of one step into writes, and remembers what it has allocated so far.
+struct Allocator<'a> {
+    services: &'a Services,
+    snapshot: &'a ProjectSnapshot,
+    hosts: &'a [HostView],
+    now: RunningTime,
+    new_networks: Vec<NetworkPlacement>,
+    /// By network. The search for a free address continues after the last one.
+    new_addresses: BTreeMap<NetworkId, Vec<Ipv4Addr>>,
+    /// The project's volumes as they are after `writes`.
+    volumes: Vec<VolumePlacement>,
+    writes: Vec<ProjectWrite>,
 }
 
-/// Resources allocated in the current step.
-#[derive(Default)]
-struct Allocations {
-    networks: Vec<NetworkPlacement>,
-    volumes: Vec<VolumePlacement>,
-    /// By network. The search for a free address continues after the last one.
-    addresses: BTreeMap<NetworkId, Vec<Ipv4Addr>>,
-    writes: Vec<ProjectWrite>,
+/// The fields of [`Change::Add`].
+struct NewReplica {
+    service_id: ServiceId,
+    release_id: ReleaseId,
+    host_id: HostId,
+    number: u32,
+    phase: Phase,
+}
+
+/// What else has addresses on a new replica's host.
+struct Neighbours {
+    /// Loaded only if the replica is on a network that projects share.
+    projects: Vec<ProjectSnapshot>,
+    /// After a restore, a host runs containers that got their addresses after the backup.
+    unknown_addresses: Vec<Ipv4Addr>,
 }
 
 impl Services {
@@ -53,77 +62,27 @@ impl Services {
         changes: Vec<Change>,
         now: RunningTime,
     ) -> Result<Vec<ProjectWrite>, StoreError> {
-        let mut allocations = Allocations { volumes: snapshot.volumes.clone(), ..Allocations::default() };
-        let deployment = snapshot.deployment.as_ref().map(|it| it.id);
+        let mut allocator = Allocator {
+            services: self,
+            snapshot,
+            hosts,
+            now,
+            new_networks: Vec::new(),
+            new_addresses: BTreeMap::new(),
+            volumes: snapshot.volumes.clone(),
+            writes: Vec::new(),
+        };
         for change in changes {
-            let write = match change {
-                Change::Add { service_id, release_id, number, host_id, phase } => {
-                    let Some(release) = snapshot.releases.get(&release_id) else { continue };
-                    let Some(host) = hosts.iter().find(|view| view.host.id == host_id) else { continue };
-                    // Never send a replica to a host without everything that its release references.
-                    if let Some(missing) = undefined_reference(release) {
-                        tracing::error!(host = %host_id, "cannot create a replica: {missing}");
-                        continue;
-                    }
-                    self.allocate_volumes(snapshot, release, host, &mut allocations, now)?;
-                    let previous = previous_addresses(snapshot, &service_id, number, phase);
-                    let addresses =
-                        self.allocate_addresses(snapshot, release, host, &previous, &mut allocations).await?;
-                    let Some(addresses) = addresses else {
-                        tracing::error!(host = %host_id, "no free addresses for another network or replica");
-                        continue;
-                    };
-                    ProjectWrite::AddReplica(Box::new(Replica {
-                        id: ReplicaId::generate(unsigned_millis(now), random()?),
-                        service_id,
-                        release_id,
-                        host_id,
-                        number,
-                        phase,
-                        phase_since: now,
-                        addresses,
-                        created_at: now,
-                        report: None,
-                        reported_since: None,
-                        history: Default::default(),
-                    }))
-                }
-                Change::Phase { replica_id, phase } => ProjectWrite::Phase(replica_id, phase),
-                Change::Adopt { replica_id, release_id } => ProjectWrite::SetRelease(replica_id, release_id),
-                Change::PinImage { release_id, scope, digest } => {
-                    ProjectWrite::PinImage(release_id, scope, digest)
-                }
-                Change::RecordVolume { host_id, spec } => {
-                    ProjectWrite::PutVolume(new_volume_placement(snapshot, host_id, spec, now)?)
-                }
-                Change::EndAdoption { succeeded } => {
-                    end_adoption(snapshot, succeeded, &mut allocations.writes)
-                }
-                Change::Forget(id) => ProjectWrite::DeleteReplica(id),
-                Change::ReleaseSubnet { network_id, .. } => {
-                    let Some(placement) = snapshot.networks.iter().find(|it| it.id == network_id) else {
-                        continue;
-                    };
-                    self.live.record_refused_subnet(&placement.host_id, placement.subnet);
-                    ProjectWrite::RemoveNetwork(network_id)
-                }
-                Change::Item { .. }
-                | Change::Canary { .. }
-                | Change::Deployment { .. }
-                | Change::Watch(_) => {
-                    let Some(write) = deployment.and_then(|id| deployment_write(id, change)) else {
-                        continue;
-                    };
-                    write
-                }
-            };
-            allocations.writes.push(write);
+            allocator.apply(change).await?;
         }
-        let is_network = |it: &_| matches!(it, ProjectWrite::PutNetwork(_) | ProjectWrite::RemoveNetwork(_));
-        if allocations.writes.iter().any(is_network) {
+        let changes_networks = allocator
+            .writes
+            .iter()
+            .any(|write| matches!(write, ProjectWrite::PutNetwork(_) | ProjectWrite::RemoveNetwork(_)));
+        if changes_networks {
             self.topology.invalidate();
         }
-        Ok(allocations.writes)
+        Ok(allocator.writes)
     }
 
     /// Returns the networks whose stable addresses change once `writes` are stored. They are written together with a
@@ -139,215 +98,326 @@ impl Services {
             match write {
                 ProjectWrite::AddReplica(replica) => snapshot.to_mut().replicas.push((**replica).clone()),
                 ProjectWrite::PutNetwork(placement) => snapshot.to_mut().networks.push(placement.clone()),
-                ProjectWrite::RemoveNetwork(id) => snapshot.to_mut().networks.retain(|it| it.id != *id),
+                ProjectWrite::RemoveNetwork(id) => {
+                    snapshot.to_mut().networks.retain(|network| network.id != *id)
+                }
                 _ => {}
             }
         }
         let mut changed = Vec::new();
         for placement in &snapshot.networks {
             let host = &placement.host_id;
+            if self.live.has_feature(host, SERVICE_ADDRESSES) != Some(true) {
+                continue;
+            }
             let mut used: BTreeSet<Ipv4Addr> = used_addresses(&snapshot, host).collect();
-            if self.live.has_feature(host, SERVICE_ADDRESSES) != Some(true)
-                || !stable::is_due(&snapshot, placement, &used)
-            {
+            if !stable::is_due(&snapshot, placement, &used) {
                 continue;
             }
             used.extend(self.live.unknown_addresses(host));
             let others = self.store.shared_projects_on(host.clone()).await?;
-            for other in others.iter().filter(|it| it.project.id != snapshot.project.id) {
+            for other in others.iter().filter(|other| other.project.id != snapshot.project.id) {
                 used.extend(used_addresses(other, host).chain(stable_addresses(other, host)));
             }
             let mut next = placement.clone();
             next.spec.stable = stable::assign(&snapshot, placement, &used, now);
-            changed.extend((next != *placement).then_some(next));
+            if next != *placement {
+                changed.push(next);
+            }
         }
         Ok(changed)
+    }
+}
+
+impl Allocator<'_> {
+    async fn apply(&mut self, change: Change) -> Result<(), StoreError> {
+        let deployment = self.snapshot.deployment.as_ref().map(|deployment| deployment.id);
+        let write = match change {
+            Change::Add { service_id, release_id, number, host_id, phase } => {
+                self.add_replica(NewReplica { service_id, release_id, host_id, number, phase }).await?
+            }
+            Change::Phase { replica_id, phase } => Some(ProjectWrite::Phase(replica_id, phase)),
+            Change::Adopt { replica_id, release_id } => {
+                Some(ProjectWrite::SetRelease(replica_id, release_id))
+            }
+            Change::PinImage { release_id, scope, digest } => {
+                Some(ProjectWrite::PinImage(release_id, scope, digest))
+            }
+            Change::RecordVolume { host_id, spec } => {
+                Some(ProjectWrite::PutVolume(new_volume_placement(self.snapshot, host_id, spec, self.now)?))
+            }
+            Change::EndAdoption { succeeded: true } => {
+                let finished =
+                    self.snapshot.adoption.clone().map(|adoption| Adoption { pending: None, ..adoption });
+                Some(ProjectWrite::Adoption(finished))
+            }
+            Change::EndAdoption { succeeded: false } => {
+                self.return_adopted_volumes();
+                Some(ProjectWrite::Adoption(None))
+            }
+            Change::Forget(id) => Some(ProjectWrite::DeleteReplica(id)),
+            Change::ReleaseSubnet { network_id, .. } => self.release_subnet(network_id),
+            Change::Item { service_id, outcome } => {
+                deployment.map(|id| ProjectWrite::Item(id, service_id, outcome))
+            }
+            Change::Canary { service_id, stages } => {
+                deployment.map(|id| ProjectWrite::Canary(id, service_id, stages))
+            }
+            Change::Deployment { state, reason } => {
+                deployment.map(|id| ProjectWrite::Deployment(id, state, reason))
+            }
+            Change::Watch(watch) => deployment.map(|id| ProjectWrite::Watch(id, watch)),
+        };
+        self.writes.extend(write);
+        Ok(())
+    }
+
+    /// After a failure the volumes belong to Docker Compose again, so removing the project must not touch them.
+    fn return_adopted_volumes(&mut self) {
+        let Some(adoption) = &self.snapshot.adoption else { return };
+        let local = self.snapshot.volumes.iter().filter(|volume| volume.host_id == adoption.host_id);
+        let adopted = local.filter(|volume| volume.spec.engine_name.is_some()).map(|volume| &volume.id);
+        let consent = Consent::default().detach(adopted.clone());
+        self.writes.extend(consent.confirm(adopted.cloned().map(ProjectWrite::AbandonVolume).collect()));
+    }
+
+    fn release_subnet(&self, id: NetworkId) -> Option<ProjectWrite> {
+        let network = self.snapshot.networks.iter().find(|network| network.id == id)?;
+        self.services.live.record_refused_subnet(&network.host_id, network.subnet);
+        Some(ProjectWrite::RemoveNetwork(id))
+    }
+
+    /// Returns `None` if the replica cannot be created now.
+    async fn add_replica(&mut self, new: NewReplica) -> Result<Option<ProjectWrite>, StoreError> {
+        let Some(release) = self.snapshot.releases.get(&new.release_id) else { return Ok(None) };
+        let Some(view) = find_view(self.hosts, &new.host_id) else { return Ok(None) };
+        // Never send a replica to a host without everything that its release references.
+        if let Some(missing) = undefined_reference(release) {
+            tracing::error!(host = %new.host_id, "cannot create a replica: {missing}");
+            return Ok(None);
+        }
+        self.place_volumes(release, view)?;
+        self.claim_volumes(release, &new.host_id);
+        let Some(addresses) = self.addresses(&new, release, view).await? else {
+            tracing::error!(host = %new.host_id, "no free addresses for another network or replica");
+            return Ok(None);
+        };
+        let replica = Replica {
+            id: ReplicaId::generate(unsigned_millis(self.now), random()?),
+            service_id: new.service_id,
+            release_id: new.release_id,
+            host_id: new.host_id,
+            number: new.number,
+            phase: new.phase,
+            phase_since: self.now,
+            addresses,
+            created_at: self.now,
+            report: None,
+            reported_since: None,
+            history: Default::default(),
+        };
+        Ok(Some(ProjectWrite::AddReplica(Box::new(replica))))
     }
 
     /// Places a release's volumes on the host of its first replica. An unknown volume that already exists there is
     /// adopted with its ID.
-    fn allocate_volumes(
-        &self,
-        snapshot: &ProjectSnapshot,
-        release: &Release,
-        view: &HostView,
-        allocations: &mut Allocations,
-        now: RunningTime,
-    ) -> Result<(), StoreError> {
+    fn place_volumes(&mut self, release: &Release, view: &HostView) -> Result<(), StoreError> {
         let host = &view.host.id;
         for spec in &release.spec.shared.volumes {
-            let is_match = |it: &VolumePlacement| {
-                it.spec.name == spec.name && it.host_id == *host && !it.pending_deletion
-            };
-            if allocations.volumes.iter().any(is_match) {
+            let name = &spec.name.base;
+            if self.volumes.iter().any(|volume| is_live_on(volume, name, host)) {
                 continue;
             }
-            let mut placement = new_volume_placement(snapshot, host.clone(), spec.clone(), now)?;
-            if let Leftover::Found(_, it) = find_leftover(snapshot, &spec.name, std::slice::from_ref(view)) {
-                tracing::warn!(%host, "{} adopts volume {}", snapshot.project.name, it.name);
-                placement.id = it.volume_id.clone();
-                placement.spec.engine_name = None;
-            }
-            allocations.volumes.push(placement.clone());
-            allocations.writes.push(ProjectWrite::PutVolume(placement));
-        }
-        let Some(service) = snapshot.services.iter().find(|it| it.id == release.service_id) else {
-            return Ok(());
-        };
-        for (volume, path) in release.spec.claims() {
-            if let Some(placement) = allocations
-                .volumes
-                .iter_mut()
-                .find(|it| it.spec.name == volume && it.host_id == *host && !it.pending_deletion)
-                && scheduler::storage::review::claim(&mut placement.spec, &service.name, release, path)
+            let mut volume = new_volume_placement(self.snapshot, host.clone(), spec.clone(), self.now)?;
+            if let Leftover::Found(_, leftover) =
+                find_leftover(self.snapshot, name, std::slice::from_ref(view))
             {
-                allocations.writes.push(ProjectWrite::PutVolume(placement.clone()));
+                tracing::warn!(%host, "{} adopts volume {}", self.snapshot.project.name, leftover.name);
+                volume.id = leftover.volume_id.clone();
+                volume.spec.engine_name = None;
             }
+            self.volumes.push(volume.clone());
+            self.writes.push(ProjectWrite::PutVolume(volume));
         }
         Ok(())
     }
 
+    /// Records that a service's data is in this host's copies of its volumes.
+    fn claim_volumes(&mut self, release: &Release, host: &HostId) {
+        let Some(service) = self.snapshot.services.iter().find(|service| service.id == release.service_id)
+        else {
+            return;
+        };
+        for (name, path) in release.spec.claims() {
+            let Some(volume) = self.volumes.iter_mut().find(|volume| is_live_on(volume, name, host)) else {
+                continue;
+            };
+            let has_changed =
+                scheduler::storage::review::claim(&mut volume.spec, &service.name, release, path);
+            if has_changed {
+                self.writes.push(ProjectWrite::PutVolume(volume.clone()));
+            }
+        }
+    }
+
     /// Allocates an address on each of a release's networks. Returns `None` if one is exhausted.
-    async fn allocate_addresses(
-        &self,
-        snapshot: &ProjectSnapshot,
+    async fn addresses(
+        &mut self,
+        new: &NewReplica,
         release: &Release,
         view: &HostView,
-        previous: &[Address],
-        allocations: &mut Allocations,
     ) -> Result<Option<Vec<Address>>, StoreError> {
+        let neighbours = self.neighbours(release, view).await?;
         let mut addresses = Vec::new();
-        let is_shared = |spec: &NetworkSpec| {
-            let own = existing_network(snapshot, &view.host.id, &spec.name).map(|it| it.subnet);
-            let name = spec.global_name(&snapshot.project.name);
-            view.subnets.shared.iter().any(|(other, subnet)| *other == name || Some(*subnet) == own)
-        };
-        let neighbours = match release.spec.shared.networks.iter().any(is_shared) {
-            true => self.store.projects_on(view.host.id.clone()).await?,
-            false => Vec::new(),
-        };
-        // After a restore, a host runs containers that got their addresses after the backup.
-        let unknown = self.live.unknown_addresses(&view.host.id);
         for spec in &release.spec.shared.networks {
-            let Some(placement) = Self::allocate_network(snapshot, spec, view, &neighbours, allocations)?
-            else {
-                return Ok(None);
-            };
-            let attachment = release.spec.container.networks.iter().find(|it| it.network == spec.name);
-            let previous_ip = previous
-                .iter()
-                .find(|it| it.network_id == placement.id && !unknown.contains(&it.ip))
-                .map(|it| it.ip);
-            if let Some(ip) = attachment.and_then(|it| it.ipv4_address).or(previous_ip) {
-                addresses.push(Address { network_id: placement.id, ip });
-                continue;
+            let Some(network) = self.network(spec, view, &neighbours)? else { return Ok(None) };
+            let mut ip = fixed_ip(release, spec).or_else(|| self.inherited_ip(new, &network, &neighbours));
+            if ip.is_none() {
+                ip = self.next_free_ip(&network, &neighbours).await?;
             }
-            let allocated = allocations.addresses.get(&placement.id).map(Vec::as_slice).unwrap_or_default();
-            let mut used: BTreeSet<Ipv4Addr> = allocated.iter().chain(&unknown).copied().collect();
-            used.extend(neighbours.iter().chain([snapshot]).flat_map(|it| used_addresses(it, &view.host.id)));
-            used.insert(placement.gateway());
-            let after = match allocated.last() {
-                Some(ip) => Some(*ip),
-                None => self.store.last_address(placement.id.clone()).await?,
-            };
-            // A stable address is reused only when the subnet is otherwise full.
-            let reserved =
-                neighbours.iter().chain([snapshot]).flat_map(|it| stable_addresses(it, &view.host.id));
-            let free = free_aliasable_ip(placement.subnet, &reserved.chain(used.clone()).collect(), after);
-            let Some(ip) = free.or_else(|| free_aliasable_ip(placement.subnet, &used, after)) else {
-                return Ok(None);
-            };
-            allocations.addresses.entry(placement.id.clone()).or_default().push(ip);
-            addresses.push(Address { network_id: placement.id, ip });
+            let Some(ip) = ip else { return Ok(None) };
+            addresses.push(Address { network_id: network.id, ip });
         }
         Ok(Some(addresses))
     }
 
+    async fn neighbours(&self, release: &Release, view: &HostView) -> Result<Neighbours, StoreError> {
+        let host = &view.host.id;
+        let shares_network = release.spec.shared.networks.iter().any(|spec| self.is_shared(spec, view));
+        let projects =
+            if shares_network { self.services.store.projects_on(host.clone()).await? } else { Vec::new() };
+        Ok(Neighbours { projects, unknown_addresses: self.services.live.unknown_addresses(host) })
+    }
+
+    fn is_shared(&self, spec: &NetworkSpec, view: &HostView) -> bool {
+        let shared = &view.subnets.shared;
+        if shared.contains_key(&spec.global_name(&self.snapshot.project.name)) {
+            return true;
+        }
+        let Some(own) = existing_network(self.snapshot, &view.host.id, &spec.name) else { return false };
+        shared.values().any(|subnet| *subnet == own.subnet)
+    }
+
+    /// In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
+    fn inherited_ip(
+        &self,
+        new: &NewReplica,
+        network: &NetworkPlacement,
+        neighbours: &Neighbours,
+    ) -> Option<Ipv4Addr> {
+        if new.phase != Phase::Preparing {
+            return None;
+        }
+        let predecessors = self.snapshot.replicas_of(&new.service_id).filter(|old| old.number == new.number);
+        let on_network =
+            predecessors.flat_map(|old| &old.addresses).filter(|address| address.network_id == network.id);
+        on_network.map(|address| address.ip).find(|ip| !neighbours.unknown_addresses.contains(ip))
+    }
+
+    async fn next_free_ip(
+        &mut self,
+        network: &NetworkPlacement,
+        neighbours: &Neighbours,
+    ) -> Result<Option<Ipv4Addr>, StoreError> {
+        let allocated = self.new_addresses.entry(network.id.clone()).or_default();
+        let after = match allocated.last() {
+            Some(ip) => Some(*ip),
+            None => self.services.store.last_address(network.id.clone()).await?,
+        };
+        let projects = neighbours.projects.iter().chain([self.snapshot]);
+        let mut used: BTreeSet<Ipv4Addr> =
+            allocated.iter().chain(&neighbours.unknown_addresses).copied().collect();
+        used.extend(projects.clone().flat_map(|project| used_addresses(project, &network.host_id)));
+        used.insert(network.gateway());
+        let mut used_or_stable = used.clone();
+        used_or_stable.extend(projects.flat_map(|project| stable_addresses(project, &network.host_id)));
+        // A stable address is reused only when the subnet is otherwise full.
+        let ip = free_aliasable_ip(network.subnet, &used_or_stable, after)
+            .or_else(|| free_aliasable_ip(network.subnet, &used, after));
+        allocated.extend(ip);
+        Ok(ip)
+    }
+
     /// Returns a network's placement on a host. An existing one is kept, even if its spec changed, unless its subnet
     /// conflicts with another.
-    fn allocate_network(
-        snapshot: &ProjectSnapshot,
+    fn network(
+        &mut self,
         spec: &NetworkSpec,
         view: &HostView,
-        neighbours: &[ProjectSnapshot],
-        allocations: &mut Allocations,
+        neighbours: &Neighbours,
     ) -> Result<Option<NetworkPlacement>, StoreError> {
         let host = &view.host.id;
-        if let Some(placement) =
-            allocations.networks.iter().find(|it| it.spec.name == spec.name && it.host_id == *host)
+        let project = &self.snapshot.project;
+        if let Some(new) =
+            self.new_networks.iter().find(|new| new.spec.name == spec.name && new.host_id == *host)
         {
-            return Ok(Some(placement.clone()));
+            return Ok(Some(new.clone()));
         }
-        if let Some(placement) = existing_network(snapshot, host, &spec.name) {
-            let Some(reason) = subnet_conflict(snapshot, view, placement) else {
-                return Ok(Some(placement.clone()));
+        if let Some(existing) = existing_network(self.snapshot, host, &spec.name) {
+            let Some(conflict) = subnet_conflict(self.snapshot, view, existing) else {
+                return Ok(Some(existing.clone()));
             };
             let name = &spec.name;
-            tracing::warn!(%host, "assigning a new subnet to network {name} of {}: {reason}",
-                snapshot.project.name);
-            allocations.writes.push(ProjectWrite::RemoveNetwork(placement.id.clone()));
+            tracing::warn!(%host, "assigning a new subnet to network {name} of {}: {conflict}", project.name);
+            self.writes.push(ProjectWrite::RemoveNetwork(existing.id.clone()));
         }
-        let mut blocks = view.subnets.clone();
-        blocks.managed.extend(allocations.networks.iter().map(|it| it.subnet));
-        blocks.local.extend(snapshot.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
-        let shared = view.subnets.shared.get(&spec.global_name(&snapshot.project.name)).copied();
-        let Some(subnet) = shared.or(spec.fixed_subnet()).or_else(|| blocks.next()) else { return Ok(None) };
-        let mut spec = spec.clone();
-        let mut others = neighbours
-            .iter()
-            .flat_map(|it| it.networks.iter().map(|placement| (&it.project.name, placement)));
-        if let Some((owner, other)) = others.find(|(_, it)| it.host_id == *host && Some(it.subnet) == shared)
-        {
-            spec.joined = Some(JoinedNetwork {
-                id: other.engine_id().clone(),
-                name: scheduler::desired::network_name(owner, other),
-            });
-            spec.gateway = other.spec.gateway;
-            spec.mtu = other.spec.mtu;
-        }
-        let placement = NetworkPlacement {
+        let shared = view.subnets.shared.get(&spec.global_name(&project.name)).copied();
+        let Some(subnet) = shared.or(spec.fixed_subnet()).or_else(|| self.next_free_subnet(view)) else {
+            return Ok(None);
+        };
+        let mut network = NetworkPlacement {
             id: NetworkId::generate(unsigned_millis(server_base::clock::now()), random()?),
-            project_id: snapshot.project.id.clone(),
+            project_id: project.id.clone(),
             host_id: host.clone(),
-            spec,
+            spec: spec.clone(),
             subnet,
         };
-        allocations.networks.push(placement.clone());
-        allocations.writes.push(ProjectWrite::PutNetwork(placement.clone()));
-        Ok(Some(placement))
+        if shared.is_some() {
+            join_shared(&mut network, &neighbours.projects);
+        }
+        self.new_networks.push(network.clone());
+        self.writes.push(ProjectWrite::PutNetwork(network.clone()));
+        Ok(Some(network))
+    }
+
+    fn next_free_subnet(&self, view: &HostView) -> Option<Subnet> {
+        let mut subnets = view.subnets.clone();
+        subnets.managed.extend(self.new_networks.iter().map(|network| network.subnet));
+        // The project's fixed subnets may not be placed yet.
+        subnets.local.extend(self.snapshot.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
+        subnets.next()
     }
 }
 
-/// Returns the write for a change of a deployment's own records.
-fn deployment_write(id: DeploymentId, change: Change) -> Option<ProjectWrite> {
-    match change {
-        Change::Item { service_id, outcome } => Some(ProjectWrite::Item(id, service_id, outcome)),
-        Change::Canary { service_id, stages } => Some(ProjectWrite::Canary(id, service_id, stages)),
-        Change::Deployment { state, reason } => Some(ProjectWrite::Deployment(id, state, reason)),
-        Change::Watch(watch) => Some(ProjectWrite::Watch(id, watch)),
-        _ => None,
+/// Makes a network use the engine network that another project has on its subnet, with that one's settings.
+fn join_shared(network: &mut NetworkPlacement, projects: &[ProjectSnapshot]) {
+    for owner in projects {
+        let shared = owner
+            .networks
+            .iter()
+            .find(|other| other.host_id == network.host_id && other.subnet == network.subnet);
+        if let Some(shared) = shared {
+            let name = scheduler::desired::network_name(&owner.project.name, shared);
+            network.spec.joined = Some(JoinedNetwork { id: shared.engine_id().clone(), name });
+            network.spec.gateway = shared.spec.gateway;
+            network.spec.mtu = shared.spec.mtu;
+            return;
+        }
     }
 }
 
-/// After a failure the volumes belong to Docker Compose again, so removing the project must not touch them.
-fn end_adoption(snapshot: &ProjectSnapshot, succeeded: bool, writes: &mut Vec<ProjectWrite>) -> ProjectWrite {
-    let host = snapshot.adoption.as_ref().map(|it| &it.host_id);
-    let returned = snapshot
-        .volumes
-        .iter()
-        .filter(|it| !succeeded && Some(&it.host_id) == host && it.spec.engine_name.is_some());
-    writes.extend(ProjectWrite::confirmed(
-        returned.map(|it| ProjectWrite::AbandonVolume(it.id.clone())).collect(),
-    ));
-    ProjectWrite::Adoption(
-        snapshot.adoption.clone().filter(|_| succeeded).map(|it| Adoption { pending: None, ..it }),
-    )
+fn fixed_ip(release: &Release, network: &NetworkSpec) -> Option<Ipv4Addr> {
+    release.spec.container.networks.iter().find(|attachment| attachment.network == network.name)?.ipv4_address
 }
 
-pub(super) fn new_volume_placement(
+fn is_live_on(volume: &VolumePlacement, name: &str, host: &HostId) -> bool {
+    volume.spec.name.is_live_named(name) && volume.host_id == *host && !volume.pending_deletion
+}
+
+fn new_volume_placement(
     snapshot: &ProjectSnapshot,
     host_id: HostId,
-    spec: hosting_model::service::VolumeSpec,
+    spec: VolumeSpec,
     now: RunningTime,
 ) -> Result<VolumePlacement, StoreError> {
     let id = VolumeId::generate(unsigned_millis(now), random()?);
@@ -363,17 +433,24 @@ pub(super) fn new_volume_placement(
 
 /// Returns the addresses that a project's replicas use on a host, and the fixed ones that its releases request.
 fn used_addresses<'a>(snapshot: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
-    let local = snapshot.containers().filter(move |it| it.host_id == *host).flat_map(|it| &it.addresses);
+    let local = snapshot
+        .containers()
+        .filter(move |replica| replica.host_id == *host)
+        .flat_map(|replica| &replica.addresses);
     let fixed = snapshot
         .releases
         .values()
-        .flat_map(|it| &it.spec.container.networks)
-        .filter_map(|it| it.ipv4_address);
-    local.map(|it| it.ip).chain(fixed)
+        .flat_map(|release| &release.spec.container.networks)
+        .filter_map(|attachment| attachment.ipv4_address);
+    local.map(|address| address.ip).chain(fixed)
 }
 
 fn stable_addresses<'a>(snapshot: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
-    snapshot.networks.iter().filter(move |it| it.host_id == *host).flat_map(|it| it.spec.stable.ips())
+    snapshot
+        .networks
+        .iter()
+        .filter(move |network| network.host_id == *host)
+        .flat_map(|network| network.spec.stable.ips())
 }
 
 /// Random bytes, for identifiers and secrets that are stored.

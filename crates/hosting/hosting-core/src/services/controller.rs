@@ -9,7 +9,8 @@ use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::{DeploymentState, ProjectSnapshot};
 use hosting_store::ProjectWrite;
 use model::RunningTime;
-use scheduler::Change;
+use scheduler::jobs::{JobStep, gated_step};
+use scheduler::{Change, HostView, Step};
 use serde_json::json;
 use server_base::clock;
 use server_base::error_chain;
@@ -36,13 +37,8 @@ const MAX_REBUILD_PAUSE: Duration = Duration::from_secs(5);
 pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
     let mut dirty = services.queue.lock().await;
     // Deadlines are kept only in memory, so every project is due after a start or a panic.
-    loop {
-        match services.store.project_ids().await {
-            Ok(projects) => {
-                break projects.into_iter().for_each(|project| services.enqueue_reconcile(project));
-            }
-            Err(error) => tracing::error!(error = %error_chain(&error), "cannot list the projects; retrying"),
-        }
+    while let Err(error) = services.enqueue_all_projects().await {
+        tracing::error!(error = %error_chain(&error), "cannot list the projects; retrying");
         tokio::select! {
             () = tokio::time::sleep(RETRY_DELAY) => {}
             () = stopped(&mut stopping) => return,
@@ -65,22 +61,14 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
         };
         let mut due: BTreeSet<ProjectId> = BTreeSet::new();
         tokio::select! {
-            project = dirty.recv() => match project {
-                Some(project) => drop(due.insert(project)),
-                None => return,
-            },
+            project = dirty.recv() => {
+                let Some(project) = project else { return };
+                due.insert(project);
+            }
             () = timer => {}
             // The deadlines of cron jobs stand for dates.
             _ = calendar.changed() => due.extend(deadlines.keys().cloned()),
-            () = invalidated => {
-                if let Err(error) = services.refresh_topology(None).await {
-                    tracing::error!("cannot update the mesh: {error}", error = error_chain(&error));
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-                // After a join, every host gets a new list of all others. Project steps do not wait for this pause.
-                let hosts = u32::try_from(services.live.connected().len()).unwrap_or(u32::MAX);
-                rebuild_at = Instant::now() + (REBUILD_PAUSE * hosts * hosts).min(MAX_REBUILD_PAUSE);
-            }
+            () = invalidated => rebuild_at = services.rebuild_mesh().await,
             () = stopped(&mut stopping) => return,
         }
         while let Ok(project) = dirty.try_recv() {
@@ -100,6 +88,24 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
 }
 
 impl Services {
+    async fn enqueue_all_projects(&self) -> Result<(), StoreError> {
+        for project in self.store.project_ids().await? {
+            self.enqueue_reconcile(project);
+        }
+        Ok(())
+    }
+
+    /// Rebuilds the topology, and returns the earliest time for the next rebuild.
+    async fn rebuild_mesh(&self) -> Instant {
+        if let Err(error) = self.refresh_topology(None).await {
+            tracing::error!("cannot update the mesh: {error}", error = error_chain(&error));
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        // After a join, every host gets a new list of all others. Project steps do not wait for this pause.
+        let hosts = u32::try_from(self.live.connected().len()).unwrap_or(u32::MAX);
+        Instant::now() + (REBUILD_PAUSE * hosts * hosts).min(MAX_REBUILD_PAUSE)
+    }
+
     /// Advances a project as far as possible. Returns the maximum delay before it must be reconciled again.
     async fn advance(&self, project: &ProjectId) -> Option<Duration> {
         for _ in 0..MAX_STEPS {
@@ -116,85 +122,106 @@ impl Services {
         Some(Duration::ZERO)
     }
 
-    /// A held project is not stepped, so that its deployment neither finishes nor times out.
-    async fn is_held(&self, id: &ProjectId, snapshot: Option<&ProjectSnapshot>) -> Result<bool, StoreError> {
-        let reason = match (self.guard.check(id, snapshot).await?, snapshot) {
-            (Some(held), _) => format!("a decision on the hold project:{}", held.running.project.name),
-            (None, Some(it)) if self.guard.is_outdated(it).await? => {
-                "its hosts' holds to be released".to_owned()
-            }
-            (None, _) => return self.guard.expire_confirmations(id, snapshot).await.map(|()| false),
-        };
-        let services = snapshot.into_iter().flat_map(|it| &it.services);
-        self.set_pending_reasons(
-            &[],
-            services.map(|it| (it.id.clone(), format!("{reason}; see muster holds"))).collect(),
-        );
-        Ok(true)
+    /// Describes what a held project waits for; `None` if it is not held.
+    async fn describe_hold(
+        &self,
+        id: &ProjectId,
+        snapshot: Option<&ProjectSnapshot>,
+    ) -> Result<Option<String>, StoreError> {
+        if let Some(held) = self.guard.check(id, snapshot).await? {
+            return Ok(Some(format!("a decision on the hold project:{}", held.running.project.name)));
+        }
+        if let Some(snapshot) = snapshot
+            && self.guard.is_outdated(snapshot).await?
+        {
+            return Ok(Some("its hosts' holds to be released".to_owned()));
+        }
+        Ok(None)
     }
 
     async fn step(&self, id: &ProjectId) -> Result<StepResult, StoreError> {
         let snapshot = self.store.project(id.as_str()).await?;
-        if self.is_held(id, snapshot.as_ref()).await? {
+        // A held project is not stepped, so that its deployment neither finishes nor times out.
+        if let Some(hold) = self.describe_hold(id, snapshot.as_ref()).await? {
+            let services = snapshot.iter().flat_map(|snapshot| &snapshot.services);
+            let reasons = services.map(|service| (service.id.clone(), format!("{hold}; see muster holds")));
+            self.set_pending_reasons(&[], reasons.collect());
             return Ok(StepResult::Wait(Some(DEPLOYMENT_POLL_INTERVAL)));
         }
+        self.guard.expire_confirmations(id, snapshot.as_ref()).await?;
         let Some(snapshot) = snapshot else { return Ok(StepResult::Wait(None)) };
         if self.release_volumes(&snapshot).await? {
             return Ok(StepResult::Continue);
         }
         self.refresh_topology(Some(&snapshot)).await?;
         let Some(jobs) = self.step_jobs(&snapshot).await? else { return Ok(StepResult::Continue) };
-        let changes = self.host_changes();
-        let host_query = HostViewQuery::project_hosts(&snapshot, has_ports(&snapshot));
+        self.step_services(&snapshot, &jobs).await
+    }
+
+    async fn step_services(
+        &self,
+        snapshot: &ProjectSnapshot,
+        jobs: &JobStep,
+    ) -> Result<StepResult, StoreError> {
+        // Counted before the hosts are read, so that a host that changes meanwhile is not missed.
+        let host_changes = self.host_changes();
+        let host_query = HostViewQuery::project_hosts(snapshot, has_ports(snapshot));
         let mut hosts = self.host_views(&host_query).await?;
         let mut now = clock::now();
-        let recheck_at = match self.step_watches(&snapshot, &hosts, now).await? {
+        let recheck_at = match self.step_watches(snapshot, &hosts, now).await? {
             WatchStep::Wait(at) => at,
             WatchStep::Change(watched, changes, mut writes) => {
                 writes.extend(self.allocate(&watched, &hosts, changes.clone(), now).await?);
                 return self.commit(&watched, &changes, writes, now).await;
             }
         };
-        let mut step = scheduler::jobs::gated_step(&snapshot, &hosts, &jobs, now);
+        let mut step = gated_step(snapshot, &hosts, jobs, now);
         if step.needs_all_hosts {
             hosts = self.host_views(&host_query.all_hosts()).await?;
             now = clock::now();
-            step = scheduler::jobs::gated_step(&snapshot, &hosts, &jobs, now);
+            step = gated_step(snapshot, &hosts, jobs, now);
         }
-        self.ingress.advance_canaries(&mut step, &snapshot, now).await?;
-        self.ingress.hold_stops(&mut step, &snapshot, now).await?;
-        self.name_jobs(&snapshot, &mut step.changes).await?;
-        let mut writes = self.allocate(&snapshot, &hosts, step.changes.clone(), now).await?;
-        if writes.is_empty() && !step.changes.is_empty() {
-            // No address was free for the new replicas, and one becomes free only when something else is removed.
-            for change in std::mem::take(&mut step.changes) {
-                if let Change::Add { service_id, .. } = change {
-                    step.pending_reasons.insert(service_id, "a free address on its networks".to_owned());
-                }
-            }
-            // A pending cron run must not prevent stall detection.
-            step.requeue_at.take_if(|at| Some(*at) == jobs.requeue_at);
-            step.end_if_stalled(&snapshot, &hosts, now);
-            step.requeue_at = [step.requeue_at, jobs.requeue_at, Some(now.after(DEPLOYMENT_POLL_INTERVAL))]
-                .into_iter()
-                .flatten()
-                .min();
-            self.name_jobs(&snapshot, &mut step.changes).await?;
-            writes = self.allocate(&snapshot, &hosts, step.changes.clone(), now).await?;
-        }
-        let readdressed = self.with_stable_addresses(&snapshot, &writes, now).await?;
-        writes.extend(readdressed.into_iter().map(ProjectWrite::PutNetwork));
+        self.ingress.advance_canaries(&mut step, snapshot, now).await?;
+        self.ingress.hold_stops(&mut step, snapshot, now).await?;
+        let writes = self.writes_for_step(&mut step, snapshot, &hosts, jobs, now).await?;
+
         let services: Vec<_> = snapshot.services.iter().map(|service| service.id.clone()).collect();
         self.set_pending_reasons(&services, step.pending_reasons);
-        self.set_unplaced(id, step.unplaced, changes);
-        if writes.is_empty() {
-            scheduler::unconfirmed(&snapshot, now).into_iter().for_each(|it| self.live.request_report(it));
-            let until = step.requeue_at.into_iter().chain(recheck_at).min().map(|at| until(now, at));
-            // No event reports that a host has gone offline, so poll during a deployment.
-            let poll_interval = snapshot.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL);
-            return Ok(StepResult::Wait(until.into_iter().chain(poll_interval).min()));
+        self.set_unplaced(&snapshot.project.id, step.unplaced, host_changes);
+        if !writes.is_empty() {
+            return self.commit(snapshot, &step.changes, writes, now).await;
         }
-        self.commit(&snapshot, &step.changes, writes, now).await
+        for replica in scheduler::unconfirmed(snapshot, now) {
+            self.live.request_report(replica);
+        }
+        let delays = [
+            step.requeue_at.map(|at| until(now, at)),
+            recheck_at.map(|at| until(now, at)),
+            // No event reports that a host has gone offline, so poll during a deployment.
+            snapshot.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL),
+        ];
+        Ok(StepResult::Wait(delays.into_iter().flatten().min()))
+    }
+
+    /// Allocates a step's resources. If none of its new replicas gets an address, the step becomes a wait.
+    async fn writes_for_step(
+        &self,
+        step: &mut Step,
+        snapshot: &ProjectSnapshot,
+        hosts: &[HostView],
+        jobs: &JobStep,
+        now: RunningTime,
+    ) -> Result<Vec<ProjectWrite>, StoreError> {
+        self.name_jobs(snapshot, &mut step.changes).await?;
+        let mut writes = self.allocate(snapshot, hosts, step.changes.clone(), now).await?;
+        if writes.is_empty() && !step.changes.is_empty() {
+            wait_for_addresses(step, snapshot, hosts, jobs, now);
+            self.name_jobs(snapshot, &mut step.changes).await?;
+            writes = self.allocate(snapshot, hosts, step.changes.clone(), now).await?;
+        }
+        let readdressed = self.with_stable_addresses(snapshot, &writes, now).await?;
+        writes.extend(readdressed.into_iter().map(ProjectWrite::PutNetwork));
+        Ok(writes)
     }
 
     /// Stores the writes for `changes` and notifies the hosts that they affect.
@@ -209,16 +236,11 @@ impl Services {
         log_changes(snapshot, changes);
         let entries = audit_entries(snapshot, changes, now);
         let mut affected_hosts = hosts_affected_by(snapshot, changes);
-        affected_hosts.extend(writes.iter().filter_map(|write| match write {
-            ProjectWrite::PutNetwork(placement) => Some(placement.host_id.clone()),
-            _ => None,
-        }));
-        // A deployment that recovers was counted when it was first done.
-        let was_finished = snapshot.deployment.as_ref().is_some_and(|it| it.state.is_finished());
-        let state = changes.iter().find_map(|change| match change {
-            Change::Deployment { state, .. } if !was_finished && !snapshot.project.is_copy() => Some(*state),
-            _ => None,
-        });
+        for write in &writes {
+            if let ProjectWrite::PutNetwork(network) = write {
+                affected_hosts.insert(network.host_id.clone());
+            }
+        }
         let expected = Expected::OneOf(vec![snapshot.project.version]);
         match self.store.write_steps(id.clone(), expected, writes, entries, now).await {
             Ok(()) => {}
@@ -226,13 +248,25 @@ impl Services {
             Err(error) => return Err(error),
         }
         self.ingress.project_changed(id);
-        if snapshot.deployment.is_none() || changes.iter().any(|it| matches!(it, Change::Deployment { .. })) {
+        let new_state = changes.iter().find_map(|change| match change {
+            Change::Deployment { state, .. } => Some(*state),
+            _ => None,
+        });
+        // A project's record waits for the end of its deployment.
+        if snapshot.deployment.is_none() || new_state.is_some() {
             self.records_due.notify_one();
         }
-        state.into_iter().for_each(|state| self.outcomes.record(state));
+        if let Some(state) = new_state
+            && counts_in_metrics(snapshot)
+        {
+            self.outcomes.record(state);
+        }
         self.hub.projects_changed([snapshot.project.name.clone()]);
         let refreshed = self.refresh_topology(None).await;
-        affected_hosts.iter().for_each(|host| self.live.state_changed(host));
+        // The writes are stored, so the hosts are told even if that refresh failed.
+        for host in &affected_hosts {
+            self.live.state_changed(host);
+        }
         refreshed.map(|()| StepResult::Continue)
     }
 }
@@ -242,6 +276,39 @@ enum StepResult {
     Continue,
     /// Nothing to do until an event occurs or this delay elapses.
     Wait(Option<Duration>),
+}
+
+/// Replaces the additions of a step by a wait, because an address becomes free only when something else is removed.
+fn wait_for_addresses(
+    step: &mut Step,
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    jobs: &JobStep,
+    now: RunningTime,
+) {
+    for change in std::mem::take(&mut step.changes) {
+        if let Change::Add { service_id, .. } = change {
+            step.pending_reasons.insert(service_id, "a free address on its networks".to_owned());
+        }
+    }
+    // A pending cron run must not prevent stall detection.
+    if step.requeue_at == jobs.requeue_at {
+        step.requeue_at = None;
+    }
+    step.end_if_stalled(snapshot, hosts, now);
+    if let Some(at) = jobs.requeue_at {
+        step.requeue_by(at);
+    }
+    step.requeue_by(now.after(DEPLOYMENT_POLL_INTERVAL));
+}
+
+/// Whether a new state of the project's deployment counts as an outcome.
+fn counts_in_metrics(snapshot: &ProjectSnapshot) -> bool {
+    if snapshot.project.is_copy() {
+        return false;
+    }
+    // A deployment that recovers was counted when it was first done.
+    !snapshot.deployment.as_ref().is_some_and(|deployment| deployment.state.is_finished())
 }
 
 fn until(now: RunningTime, at: RunningTime) -> Duration {
@@ -266,8 +333,8 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
                 let placement = snapshot.networks.iter().find(|placement| placement.id == *network_id);
                 hosts.extend(placement.map(|placement| placement.host_id.clone()));
             }
-            // Open ports are derived from the desired releases.
             Change::Item { .. } | Change::Canary { .. } | Change::Watch(_) => {}
+            // Open ports are derived from the desired releases.
             Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
                 hosts.extend(snapshot.hosts().into_iter().cloned())
             }
@@ -278,8 +345,10 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
 
 /// Returns audit entries for a deployment's automatic state changes.
 fn audit_entries(snapshot: &ProjectSnapshot, changes: &[Change], now: RunningTime) -> Vec<AuditEntry> {
-    let deployment = snapshot.deployment.as_ref().filter(|_| !snapshot.project.is_copy());
-    let Some(deployment) = deployment else { return Vec::new() };
+    if snapshot.project.is_copy() {
+        return Vec::new();
+    }
+    let Some(deployment) = &snapshot.deployment else { return Vec::new() };
     let entry = |change: &Change| {
         let Change::Deployment { state, reason } = change else { return None };
         let action = match state {
@@ -312,7 +381,7 @@ fn log_changes(snapshot: &ProjectSnapshot, changes: &[Change]) {
             tracing::warn!(project, "assigning a new subnet to a network of {project}: {reason}");
         }
         if let Change::Deployment { state, reason } = change {
-            let number = snapshot.deployment.as_ref().map_or(0, |it| it.id.0);
+            let number = snapshot.deployment.as_ref().map_or(0, |deployment| deployment.id.0);
             match state {
                 DeploymentState::RollingBack | DeploymentState::Failed => {
                     let state = state.as_str();

@@ -1,5 +1,6 @@
 //! Drain plan and progress (R86).
 
+use std::fmt;
 use std::time::Duration;
 
 use host_proto::id::{HostId, ReplicaId};
@@ -12,9 +13,10 @@ use hosting_core::services::Services;
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{Host, HostMode, ProjectSnapshot, Replica};
 use hosting_model::states::DrainAction;
+use scheduler::host_view::find_view;
 use scheduler::mobility::{Pin, is_stoppable, pin};
 use scheduler::moves::{Group, volumes_of};
-use scheduler::place::matches_placement;
+use scheduler::place::{PlacementFailure, matches_placement};
 use scheduler::{HostView, Presence, place};
 use store::StoreError;
 use tokio::sync::mpsc;
@@ -24,7 +26,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the drain action for each replica that is on the host.
 pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, StoreError> {
-    let (mut items, mut keep, mut drained) = (Vec::new(), Vec::new(), host.mode.is_draining());
+    let mut items = Vec::new();
+    let mut keep = Vec::new();
+    let mut drained = host.mode.is_draining();
     let projects = services.store.projects_on(host.id.clone()).await?;
     for snapshot in &projects {
         let mut hosts =
@@ -32,25 +36,31 @@ pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, St
         for view in hosts.iter_mut().filter(|view| view.host.id == host.id) {
             view.host.mode = HostMode::Draining;
         }
-        for replica in
-            snapshot.replicas.iter().filter(|it| it.host_id == host.id && !snapshot.is_completed(it))
-        {
-            let (action, reason) = action(snapshot, replica, host, &hosts);
+        let local = snapshot.replicas.iter().filter(|replica| replica.host_id == host.id);
+        for replica in local.filter(|replica| !snapshot.is_completed(replica)) {
+            let obstacle = obstacle(snapshot, replica, host, &hosts);
+            let action = obstacle.as_ref().map_or(DrainAction::Move, Obstacle::action);
             let running = replica.state().is_active();
-            let stops = host.mode == HostMode::Maintenance && is_stoppable(snapshot, replica);
-            match (action, stops) {
-                (DrainAction::Stay, false) => keep.push(replica.id.clone()),
-                (_, true) => drained &= !running,
-                _ => drained = false,
+            let must_stop = host.mode == HostMode::Maintenance && is_stoppable(snapshot, replica);
+            if must_stop {
+                drained &= !running;
+            } else if action == DrainAction::Stay {
+                keep.push(replica.id.clone());
+            } else {
+                drained = false;
             }
+            let reason = match obstacle {
+                Some(obstacle) => Some(obstacle.to_string()),
+                None => {
+                    services.waits_for(&replica.service_id).map(|awaited| format!("waiting for {awaited}"))
+                }
+            };
             items.push(DrainItem {
                 project: snapshot.project.name.clone(),
-                service: snapshot.service_of(replica).map(|it| it.name.clone()).unwrap_or_default(),
+                service: snapshot.service_of(replica).map(|service| service.name.clone()).unwrap_or_default(),
                 number: replica.number,
                 action: action.into(),
-                reason: reason.or_else(|| {
-                    services.waits_for(&replica.service_id).map(|it| format!("waiting for {it}"))
-                }),
+                reason,
                 running,
                 movable: action == DrainAction::Stay && can_move_data(snapshot, replica, &hosts, &projects),
             });
@@ -63,25 +73,60 @@ pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, St
     Ok(Drain { host: host.name.clone(), mode: host.mode.as_str().to_owned(), drained, items })
 }
 
-fn action(
+/// Why a replica cannot simply start on another host.
+enum Obstacle {
+    Pinned(Pin),
+    OnlyHost,
+    Unplaceable(PlacementFailure),
+}
+
+impl Obstacle {
+    fn action(&self) -> DrainAction {
+        match self {
+            Self::Pinned(Pin::Singleton) => DrainAction::Restart,
+            Self::Pinned(_) | Self::OnlyHost | Self::Unplaceable(_) => DrainAction::Stay,
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pinned(pin) => write!(f, "{pin}"),
+            Self::OnlyHost => f.write_str("there is no other host"),
+            Self::Unplaceable(failure) => write!(f, "{failure}"),
+        }
+    }
+}
+
+fn obstacle(
     snapshot: &ProjectSnapshot,
     replica: &Replica,
     host: &Host,
     hosts: &[HostView],
-) -> (DrainAction, Option<String>) {
-    let staying =
-        snapshot.service_of(replica).zip(snapshot.release_of(replica)).filter(|_| replica.is_active());
-    let Some((service, release)) = staying else { return (DrainAction::Move, None) };
-    let placement = place(snapshot, service, release, hosts, &[]);
-    let may_return = placement.transient
-        && hosts.iter().any(|it| it.presence == Presence::Awaited && matches_placement(release, it));
-    match pin(snapshot, replica, host) {
-        Some(pin) if pin != Pin::Singleton => (DrainAction::Stay, Some(pin.to_string())),
-        _ if hosts.len() == 1 => (DrainAction::Stay, Some("there is no other host".to_owned())),
-        _ if placement.host.is_none() && !may_return => (DrainAction::Stay, Some(placement.failure_reason())),
-        Some(pin) => (DrainAction::Restart, Some(pin.to_string())),
-        None => (DrainAction::Move, None),
+) -> Option<Obstacle> {
+    // It is already leaving.
+    if !replica.is_active() {
+        return None;
     }
+    let service = snapshot.service_of(replica)?;
+    let release = snapshot.release_of(replica)?;
+    let is_singleton = match pin(snapshot, replica, host) {
+        None => false,
+        Some(Pin::Singleton) => true,
+        Some(pin) => return Some(Obstacle::Pinned(pin)),
+    };
+    if hosts.len() == 1 {
+        return Some(Obstacle::OnlyHost);
+    }
+    let placement = place(snapshot, service, release, hosts, &[]);
+    // A suitable host may still be reconnecting after the server's start (OFF-4).
+    let awaits_host = placement.transient
+        && hosts.iter().any(|view| view.presence == Presence::Awaited && matches_placement(release, view));
+    if placement.host.is_none() && !awaits_host {
+        return Some(Obstacle::Unplaceable(placement.failure()));
+    }
+    is_singleton.then_some(Obstacle::Pinned(Pin::Singleton))
 }
 
 /// Whether another host could take a replica with its volumes.
@@ -91,13 +136,17 @@ fn can_move_data(
     hosts: &[HostView],
     projects: &[ProjectSnapshot],
 ) -> bool {
-    let source = hosts.iter().find(|it| it.host.id == replica.host_id);
-    let Some((service, source)) = snapshot.service_of(replica).zip(source) else { return false };
+    if snapshot.project.is_copy() {
+        return false;
+    }
+    let Some(service) = snapshot.service_of(replica) else { return false };
+    let Some(source) = find_view(hosts, &replica.host_id) else { return false };
+    if !volumes_of(snapshot, &service.name).iter().any(|volume| volume.host_id == replica.host_id) {
+        return false;
+    }
     let group = Group::of(snapshot, &service.name, &replica.host_id);
-    !snapshot.project.is_copy()
-        && volumes_of(snapshot, &service.name).iter().any(|it| it.host_id == replica.host_id)
-        && group.check(source, projects).is_ok()
-        && hosts.iter().any(|it| group.check_target(it, hosts).is_ok())
+    group.check(source, projects).is_ok()
+        && hosts.iter().any(|target| group.check_target(target, hosts).is_ok())
 }
 
 /// Sends the drain request (REQ-7). Returns whether the host's engine runs only the replicas in `keep`.
@@ -114,7 +163,7 @@ async fn confirm_drained(services: &Services, host: &HostId, keep: Vec<ReplicaId
             if let ToServer::MaintenanceStatus(status) = response
                 && status.maintenance_id == maintenance_id
             {
-                return status.remaining.is_some_and(|it| it.is_empty());
+                return status.remaining.is_some_and(|remaining| remaining.is_empty());
             }
         }
         false

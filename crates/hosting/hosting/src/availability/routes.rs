@@ -9,19 +9,22 @@ use hosting_api::availability::{
     Drain, DrainRequest, Failover, FenceRequest, HostOutage, ServicePlacement, Usage, UsagePoint,
 };
 use hosting_core::services::views::HostViewQuery;
-use hosting_model::hosting::{Host, HostMode};
-use hosting_store::{HostChange, ProjectWrite};
+use hosting_model::hosting::{Host, HostMode, ProjectSnapshot};
+use hosting_model::states::DrainAction;
+use hosting_store::{Consent, HostChange, ProjectWrite};
 use model::Role;
 use scheduler::Presence;
+use scheduler::desired::engine_volume_name;
+use scheduler::mobility::{Abandoned, StatefulReplicas, check_fence, fenced};
 use serde_json::json;
 use server_base::charts::{INTERVAL, TOTAL};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam, PathParams};
+use server_base::routes;
 use store::{AuditEntry, Expected};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::{drain, placement, plans};
 use crate::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
@@ -114,50 +117,61 @@ async fn try_fence(
     let host = find_host(context, name).await?;
     let mut projects = context.store.projects_on(host.id.clone()).await?;
     if let Some(project) = &request.project {
-        projects.retain(|it| it.project.name == *project);
+        projects.retain(|snapshot| snapshot.project.name == *project);
         if projects.is_empty() {
             return Err(ApiError::not_found(format!("there is no project {project} on {}", host.name)));
         }
     }
     require_offline(context, &host)?;
+    let stateful =
+        if request.empty_volumes { StatefulReplicas::StartEmpty } else { StatefulReplicas::StayStranded };
     for snapshot in &projects {
         let hosts =
             context.services.host_views(&HostViewQuery::project_hosts(snapshot, true).all_hosts()).await?;
-        scheduler::mobility::check_fence(snapshot, &host, request.empty_volumes, &hosts)
-            .map_err(ApiError::conflict)?;
+        check_fence(snapshot, &host, stateful, &hosts)
+            .map_err(|refusal| ApiError::conflict(refusal.to_string()))?;
     }
     if dry_run {
-        return Ok(preview(plans::fence(&host, request, &projects)));
+        return Ok(preview(plans::fence(&host, stateful, &projects)));
     }
-    for snapshot in projects {
-        let (replicas, volumes) = scheduler::mobility::fenced(&snapshot, &host, request.empty_volumes);
-        let names: Vec<_> = volumes.iter().map(|it| &it.spec.name).collect();
-        let detail =
-            json!({ "project": snapshot.project.name, "replicas": replicas.len(), "volumes": names });
-        let entries = vec![entry(caller, "host.fence", &host).with(None, Some(detail))];
-        let writes = replicas.iter().map(|it| ProjectWrite::DeleteReplica(it.id.clone()));
-        let writes =
-            writes.chain(volumes.iter().map(|it| ProjectWrite::AbandonVolume(it.id.clone()))).collect();
-        let abandoned =
-            volumes.iter().map(|it| scheduler::desired::engine_volume_name(&snapshot, it)).collect();
-        context.store.forget_volumes(host.id.clone(), abandoned).await?;
-        let expected = Expected::OneOf(vec![snapshot.project.version]);
-        context
-            .store
-            .write_steps(
-                snapshot.project.id.clone(),
-                expected,
-                ProjectWrite::confirmed(writes),
-                entries,
-                clock::now(),
-            )
-            .await?;
-        context.services.enqueue_reconcile(snapshot.project.id);
-        context.hub.projects_changed([snapshot.project.name]);
+    for snapshot in &projects {
+        fence_project(context, caller, &host, snapshot, stateful).await?;
     }
     set_mode(context, &host, HostMode::Cordoned, entry(caller, "host.change", &host)).await?;
     fail_over(context, caller, &host).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Forgets what a project abandons on a fenced host, so that the scheduler replaces it.
+async fn fence_project(
+    context: &Context,
+    caller: &Caller,
+    host: &Host,
+    snapshot: &ProjectSnapshot,
+    stateful: StatefulReplicas,
+) -> Result<(), ApiError> {
+    let project = &snapshot.project;
+    let Abandoned { replicas, volumes } = fenced(snapshot, host, stateful);
+    let names: Vec<_> = volumes.iter().map(|volume| &volume.spec.name).collect();
+    let detail = json!({ "project": project.name, "replicas": replicas.len(), "volumes": names });
+    let entries = vec![entry(caller, "host.fence", host).with(None, Some(detail))];
+
+    // The fence's plan is made from the same selection.
+    let consent = Consent::default()
+        .forget(replicas.iter().map(|replica| &replica.id))
+        .detach(volumes.iter().map(|volume| &volume.id));
+    let mut writes = Vec::new();
+    writes.extend(replicas.iter().map(|replica| ProjectWrite::DeleteReplica(replica.id.clone())));
+    writes.extend(volumes.iter().map(|volume| ProjectWrite::AbandonVolume(volume.id.clone())));
+    let writes = consent.confirm(writes);
+
+    let engine_names = volumes.iter().map(|volume| engine_volume_name(snapshot, volume)).collect();
+    context.store.forget_volumes(host.id.clone(), engine_names).await?;
+    let expected = Expected::OneOf(vec![project.version]);
+    context.store.write_steps(project.id.clone(), expected, writes, entries, clock::now()).await?;
+    context.services.enqueue_reconcile(project.id.clone());
+    context.hub.projects_changed([project.name.clone()]);
+    Ok(())
 }
 
 /// Previews a drain, or shows its progress.
@@ -189,20 +203,17 @@ async fn drain_host(
     let host = find_host(&context, &name).await?;
     // Only an undrain starts stopped replicas again.
     let stops = request.stop || host.mode == HostMode::Maintenance;
+    let mode = if stops { HostMode::Maintenance } else { HostMode::Draining };
     if dry_run {
-        return Ok(preview(plans::drain(
-            &host,
-            stops,
-            &drain::status(&context.services, &host).await?.items,
-        )));
+        let items = drain::status(&context.services, &host).await?.items;
+        return Ok(preview(plans::drain(&host, mode, &items)));
     }
     if request.stop && host.mode != HostMode::Maintenance {
         let items = drain::status(&context.services, &host).await?.items;
-        if items.iter().any(|it| it.action != "stay") {
+        if items.iter().any(|item| DrainAction::of(&item.action) != Some(DrainAction::Stay)) {
             return Err(ApiError::conflict("some replicas can still move; drain without stop first"));
         }
     }
-    let mode = if stops { HostMode::Maintenance } else { HostMode::Draining };
     let host = set_mode(&context, &host, mode, entry(&caller, "host.drain", &host)).await?;
     Ok(Json(drain::status(&context.services, &host).await?).into_response())
 }
@@ -243,7 +254,7 @@ async fn show_placement(
         context.services.host_views(&HostViewQuery::project_hosts(&snapshot, true).all_hosts()).await?;
     let mut explained = placement::explain(&snapshot, &service, &hosts);
     explained.refusals.retain(|name, _| {
-        hosts.iter().any(|it| it.host.name == *name && caller.can_access_host(&it.host.labels))
+        hosts.iter().any(|view| view.host.name == *name && caller.can_access_host(&view.host.labels))
     });
     Ok(Json(explained))
 }

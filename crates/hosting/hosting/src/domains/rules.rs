@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::{Changes, views};
 use crate::context::Context;
@@ -266,14 +266,22 @@ fn with_warnings(ingress: &Ingress, snapshot: &Snapshot, claims: &[Claim<'_>], r
     if !rules.access.users.is_empty() && affected.iter().any(|it| !it.domain.https) {
         warnings.push("the domain is served without HTTPS, so passwords travel unencrypted".to_owned());
     }
+    let mut bypasses = Vec::new();
     for claim in affected.iter().filter(|_| scheduler::access::restricts(&rules.access)) {
         let Some(release) = claim.project.desired(claim.service).release else { continue };
-        let (project, all) = (&claim.project.project.name, &snapshot.rows.rules);
-        let bypass = scheduler::access::port_bypass(project, &release.spec, claim.domain, all);
-        let bypass = bypass.map(|it| format!("{}: {it}", claim.owner()));
-        let new = bypass.filter(|it| !warnings.contains(it));
-        warnings.extend(new);
+        let project = &claim.project.project.name;
+        let bypass =
+            scheduler::access::port_bypass(project, &release.spec, claim.domain, &snapshot.rows.rules);
+        let Some(bypass) = bypass else { continue };
+        if !bypasses.contains(&(&claim.service.id, bypass.clone())) {
+            warnings.push(format!("{}: {bypass}", claim.owner()));
+            bypasses.push((&claim.service.id, bypass));
+        }
     }
-    warnings.extend(scheduler::access::forward_auth_problem(&rules.access, claims, &snapshot.rows.rules));
+    if let Some(problem) =
+        scheduler::access::forward_auth_problem(&rules.access, claims, &snapshot.rows.rules)
+    {
+        warnings.push(problem.to_string());
+    }
     view
 }

@@ -126,7 +126,7 @@ fn add_certificate(snapshot: &Snapshot, domain: &mut Domain) {
     if due {
         let order = rows.orders.iter().find(|it| it.name == domain.name);
         domain.error = unobtainable(&domain.name, directory, rows.settings.dns.as_ref())
-            .map(str::to_owned)
+            .map(|reason| reason.to_string())
             .or_else(|| order?.error.clone());
         domain.retry_at = order.filter(|it| it.attempt.is_none()).map(|it| rfc3339(it.due_at));
     }
