@@ -177,7 +177,7 @@ impl StatusBoard {
         lock(&self.sources).values().map(|source| source.rules.len()).sum::<usize>() >= Rule::ALL.len()
     }
 
-    fn items(&self, subject: &Subject, silences: &[Silence]) -> Vec<(Health, ObjectKind, StatusItem)> {
+    fn items(&self, subject: &Subject, silences: &[Silence]) -> Vec<(Health, StatusItem)> {
         let now = clock::now();
         let listed = subject
             .conditions
