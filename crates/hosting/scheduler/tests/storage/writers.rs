@@ -254,7 +254,7 @@ fn several_replicas_write_the_same_data_only_if_the_file_says_so_or_they_already
         (&["db data:/d"], "db data:/d replicas=2 share_volumes", 0),
         (&[], "db data:/d:ro ./site:/www ./app.conf:/c /run/app.sock:/s replicas=2", 0),
     ] {
-        let findings = running(before).review(&[after], 0, &[]).refusals;
+        let findings = texts(&running(before).review(&[after], 0, &[]).refusals);
         assert_eq!(findings.len(), refusals, "{before:?} to {after}: {findings:?}");
         assert!(
             findings
