@@ -8,10 +8,9 @@ CREATE TABLE assignment_history (
 -- The audit log is the only evidence of earlier rollouts. An assignment without any has no default rollback target.
 INSERT INTO assignment_history (assignment_id, revision_id)
 SELECT DISTINCT a.id, r.id FROM assignment a
-JOIN audit e ON e.object = 'assignment/' || CAST(a.id AS TEXT) AND e.action = 'assignment.done'
-JOIN config_revision r ON r.config_id = a.config_id
-    AND CAST(r.number AS TEXT) = CAST(json_extract(e.after, '$.revision') AS TEXT)
-    AND CAST(r.number AS TEXT) = CAST(json_extract(e.after, '$.settled_revision') AS TEXT)
+JOIN audit e ON e.object = 'assignment/' || a.id AND e.action = 'assignment.done'
+    AND json_extract(e.after, '$.revision') = json_extract(e.after, '$.settled_revision')
+JOIN config_revision r ON r.config_id = a.config_id AND r.number = CAST(json_extract(e.after, '$.revision') AS BIGINT)
 WHERE NOT EXISTS (
     SELECT 1 FROM audit l WHERE l.object = e.object AND l.id > e.id AND l.action = 'assignment.set-revision'
         AND CAST(json_extract(l.after, '$.revision') AS BIGINT) < r.number);

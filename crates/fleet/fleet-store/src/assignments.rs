@@ -17,11 +17,11 @@ use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row};
 use store::writer::Durability;
-use store::{audit, outbox, value};
+use store::{audit, outbox};
 pub use timeline::RolloutSample;
 
 use crate::Store;
-use crate::value::{signed, unsigned};
+use crate::value::{self, signed, unsigned};
 
 /// An atomic change to an assignment. `assignment` is the new state, with the version that it is based on.
 #[derive(Debug, Clone, PartialEq)]

@@ -4,14 +4,14 @@ use fleet_model::restart::{Observation, REQUESTED};
 use model::RunningTime;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{ComponentHealth, Message};
+use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension};
 use store::writer::Durability;
-use store::{audit, value};
 
 use crate::Store;
-use crate::value::{signed, unsigned};
+use crate::value::{self, signed, unsigned};
 
 /// Number of restarts whose outcomes are retained.
 const MAX_HISTORY: i64 = 100;

@@ -1,12 +1,12 @@
 //! The writer's agent statements, prepared on first use and then retained.
 
-use crate::value::{signed, unsigned};
+use crate::value::{self, signed, unsigned};
 use fleet_model::AgentFacts;
 use model::{CredentialId, RunningTime, SessionEpoch, WallTime};
 use opamp_proto::{InstanceUid, Part};
 use store::error::StoreError;
+use store::sql;
 use store::sql::{Connection, OptionalExtension, Row, Statement, params};
-use store::{sql, value};
 
 use super::hot::{HotColumns, RemoteConfigColumns};
 use super::row::AgentBinding;
