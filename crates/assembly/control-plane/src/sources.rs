@@ -32,6 +32,7 @@ use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
 use model::RunningTime;
 use model::alert::Owner;
+use model::condition::ObjectKind;
 pub(crate) use routes::router;
 use serde::{Deserialize, Serialize};
 use server_base::{error_chain, lock};
@@ -187,7 +188,7 @@ impl Sources {
         let api = calls::Server { router, hosting };
         self.supervise("Git sources", &(self.clone(), api), |(sources, api)| sources.follow_all(api));
         let this = self.clone();
-        server_base::status::watch(self, &[conditions::RULE], move || conditions::subjects(this.clone()));
+        server_base::status::watch(self, &[ObjectKind::Source], move || conditions::subjects(this.clone()));
     }
 
     /// Keeps one task running for the current version of each source.

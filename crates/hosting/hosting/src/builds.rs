@@ -19,7 +19,7 @@ use host_proto::id::HostId;
 use host_proto::task::{BUILDS, Build, Source};
 use hosting_api::services::Deploy;
 use hosting_api::tasks::TaskList;
-use hosting_core::services::deploy::DeployError;
+use hosting_core::services::deploy::{DeployError, PlanRefusal};
 use hosting_core::services::{Services, files, tasks};
 use hosting_model::hosting::{FileKind, Host, HostMode, Task, TaskKind};
 use hosting_store::tasks::{TaskFilter, TaskWrite};
@@ -29,8 +29,8 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{HugeBody, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use self::resolve::RequiredImage;
 use crate::Context;
@@ -62,7 +62,7 @@ async fn start(
     let (project, services) = (project_name(&name)?, &context.services);
     let (deployment, needed) = context.read_deployment(&caller, &project, &body).await?;
     let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
-    let body = deployment.source.effective();
+    let body = deployment.intent.effective();
     for needed in needed {
         if needed.task.is_some() || needed.image().is_some() {
             builds.extend(needed.task.map(|it| it.id));
@@ -137,12 +137,11 @@ async fn select_builder(
         let is_full = !host.facts.published_format;
         (is_native, is_labelled(host), is_full, Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
     });
-    best.map(|it| it.id.clone()).ok_or_else(|| {
-            let prefix = named.map_or_else(|| "no host can build".to_owned(), |name| format!("host {name} cannot build"));
-            DeployError::Refused(vec![format!(
-                "{prefix}; a builder must be online, with Docker running and a current agent (see muster hosts list)"
-            )])
-        })
+    match (best, named) {
+        (Some(host), _) => Ok(host.id.clone()),
+        (None, Some(name)) => Err(PlanRefusal::UnfitBuilder { host: name.to_owned() }.into()),
+        (None, None) => Err(PlanRefusal::NoBuilder.into()),
+    }
 }
 
 async fn build_request(

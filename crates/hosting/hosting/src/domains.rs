@@ -12,7 +12,9 @@ use hosting_api::ingress::{
     CertificateUpload, Domain, DomainCertificate, DomainCertificateList, DomainList, Ingress, IngressChange,
     NewDomain,
 };
+use hosting_core::domains::conflicts::IngressConflict;
 use hosting_core::domains::{Changes, certificates, conflicts};
+use hosting_core::services::deploy::render;
 use hosting_model::hosting::ingress::{Order, Settings};
 use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::domain::MAX_DOMAINS;
@@ -25,8 +27,8 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, LargeBody, Parameters, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 pub(crate) use views::subjects;
 
 use crate::context::Context;
@@ -100,7 +102,7 @@ pub(super) async fn add_domain(
         if let Some(reason) =
             caller.scope().and_then(|scope| crate::context::scope::domain_refusal(scope, &claims, &new))
         {
-            return Err(ApiError::conflict(reason));
+            return Err(ApiError::conflict(reason.to_string()));
         }
         if let Some(other) = claims.iter().find(|it| it.domain.key() == new.key()) {
             return Err(ApiError::conflict(format!("domain {new} is already used by {}", other.owner())));
@@ -111,7 +113,7 @@ pub(super) async fn add_domain(
         if let Some(reason) =
             lacks_wildcard(&new, &rows.certificates, rows.settings.dns.as_ref(), clock::wall())
         {
-            return Err(invalid(reason));
+            return Err(invalid(reason.to_string()));
         }
         extend_changes(rows, &new, (vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
     };
@@ -132,16 +134,15 @@ async fn check_hosts(
         conflicts::host_conflicts(&context.store, &context.services.live, &snapshot.rows.settings, None)
             .await?;
     let hosts = context.store.hosts().await?;
-    refusals.extend(scheduler::published::domain_refusal(new, &scheduler::ingress::hosts(&hosts)));
+    if let Some(reason) = scheduler::published::domain_refusal(new, &scheduler::ingress::hosts(&hosts)) {
+        refusals.push(IngressConflict::Unservable(reason));
+    }
     for host in hosts {
-        if !host.facts.ingress && project.replicas_of(&service.id).any(|it| it.host_id == host.id) {
-            refusals.push(format!(
-                "the service runs on {}, whose agent is too old for domains; upgrade it",
-                host.name
-            ));
+        if !host.facts.ingress && project.replicas_of(&service.id).any(|replica| replica.host_id == host.id) {
+            refusals.push(IngressConflict::OutdatedBackend { host: host.name });
         }
     }
-    if refusals.is_empty() { Ok(()) } else { Err(ApiError::conflict(refusals.join("; "))) }
+    if refusals.is_empty() { Ok(()) } else { Err(ApiError::conflict(render(&refusals).join("; "))) }
 }
 
 pub(super) fn parse(name: &str, path: Option<&str>) -> Result<domain::Domain, String> {

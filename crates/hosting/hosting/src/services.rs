@@ -12,8 +12,8 @@ pub mod service_json;
 mod service_logs;
 mod unattended;
 
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 pub use self::actions::require_own_hosts;
 pub use self::projects::{deployment_response, find, find_deployment, project_name};

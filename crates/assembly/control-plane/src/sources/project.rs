@@ -12,7 +12,7 @@ use store::StoreError;
 use hosting_api::services::source::{Commit, ProjectVariableList, Push};
 use hosting_api::services::{Deploy, Deployment};
 use hosting_api::tasks::{Task, TaskList};
-use hosting_core::services::deploy::{DeployError, DeploymentPlan};
+use hosting_core::services::deploy::{DeployError, DeploymentPlan, PlanRefusal, ScopeRefusal, render};
 use hosting_model::hosting::{DeploymentState, Risk, RiskKind};
 use hosting_model::states::SourceState;
 use http::Method;
@@ -127,7 +127,7 @@ async fn review(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<(), Sy
             .to(&[path], format!("{path} is still mounted, but has no files in the repository any more"))
     }));
     risks.extend(plan.destructive.into_iter().filter(needs_approval));
-    attempt.status.warnings = [packed.warnings.clone(), plan.warnings].concat();
+    attempt.status.warnings = [packed.warnings.clone(), render(&plan.warnings)].concat();
     attempt.require_approval(risks)
 }
 
@@ -188,9 +188,9 @@ async fn plan_with_rights(
     let unscoped = api.with_rights(None, &attempt.approved)?;
     let planned = api.hosting.plan_unattended(&unscoped.caller, project, request).await;
     if !scope::can_be_lifted(attempt.sources, attempt.source).await.map_err(temporary)? {
-        refusals.extend(
-            planned.is_ok().then(|| "to widen the source's scope, see muster sources set --help".to_owned()),
-        );
+        if planned.is_ok() {
+            refusals.push(PlanRefusal::Scope(ScopeRefusal::GitSourceTooNarrow));
+        }
         return Err(DeployError::Refused(refusals).into());
     }
     let (plan, host_access) = planned?;
@@ -274,9 +274,9 @@ async fn start(attempt: &Attempt<'_>, request: &Deploy) -> Result<Option<String>
     let confirms = |risk: &Risk| !needs_approval(risk) || risk.is_among(&attempt.approved);
     for _ in 0..MAX_ATTEMPTS {
         let validated = hosting.read_built_deployment(caller, project, request).await?;
-        match hosting.services.deploy(project, &validated, confirms, &caller.name(), &entry).await {
+        match hosting.services.deploy(project, &validated, &confirms, &caller.name(), &entry).await {
             Err(DeployError::Store(StoreError::Changed(_))) => {}
-            started => return Ok(started?.1.map(|it| it.id.0.to_string())),
+            started => return Ok(started?.map(|deployment| deployment.id.0.to_string())),
         }
     }
     Err(temporary("the project keeps changing"))

@@ -15,9 +15,9 @@ use server_base::http::caller::Caller;
 use server_base::http::openapi::BASE;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
+use server_base::routes;
 use server_base::{clock, lock, random};
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::settings::{self, Credentials};
 use super::{FROZEN, Sources, Status, StoredSource, SyncRequest, hook, scope};

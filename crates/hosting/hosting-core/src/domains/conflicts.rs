@@ -4,22 +4,34 @@ use host_proto::id::ProjectId;
 use hosting_model::hosting::ingress::Settings;
 use hosting_model::service::{Protocol, ServiceSpec};
 use hosting_store::Store;
+use scheduler::published::UnservableDomain;
 use store::StoreError;
 
 use crate::live::LiveHosts;
 
-/// Returns an error message if a service publishes an ingress port on an ingress host.
-pub(crate) fn port_conflict(
-    service: &str,
-    spec: &ServiceSpec,
-    host: &str,
-    settings: &Settings,
-) -> Option<String> {
-    let mut ports = spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp).map(|it| it.host);
-    let port = ports.find(|it| [settings.http_port, settings.https_port].contains(it))?;
-    Some(format!(
+/// Why the hosts cannot serve a domain.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum IngressConflict {
+    #[error("no host can serve domains; upgrade a host agent, or check the hosts' `ingress` labels")]
+    NoIngressHost,
+    #[error(
         "{service}: the ingress on {host} needs port {port}; publish another port, or label the host ingress=false"
-    ))
+    )]
+    PublishedPort { service: String, host: String, port: u16 },
+    #[error(
+        "another program listens on port {port} of {host}; stop it and wait 30 s, or label the host ingress=false"
+    )]
+    ForeignPort { host: String, port: u16 },
+    #[error("the service runs on {host}, whose agent is too old for domains; upgrade it")]
+    OutdatedBackend { host: String },
+    #[error("{0}")]
+    Unservable(UnservableDomain),
+}
+
+/// The first port of the ingress that a service publishes.
+pub(crate) fn ingress_port(spec: &ServiceSpec, settings: &Settings) -> Option<u16> {
+    let mut ports = spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.host);
+    ports.find(|port| [settings.http_port, settings.https_port].contains(port))
 }
 
 /// Returns all conflicts on the ingress hosts. The caller must check the ports of the `replanned` project.
@@ -28,28 +40,30 @@ pub async fn host_conflicts(
     live: &LiveHosts,
     settings: &Settings,
     replanned: Option<&ProjectId>,
-) -> Result<Vec<String>, StoreError> {
+) -> Result<Vec<IngressConflict>, StoreError> {
     let all = store.host_profiles().await?;
-    let hosts = scheduler::ingress::hosts(&all);
-    if hosts.is_empty() {
-        return Ok(vec![
-            "no host can serve domains; upgrade a host agent, or check the hosts' `ingress` labels"
-                .to_owned(),
-        ]);
+    let ids: Vec<_> = scheduler::ingress::hosts(&all).iter().map(|host| host.id.clone()).collect();
+    if ids.is_empty() {
+        return Ok(vec![IngressConflict::NoIngressHost]);
     }
-    let mut refusals = Vec::new();
-    for load in store.host_loads(Some(hosts.iter().map(|it| it.id.clone()).collect()), true).await? {
+    let mut conflicts = Vec::new();
+    for load in store.host_loads(Some(ids), true).await? {
         let host = &load.host.name;
-        let others = load.ports.iter().filter(|it| Some(&it.project_id) != replanned);
-        refusals.extend(others.filter_map(|it| port_conflict(&it.service, &it.spec, host, settings)));
+        for other in load.ports.iter().filter(|other| Some(&other.project_id) != replanned) {
+            if let Some(port) = ingress_port(&other.spec, settings) {
+                conflicts.push(IngressConflict::PublishedPort {
+                    service: other.service.clone(),
+                    host: host.clone(),
+                    port,
+                });
+            }
+        }
         // The proxy would take over such a port when the other process next restarts.
-        let foreign_ports =
-            live.status(&load.host.id).metrics.map(|it| it.foreign_ports.clone()).unwrap_or_default();
-        let port =
-            [settings.http_port, settings.https_port].into_iter().find(|it| foreign_ports.contains(it));
-        refusals.extend(port.map(|port| {
-            format!("another program listens on port {port} of {host}; stop it and wait 30 s, or label the host ingress=false")
-        }));
+        let Some(metrics) = live.status(&load.host.id).metrics else { continue };
+        let mut ports = [settings.http_port, settings.https_port].into_iter();
+        if let Some(port) = ports.find(|port| metrics.foreign_ports.contains(port)) {
+            conflicts.push(IngressConflict::ForeignPort { host: host.clone(), port });
+        }
     }
-    Ok(refusals)
+    Ok(conflicts)
 }

@@ -1,6 +1,6 @@
 //! Decides which new image digests are deployed without approval.
 
-use hosting_model::hosting::{ProjectSnapshot, Release, Service};
+use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::ANY_HOST;
 use hosting_model::service::image_update::{Action, Check, TrackedImage};
 
@@ -12,14 +12,21 @@ pub fn tracked<'a>(
     snapshot: &'a ProjectSnapshot,
     checks: &'a [Check],
 ) -> Vec<(&'a Service, TrackedImage<'a>)> {
-    let current =
-        |it: &'a Service| Some((it, TrackedImage::new(snapshot.releases.get(it.current.as_ref()?)?, checks)));
-    snapshot.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
+    let mut tracked = Vec::new();
+    for service in &snapshot.services {
+        let Some(release) = service.current.as_ref().and_then(|id| snapshot.releases.get(id)) else {
+            continue;
+        };
+        if release.spec.scale.count() > 0 {
+            tracked.push((service, TrackedImage::new(release, checks)));
+        }
+    }
+    tracked
 }
 
 /// Whether a project has image updates enabled.
 pub fn wants_updates(snapshot: &ProjectSnapshot) -> bool {
-    snapshot.releases.values().any(|it| it.spec.image_updates.action != Action::Off)
+    snapshot.releases.values().any(|release| release.spec.image_updates.action != Action::Off)
 }
 
 impl Services {
@@ -31,11 +38,13 @@ impl Services {
     ) -> Result<Option<DeploymentPlan>, DeployError> {
         let mut due = Vec::new();
         for (service, tracked) in tracked(snapshot, checks) {
-            let was_tried = |it: &Release| it.spec.image_pins.get(ANY_HOST) == tracked.available();
-            if tracked.release.spec.image_updates.action == Action::Deploy
-                && tracked.available().is_some()
-                && !self.store.releases(service.id.clone(), 1000).await?.iter().any(was_tried)
-            {
+            if tracked.release.spec.image_updates.action != Action::Deploy {
+                continue;
+            }
+            let Some(digest) = tracked.available() else { continue };
+            // Each digest is tried once, so that an update which was rolled back is not repeated.
+            let releases = self.store.releases(service.id.clone(), 1000).await?;
+            if !releases.iter().any(|release| release.spec.image_pins.get(ANY_HOST) == Some(digest)) {
                 due.push((service, tracked));
             }
         }
@@ -43,6 +52,7 @@ impl Services {
             return Ok(None);
         }
         let plan = self.plan_image_update(snapshot, &due).await?;
-        Ok(Some(plan).filter(|it| it.refusals.is_empty() && it.destructive.is_empty()))
+        let is_safe = plan.refusals.is_empty() && plan.destructive.is_empty();
+        Ok(is_safe.then_some(plan))
     }
 }

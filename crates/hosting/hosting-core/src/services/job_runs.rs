@@ -21,17 +21,17 @@ impl Services {
     /// Steps a project's jobs and stores the changes. Returns `None` if anything changed, so that the caller reconciles
     /// again.
     pub(super) async fn step_jobs(&self, snapshot: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
-        let items = snapshot.deployment.iter().flat_map(|it| &it.items);
+        let items = snapshot.deployment.iter().flat_map(|deployment| &deployment.items);
         let (held, refusal) = match self.rehearsal_gate(snapshot).await? {
             RehearsalGate::Wait(text) => {
-                (items.map(|it| (it.service_id.clone(), text.clone())).collect(), None)
+                (items.map(|item| (item.service_id.clone(), text.clone())).collect(), None)
             }
             RehearsalGate::Fail(reason) => (BTreeMap::new(), Some(reason)),
             RehearsalGate::Open => return self.step_runs(snapshot).await,
         };
         // Only the jobs of the current releases go on.
         let step = self.step_runs(&ProjectSnapshot { deployment: None, ..snapshot.clone() }).await?;
-        Ok(step.map(|it| JobStep { held, refusal, ..it }))
+        Ok(step.map(|step| JobStep { held, refusal, ..step }))
     }
 
     async fn step_runs(&self, snapshot: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
@@ -39,7 +39,7 @@ impl Services {
         let filter = TaskFilter { project: Some(project.name.clone()), ..TaskFilter::default() };
         let unfinished = TaskFilter { kinds: TaskKind::JOBS.to_vec(), unfinished: true, ..filter.clone() };
         let mut runs = self.store.tasks(unfinished).await?;
-        let has_jobs = snapshot.releases.values().any(|it| !it.spec.jobs.is_empty());
+        let has_jobs = snapshot.releases.values().any(|release| !release.spec.jobs.is_empty());
         let cursors = self.store.schedule_cursors(project.id.clone()).await?;
         let awaits_data = scheduler::data_steps::pending(snapshot).is_some();
         if runs.is_empty() && snapshot.jobs.is_empty() && cursors.is_empty() && !has_jobs && !awaits_data {
@@ -49,13 +49,13 @@ impl Services {
         if let Some(deployment) = &snapshot.deployment {
             let pre_deploy =
                 self.store.tasks(TaskFilter { kinds: vec![TaskKind::PreDeploy], ..filter }).await?;
-            runs.extend(pre_deploy.into_iter().filter(|it| it.outcome.is_some()));
+            runs.extend(pre_deploy.into_iter().filter(|run| run.outcome.is_some()));
             for item in &deployment.items {
                 deployed.extend(self.store.successful_releases(item.service_id.clone()).await?);
             }
         }
         let mut hosts = Vec::new();
-        if runs.iter().any(|it| it.started_at.is_none() && it.outcome.is_none()) {
+        if runs.iter().any(|run| run.started_at.is_none() && run.outcome.is_none()) {
             hosts = self.host_views(&HostViewQuery::project_hosts(snapshot, false).all_hosts()).await?;
             self.limit_to_job_hosts(&mut hosts);
         }
@@ -73,8 +73,9 @@ impl Services {
         };
         let mut step = scheduler::jobs::step(&jobs);
         if step.changes.is_empty() {
-            if let Some((_, run, reason)) = &mut step.failed {
-                reason.push_str(&self.last_lines(run).await?);
+            if let Some(failed) = &mut step.failed {
+                let output = self.last_lines(&failed.run_id).await?;
+                failed.reason.push_str(&output);
             }
             return Ok(Some(step));
         }
@@ -86,9 +87,10 @@ impl Services {
             .iter()
             .filter_map(|write| match write {
                 ProjectWrite::AddJob(job) => Some(job.replica.host_id.clone()),
-                ProjectWrite::Phase(id, _) => {
-                    snapshot.containers().find(|it| it.id == *id).map(|it| it.host_id.clone())
-                }
+                ProjectWrite::Phase(id, _) => snapshot
+                    .containers()
+                    .find(|container| container.id == *id)
+                    .map(|container| container.host_id.clone()),
                 _ => None,
             })
             .collect();
@@ -106,12 +108,12 @@ impl Services {
 
     /// Returns the end of a run's output, formatted for a deployment's failure reason.
     async fn last_lines(&self, id: &TaskId) -> Result<String, StoreError> {
-        let size = self.store.task(id.clone()).await?.map_or(0, |it| it.log_size);
+        let size = self.store.task(id.clone()).await?.map_or(0, |task| task.log_size);
         let bytes = self.store.task_log(id.clone(), size.saturating_sub(4096)).await?;
         let text = String::from_utf8_lossy(&bytes);
         let mut lines: Vec<String> = text.lines().rev().take(MAX_LAST_LINES).map(str::to_owned).collect();
-        lines.iter_mut().for_each(|it| host_proto::trim::sanitize_line(it, MAX_TEXT_CHARS));
-        Ok(lines.iter().rev().flat_map(|it| ["\n  ", it]).collect())
+        lines.iter_mut().for_each(|line| host_proto::trim::sanitize_line(line, MAX_TEXT_CHARS));
+        Ok(lines.iter().rev().flat_map(|line| ["\n  ", line]).collect())
     }
 
     /// Drops hosts whose agent cannot run jobs. A reconnecting host has not announced its features yet, so it is
@@ -119,7 +121,7 @@ impl Services {
     fn limit_to_job_hosts(&self, hosts: &mut Vec<HostView>) {
         hosts.retain_mut(|view| {
             let has_hello =
-                self.live.with_entry(&view.host.id, |it| it.link.is_some() && it.features.is_some());
+                self.live.with_entry(&view.host.id, |entry| entry.link.is_some() && entry.features.is_some());
             if !has_hello && view.presence == Presence::Online {
                 view.presence = Presence::Awaited;
             }
@@ -132,7 +134,7 @@ impl Services {
         jobs: &JobInputs<'_>,
         change: JobChange,
     ) -> Result<Vec<ProjectWrite>, StoreError> {
-        let run = |id| jobs.runs.iter().find(|it| it.id == id).ok_or(StoreError::Missing("task"));
+        let run = |id| jobs.runs.iter().find(|run| run.id == id).ok_or(StoreError::Missing("task"));
         let writes = match change {
             JobChange::Create { kind, service, name, details, outcome } => {
                 let author = jobs.snapshot.deployment.as_ref().filter(|_| kind == TaskKind::PreDeploy);

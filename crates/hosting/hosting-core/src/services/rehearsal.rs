@@ -19,21 +19,27 @@ pub enum RehearsalGate {
     Fail(String),
 }
 
+/// The running deployment, if it may need a rehearsal.
+fn gated_deployment(snapshot: &ProjectSnapshot) -> Option<&Deployment> {
+    let deployment = snapshot.deployment.as_ref()?;
+    if deployment.state != DeploymentState::Running || deployment.data.undoes.is_some() {
+        return None;
+    }
+    requires_rehearsal(snapshot).then_some(deployment)
+}
+
 impl Services {
     /// Decides about the running deployment, and queues its rehearsal if it needs one.
     pub async fn rehearsal_gate(&self, snapshot: &ProjectSnapshot) -> Result<RehearsalGate, StoreError> {
-        let running = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running);
-        let Some(deployment) = running.filter(|it| it.data.undoes.is_none() && requires_rehearsal(snapshot))
-        else {
-            return Ok(RehearsalGate::Open);
-        };
+        let Some(deployment) = gated_deployment(snapshot) else { return Ok(RehearsalGate::Open) };
         let id = CopyRecord::id_for(deployment.id);
         let record = match self.store.record::<CopyRecord>(&id).await? {
             Some(record) => record,
             None if self.has_unproven_release(snapshot, deployment).await? => {
-                let (project, now) = (&snapshot.project.name, clock::now());
+                let project = &snapshot.project.name;
+                let now = clock::now();
                 let purpose = Purpose::Rehearsal { deployment: Some(deployment.id) };
-                let lost_at = self.store.history_state().await?.loss.map(|it| it.at);
+                let lost_at = self.store.history_state().await?.loss.map(|loss| loss.at);
                 let record =
                     CopyRecord::new(id.clone(), project, purpose, &deployment.created_by, now, lost_at);
                 let entry = AuditEntry::system(now, "rehearsal.start", format!("project/{project}"));
@@ -55,6 +61,11 @@ impl Services {
         })
     }
 
+    /// Whether the data steps of a project's running deployment may begin.
+    pub async fn is_rehearsed(&self, snapshot: &ProjectSnapshot) -> Result<bool, StoreError> {
+        Ok(self.rehearsal_gate(snapshot).await? == RehearsalGate::Open)
+    }
+
     async fn has_unproven_release(
         &self,
         snapshot: &ProjectSnapshot,
@@ -62,15 +73,15 @@ impl Services {
     ) -> Result<bool, StoreError> {
         for item in &deployment.items {
             let Some(next) = item.to.as_ref().and_then(|id| snapshot.releases.get(id)) else { continue };
-            let successful = self.store.successful_releases(item.service_id.clone()).await?;
-            let replaced = self.store.replaced_releases(item.service_id.clone()).await?;
-            let releases = self.store.releases(item.service_id.clone(), 1000).await?;
+            let history = self.release_history(&item.service_id).await?;
             // A release that another one was to replace has been current, even if its own deployment failed later.
-            let was_current = |id| item.from.as_ref() == Some(id) || replaced.values().any(|it| it == id);
-            if is_unproven(
-                next,
-                releases.iter().filter(|it| successful.contains(&it.id) || was_current(&it.id)),
-            ) {
+            let was_current =
+                |id| item.from.as_ref() == Some(id) || history.replaced.values().any(|old| old == id);
+            let proven = history
+                .releases
+                .iter()
+                .filter(|release| history.successful.contains(&release.id) || was_current(&release.id));
+            if is_unproven(next, proven) {
                 return Ok(true);
             }
         }

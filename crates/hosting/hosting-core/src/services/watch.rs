@@ -86,16 +86,18 @@ impl Services {
         let past = RollbackInputs {
             runs: &self.pre_deploy_runs(snapshot).await?,
             deployed: &deployed,
-            is_latest: latest.first().is_some_and(|it| it.id == deployment.id),
+            is_latest: latest.first().is_some_and(|latest| latest.id == deployment.id),
             is_frozen: self.store.history_state().await?.frozen_since().is_some(),
         };
         if let Some(blocker) = inputs.rollback_blocker(failed, &past) {
-            return Ok(Some(blocker));
+            return Ok(Some(blocker.to_string()));
         }
         let snapshot = ProjectSnapshot { deployment: Some(deployment.clone()), ..snapshot.clone() };
         let plan = self.plan_revert(snapshot).await?;
-        let refusal = plan.refusals.first().map(|it| format!("the rollback would be refused: {it}"));
-        Ok(refusal.or_else(|| plan.destructive.first().map(|it| format!("a person must approve this: {it}"))))
+        if let Some(refusal) = plan.refusals.first() {
+            return Ok(Some(format!("the rollback would be refused: {refusal}")));
+        }
+        Ok(plan.destructive.first().map(|risk| format!("a person must approve this: {risk}")))
     }
 
     /// Names the jobs that have run for a deployment in the reason why it fails or is rolled back.
@@ -124,6 +126,6 @@ impl Services {
 
 /// A rollback removes the services that its deployment added. Once those are current, the guard would hold that.
 fn confirm_removals(deployment: &Deployment) -> Vec<ProjectWrite> {
-    let added = deployment.items.iter().filter(|it| it.from.is_none());
-    added.map(|it| ProjectWrite::Confirm(Effect::ServiceRemoved(it.service_id.clone()))).collect()
+    let added = deployment.items.iter().filter(|item| item.from.is_none());
+    added.map(|item| ProjectWrite::Confirm(Effect::ServiceRemoved(item.service_id.clone()))).collect()
 }

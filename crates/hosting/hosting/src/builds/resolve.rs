@@ -8,7 +8,7 @@ use host_proto::task::{BUILT_IN_REGISTRY, Recipe, Source, is_remote};
 use hosting_api::builds::{BuildFiles, BuildInputs};
 use hosting_api::services::Deploy;
 use hosting_core::services::Services;
-use hosting_core::services::deploy::{DeployError, ValidatedDeployment};
+use hosting_core::services::deploy::{DeployError, PlanRefusal, ValidatedDeployment};
 use hosting_model::ImageRef;
 use hosting_model::hosting::{HostMode, Task, TaskKind};
 use hosting_model::service::{ContainerSpec, Pull};
@@ -81,9 +81,10 @@ fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> 
         Some(_) => Err(DeployError::Input(format!(
             "{service}: a context must be at most {MAX_CHUNKS} SHA-256 hashes"
         ))),
-        None => Err(DeployError::Refused(vec![format!(
-            "{service} is built from {context}, which was not uploaded; deploy it with the CLI: muster deploy"
-        )])),
+        None => {
+            Err(PlanRefusal::ContextNotUploaded { service: service.to_owned(), context: context.clone() }
+                .into())
+        }
     };
     let named = build.additional_contexts.iter().map(|(name, context)| Ok((name.clone(), source(context)?)));
     let dockerfile = match is_remote(&build.context) {
@@ -144,11 +145,11 @@ async fn read_once(
     project: &str,
     body: &Deploy,
 ) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
-    let mut deployment = services.validate_deployment(project, body).await?;
-    let known = std::mem::take(&mut deployment.source.images);
+    let mut deployment = services.load_request(project, body).await?;
+    let known = std::mem::take(&mut deployment.intent.images);
     let compose = &mut deployment.compose;
     let inputs = deployment
-        .source
+        .intent
         .request
         .build
         .clone()
@@ -211,7 +212,7 @@ async fn read_once(
             apply_built_images(container, built);
         }
     }
-    deployment.source.images =
+    deployment.intent.images =
         required.iter().filter_map(|it| Some((it.fingerprint.clone(), it.image()?))).collect();
     Ok((deployment, required))
 }

@@ -2,7 +2,7 @@
 
 use host_proto::task::Source;
 use hosting_api::services::Deploy;
-use hosting_core::services::deploy::{DeployError, ValidatedDeployment};
+use hosting_core::services::deploy::{DeployError, PlanRefusal, ScopeRefusal, ValidatedDeployment};
 use hosting_model::ImageRef;
 use model::Scope;
 use server_base::http::caller::Caller;
@@ -20,11 +20,11 @@ impl Context {
         body: &Deploy,
     ) -> Result<ValidatedDeployment, DeployError> {
         let (deployment, needed) = self.read_deployment(caller, project, body).await?;
-        let Some(RequiredImage { service, .. }) = needed.iter().find(|it| it.image().is_none()) else {
+        let Some(RequiredImage { service, .. }) = needed.iter().find(|required| required.image().is_none())
+        else {
             return Ok(deployment);
         };
-        let text = format!("the image of {service} is not built; deploy it with the CLI: muster deploy");
-        Err(DeployError::Refused(vec![text]))
+        Err(PlanRefusal::ImageNotBuilt { service: service.clone() }.into())
     }
 
     /// Returns the validated deployment and the images that must be built for it.
@@ -41,45 +41,62 @@ impl Context {
         let host_access = body.allow_host_access || deployment.adopt.is_some();
         let mut refusals =
             network_volume_refusals(&self.store, caller, project, &deployment.compose, host_access).await?;
-        let Some(scope) = caller.scope() else {
-            return if refusals.is_empty() {
-                Ok((deployment, needed))
-            } else {
-                Err(DeployError::Refused(refusals))
-            };
-        };
-        refusals.extend(
-            enforce_scope(self, scope, caller.is_unattended(), project, &mut deployment.compose).await?,
-        );
-        refusals.extend(
-            deployment
-                .adopt
-                .as_ref()
-                .map(|_| "only an operator without a scope can adopt a project".to_owned()),
-        );
-        if !needed.is_empty() {
-            let mut foreign = self.store.registry_names(None).await?.unwrap_or_default();
-            foreign.retain(|it| !scope.allows_repository(it));
-            refusals.extend(needed.iter().filter_map(|it| self.build_refusal(scope, &foreign, it)));
+        if let Some(scope) = caller.scope() {
+            refusals.extend(
+                enforce_scope(self, scope, caller.is_unattended(), project, &mut deployment.compose).await?,
+            );
+            if deployment.adopt.is_some() {
+                refusals.push(PlanRefusal::Scope(ScopeRefusal::Adoption));
+            }
+            refusals.extend(self.build_refusals(scope, &needed).await?);
         }
         if refusals.is_empty() { Ok((deployment, needed)) } else { Err(DeployError::Refused(refusals)) }
     }
 
-    /// Checks a build against the scope: a builder may pull every repository that the build references, and push to its
-    /// target.
-    fn build_refusal(&self, scope: &Scope, foreign: &[String], needed: &RequiredImage) -> Option<String> {
-        let RequiredImage { service, recipe, repository, .. } = needed;
-        let contexts = recipe
-            .sources()
-            .filter_map(|it| if let Source::Remote(url) = it { Some(url.as_str()) } else { None });
-        let texts =
-            [repository, &recipe.dockerfile].into_iter().chain(&recipe.cache_from).map(String::as_str);
-        let mut texts = texts.chain(contexts).chain(recipe.args.values().map(|it| it.expose()));
-        let read =
-            texts.find_map(|text| foreign.iter().find(|it| crate::registry::mentions_repository(text, it)));
-        let target = repository.parse::<ImageRef>().ok();
-        let written = target.is_some_and(|it| is_foreign_image(self, scope, it.registry(), it.repository()));
-        read.or(written.then_some(repository))
-            .map(|name| format!("{service}: the image {name} is outside your scope"))
+    async fn build_refusals(
+        &self,
+        scope: &Scope,
+        needed: &[RequiredImage],
+    ) -> Result<Vec<PlanRefusal>, DeployError> {
+        let mut refusals = Vec::new();
+        if needed.is_empty() {
+            return Ok(refusals);
+        }
+        let mut foreign = self.store.registry_names(None).await?.unwrap_or_default();
+        foreign.retain(|repository| !scope.allows_repository(repository));
+        for image in needed {
+            if let Some(repository) = self.foreign_repository(scope, &foreign, image) {
+                let reason = ScopeRefusal::ForeignImage { repository };
+                refusals.push(PlanRefusal::ServiceScope { service: image.service.clone(), reason });
+            }
+        }
+        Ok(refusals)
+    }
+
+    /// A repository outside the scope that a build would reach: a builder may pull every repository that the build
+    /// references, and push to its target.
+    fn foreign_repository(
+        &self,
+        scope: &Scope,
+        foreign: &[String],
+        needed: &RequiredImage,
+    ) -> Option<String> {
+        let RequiredImage { recipe, repository, .. } = needed;
+        let mut texts = vec![repository.as_str(), recipe.dockerfile.as_str()];
+        texts.extend(recipe.cache_from.iter().map(String::as_str));
+        for context in recipe.sources() {
+            if let Source::Remote(url) = context {
+                texts.push(url);
+            }
+        }
+        texts.extend(recipe.args.values().map(|argument| argument.expose()));
+        for text in texts {
+            if let Some(pulled) = foreign.iter().find(|name| crate::registry::mentions_repository(text, name))
+            {
+                return Some(pulled.clone());
+            }
+        }
+        let target = repository.parse::<ImageRef>().ok()?;
+        is_foreign_image(self, scope, target.registry(), target.repository()).then(|| repository.clone())
     }
 }

@@ -3,7 +3,7 @@
 
 use host_proto::desired::{Domain, VolumeKind, VolumeOrigin, host_capabilities};
 use host_proto::task::BUILT_IN_REGISTRY;
-use hosting_core::services::deploy::DeploymentPlan;
+use hosting_core::services::deploy::{DeploymentPlan, PlanRefusal, ScopeRefusal};
 use hosting_model::hosting::ingress::Claim;
 use hosting_model::hosting::{Host, ProjectSnapshot, Release};
 use hosting_model::hosting::{Risk, RiskKind};
@@ -33,7 +33,7 @@ pub async fn require_no_host_access(store: &Store, caller: &Caller, project: &st
         return Ok(());
     }
     require_project(caller, project)?;
-    if store.project(project).await?.is_some_and(|it| it.releases.values().any(has_host_access)) {
+    if store.project(project).await?.is_some_and(|snapshot| snapshot.releases.values().any(has_host_access)) {
         return Err(ApiError::forbidden(format!(
             "{project} has host access; {UNSCOPED_ONLY} run commands in it"
         )));
@@ -54,24 +54,22 @@ pub fn may_place(caller: &Caller, host: &Host) -> bool {
 
 /// Returns why the scope may not add a domain, if it may not. A name and all its paths belong to the scope that uses
 /// it, and a wildcard reserves the names that it covers.
-pub fn domain_refusal(scope: &Scope, claims: &[Claim<'_>], new: &Domain) -> Option<String> {
-    let is_own = |claim: &&Claim<'_>| scope.allows_project(&claim.project.project.name);
-    if claims.iter().filter(is_own).any(|it| it.domain.key() == new.key()) {
+pub fn domain_refusal(scope: &Scope, claims: &[Claim<'_>], new: &Domain) -> Option<ScopeRefusal> {
+    let is_own = |claim: &Claim<'_>| scope.allows_project(&claim.project.project.name);
+    if claims.iter().any(|claim| is_own(claim) && claim.domain.key() == new.key()) {
         return None;
     }
     if new.name.starts_with('*') {
-        return Some(format!("{UNSCOPED_ONLY} add the wildcard domain {new}"));
+        return Some(ScopeRefusal::WildcardDomain(new.clone()));
     }
     if !scope.allows_domain(&new.name) {
-        return Some(format!(
-            "domain {} is not among the domains of your scope; see `muster whoami`",
-            new.name
-        ));
+        return Some(ScopeRefusal::DomainNotGranted { name: new.name.clone() });
     }
-    let covers =
-        |name: &str| name == new.name || name.strip_prefix('*').is_some_and(|it| new.name.ends_with(it));
-    let is_taken = claims.iter().any(|it| !is_own(&it) && covers(&it.domain.name));
-    is_taken.then(|| format!("domain {} is used outside your scope", new.name))
+    let covers = |name: &str| {
+        name == new.name || name.strip_prefix('*').is_some_and(|suffix| new.name.ends_with(suffix))
+    };
+    let is_taken = claims.iter().any(|claim| !is_own(claim) && covers(&claim.domain.name));
+    is_taken.then(|| ScopeRefusal::ForeignDomain { name: new.name.clone() })
 }
 
 /// Checks the domains of a plan that restores earlier releases, which may no longer be the scope's to claim.
@@ -83,10 +81,10 @@ pub async fn check_planned_domains(
     let Some(scope) = caller.scope() else { return Ok(()) };
     let snapshot = context.services.ingress.snapshot().await?;
     let claims = snapshot.rows.domains.claims();
-    plan.domains()
-        .find_map(|it| domain_refusal(scope, &claims, it))
-        .map(ApiError::conflict)
-        .map_or(Ok(()), Err)
+    match plan.domains().find_map(|domain| domain_refusal(scope, &claims, domain)) {
+        Some(refusal) => Err(ApiError::conflict(refusal.to_string())),
+        None => Ok(()),
+    }
 }
 
 /// Returns the refusals for network volumes that the project does not have yet. The host's kernel mounts them, from any
@@ -97,10 +95,10 @@ pub async fn network_volume_refusals(
     project: &str,
     compose: &compose::Project,
     allow_host_access: bool,
-) -> Result<Vec<String>, StoreError> {
+) -> Result<Vec<PlanRefusal>, StoreError> {
     let is_allowed = if caller.is_unattended() { allow_host_access } else { caller.scope().is_none() };
     let new = if is_allowed { Vec::new() } else { new_network_volumes(store, project, compose).await? };
-    Ok(new.iter().map(|it| format!("{it}; have an operator without a scope deploy it once")).collect())
+    Ok(new.into_iter().map(|risk| PlanRefusal::Scope(ScopeRefusal::NetworkVolume(risk))).collect())
 }
 
 pub(crate) async fn new_network_volumes(
@@ -112,24 +110,28 @@ pub(crate) async fn new_network_volumes(
         .services
         .iter()
         .flat_map(|service| service.spec.shared.volumes.iter().map(move |volume| (&service.name, volume)));
-    let remote: Vec<_> = volumes.filter(|(_, it)| it.kind() == VolumeKind::Remote).collect();
+    let remote: Vec<_> = volumes.filter(|(_, volume)| volume.kind() == VolumeKind::Remote).collect();
     if remote.is_empty() {
         return Ok(Vec::new());
     }
     let snapshot = store.project(project).await?;
-    let is_granted = |new: &VolumeSpec| {
-        snapshot.iter().any(|snapshot| {
-            let released = snapshot.releases.values().flat_map(|it| &it.spec.shared.volumes);
-            released.chain(snapshot.volumes.iter().map(|it| &it.spec)).any(|it| it.options == new.options)
-        })
-    };
-    let refusal = |(service, volume): (&String, &VolumeSpec)| {
-        RiskKind::HostAccess.to(
-            &[service, &volume.name],
-            format!("{service}: the network volume {} needs host access", volume.name),
-        )
-    };
-    Ok(remote.into_iter().filter(|(_, it)| !is_granted(it)).map(refusal).collect())
+    let mut risks = Vec::new();
+    for (service, volume) in remote {
+        if snapshot.as_ref().is_some_and(|snapshot| already_mounts(snapshot, volume)) {
+            continue;
+        }
+        let name = &volume.name.base;
+        let text = format!("{service}: the network volume {name} needs host access");
+        risks.push(RiskKind::HostAccess.to(&[service, name], text));
+    }
+    Ok(risks)
+}
+
+/// Whether a project has a volume with the same mount options, under any name.
+fn already_mounts(snapshot: &ProjectSnapshot, new: &VolumeSpec) -> bool {
+    let released = snapshot.releases.values().flat_map(|release| &release.spec.shared.volumes);
+    let placed = snapshot.volumes.iter().map(|placement| &placement.spec);
+    released.chain(placed).any(|known| known.options == new.options)
 }
 
 /// Network and volume names, as they appear on a host.
@@ -140,12 +142,31 @@ struct ResourceNames {
 }
 
 impl ResourceNames {
+    fn requested(project: &str, compose: &compose::Project) -> Self {
+        let services = &compose.services;
+        let mut names = Self::default();
+        let attached = services.iter().flat_map(|service| &service.spec.shared.networks);
+        for network in compose.networks.iter().chain(attached) {
+            names.networks.push(network.global_name(project));
+        }
+        let mounted = services.iter().flat_map(|service| &service.spec.shared.volumes);
+        for volume in compose.volumes.iter().chain(mounted) {
+            if let Some((origin, name)) = &volume.engine_name
+                && *origin != VolumeOrigin::Anonymous
+            {
+                names.volumes.push(name.clone());
+            }
+        }
+        names
+    }
+
     fn add(&mut self, snapshot: &ProjectSnapshot) {
         let project = &snapshot.project;
-        let networks = project.networks.iter().chain(snapshot.networks.iter().map(|it| &it.spec));
-        self.networks.extend(networks.map(|it| it.global_name(&project.name)));
-        self.volumes.extend(project.volumes.iter().filter_map(|it| Some(it.engine_name.clone()?.1)));
-        self.volumes.extend(snapshot.volumes.iter().map(|it| engine_volume_name(snapshot, it)));
+        let networks =
+            project.networks.iter().chain(snapshot.networks.iter().map(|placement| &placement.spec));
+        self.networks.extend(networks.map(|network| network.global_name(&project.name)));
+        self.volumes.extend(project.volumes.iter().filter_map(|volume| Some(volume.engine_name.clone()?.1)));
+        self.volumes.extend(snapshot.volumes.iter().map(|volume| engine_volume_name(snapshot, volume)));
     }
 }
 
@@ -164,19 +185,21 @@ pub async fn enforce_scope(
     is_unattended: bool,
     project: &str,
     compose: &mut compose::Project,
-) -> Result<Vec<String>, StoreError> {
+) -> Result<Vec<PlanRefusal>, StoreError> {
     let placement = scope.placement();
     if placement.is_empty() {
-        return Ok(vec!["this token and its owner have no hosts in common; create a new token".to_owned()]);
+        return Ok(vec![PlanRefusal::Scope(ScopeRefusal::NoHosts)]);
     }
     let mut refusals = shared_refusals(&context.store, scope, project, compose).await?;
     let snapshot = context.services.ingress.snapshot().await?;
     let claims = snapshot.rows.domains.claims();
     for service in &mut compose.services {
         let spec = &mut service.spec;
-        let domains = spec.domains.iter().filter_map(|it| domain_refusal(scope, &claims, it));
-        let own = service_refusals(context, scope, spec, is_unattended).into_iter().chain(domains);
-        refusals.extend(own.map(|reason| format!("{}: {reason}", service.name)));
+        let mut reasons = service_refusals(context, scope, spec, is_unattended);
+        reasons.extend(spec.domains.iter().filter_map(|domain| domain_refusal(scope, &claims, domain)));
+        for reason in reasons {
+            refusals.push(PlanRefusal::ServiceScope { service: service.name.clone(), reason });
+        }
         if !scope.allows_placement(&model::Labels::new()) {
             spec.placement.scope = placement.iter().cloned().collect();
         }
@@ -189,38 +212,41 @@ async fn shared_refusals(
     scope: &Scope,
     project: &str,
     compose: &compose::Project,
-) -> Result<Vec<String>, StoreError> {
-    let (mut own, mut foreign) = (ResourceNames::default(), ResourceNames::default());
+) -> Result<Vec<PlanRefusal>, StoreError> {
+    let mut own = ResourceNames::default();
+    let mut foreign = ResourceNames::default();
     for other in store.projects().await? {
-        let names = match other.name == project {
-            true => &mut own,
-            false if scope.allows_project(&other.name) => continue,
-            false => &mut foreign,
-        };
-        store.project(other.id.as_str()).await?.iter().for_each(|snapshot| names.add(snapshot));
-    }
-    let shared = || compose.services.iter().map(|it| &it.spec.shared);
-    let networks = compose.networks.iter().chain(shared().flat_map(|it| &it.networks));
-    let networks = networks.map(|it| ("network", it.global_name(project), &own.networks, &foreign.networks));
-    let volumes = compose.volumes.iter().chain(shared().flat_map(|it| &it.volumes));
-    let volumes = volumes
-        .filter_map(|it| it.engine_name.clone())
-        .filter(|(origin, _)| *origin != VolumeOrigin::Anonymous);
-    let mut refusals = Vec::new();
-    for (kind, name, own, foreign) in
-        networks.chain(volumes.map(|(_, name)| ("volume", name, &own.volumes, &foreign.volumes)))
-    {
-        let reason = format!(
-            "the {kind} {name} may belong to another scope; name it {project}_NAME, or have an operator without a scope deploy it once"
-        );
-        if !own.contains(&name)
-            && (foreign.contains(&name) || !is_name_in_scope(scope, &name))
-            && !refusals.contains(&reason)
-        {
-            refusals.push(reason);
+        let is_own = other.name == project;
+        if !is_own && scope.allows_project(&other.name) {
+            continue;
         }
+        let Some(snapshot) = store.project(other.id.as_str()).await? else { continue };
+        let names = if is_own { &mut own } else { &mut foreign };
+        names.add(&snapshot);
+    }
+    let requested = ResourceNames::requested(project, compose);
+    let mut refusals = Vec::new();
+    for name in names_outside(scope, requested.networks, &own.networks, &foreign.networks) {
+        refusals.push(PlanRefusal::Scope(ScopeRefusal::ForeignNetwork { project: project.to_owned(), name }));
+    }
+    for name in names_outside(scope, requested.volumes, &own.volumes, &foreign.volumes) {
+        refusals.push(PlanRefusal::Scope(ScopeRefusal::ForeignVolume { project: project.to_owned(), name }));
     }
     Ok(refusals)
+}
+
+/// The distinct requested names that the project does not have yet, and that may belong to another scope.
+fn names_outside(scope: &Scope, requested: Vec<String>, own: &[String], foreign: &[String]) -> Vec<String> {
+    let mut outside = Vec::new();
+    for name in requested {
+        if own.contains(&name) || outside.contains(&name) {
+            continue;
+        }
+        if foreign.contains(&name) || !is_name_in_scope(scope, &name) {
+            outside.push(name);
+        }
+    }
+    outside
 }
 
 fn service_refusals(
@@ -228,20 +254,26 @@ fn service_refusals(
     scope: &Scope,
     spec: &ServiceSpec,
     is_unattended: bool,
-) -> Vec<String> {
-    let mut refusals: Vec<_> =
-        spec.needed_host_access().iter().map(|it| format!("{UNSCOPED_ONLY} deploy {it}")).collect();
-    if spec.host_access && refusals.is_empty() {
-        refusals.push(format!("{UNSCOPED_ONLY} allow host access"));
+) -> Vec<ScopeRefusal> {
+    let mut refusals = host_access_refusals(spec, is_unattended);
+    for image in spec.container.images() {
+        if is_foreign_image(context, scope, image.registry(), image.repository()) {
+            refusals.push(ScopeRefusal::ForeignImage { repository: image.repository().to_owned() });
+        }
     }
+    refusals
+}
+
+fn host_access_refusals(spec: &ServiceSpec, is_unattended: bool) -> Vec<ScopeRefusal> {
     // A Git source has host access only if an operator without a scope approved it.
     if is_unattended && spec.host_access {
-        refusals.clear();
+        return Vec::new();
     }
-    let foreign =
-        spec.container.images().filter(|it| is_foreign_image(context, scope, it.registry(), it.repository()));
-    refusals.extend(foreign.map(|it| format!("the image {} is outside your scope", it.repository())));
-    refusals
+    let needs = spec.needed_host_access();
+    if needs.is_empty() && spec.host_access {
+        return vec![ScopeRefusal::AllowsHostAccess];
+    }
+    needs.into_iter().map(ScopeRefusal::NeedsHostAccess).collect()
 }
 
 /// Whether an image is in the built-in registry, under another scope's project.
@@ -277,15 +309,16 @@ pub async fn check_host_labels(
     let scopes = store.scopes().await?;
     let crosses =
         |set: &LabelSet| !scope.allows_host(set.labels()) && set.matches(&host.labels) != set.matches(labels);
-    if !scope.allows_host(labels) || scopes.iter().flat_map(|it| &it.hosts).any(crosses) {
+    if !scope.allows_host(labels) || scopes.iter().flat_map(|other| &other.hosts).any(crosses) {
         return Err(ApiError::forbidden(format!("{UNSCOPED_ONLY} move a host into or out of a scope")));
     }
     // Other projects do not see the change, but the host would look eligible to their operators.
-    for project in store.projects().await?.iter().filter(|it| !scope.allows_project(&it.name)) {
-        let releases = store.project(project.id.as_str()).await?.map(|it| it.releases).unwrap_or_default();
+    for project in store.projects().await?.iter().filter(|project| !scope.allows_project(&project.name)) {
+        let releases =
+            store.project(project.id.as_str()).await?.map(|snapshot| snapshot.releases).unwrap_or_default();
         let relabelled = Host { labels: labels.clone(), ..host.clone() };
         let admits = |release: &Release, host: &Host| scheduler::place::admits(&release.spec.placement, host);
-        if releases.values().any(|it| admits(it, &relabelled) && !admits(it, host)) {
+        if releases.values().any(|release| admits(release, &relabelled) && !admits(release, host)) {
             return Err(ApiError::forbidden(format!(
                 "a service outside your scope selects these labels; {UNSCOPED_ONLY} set them"
             )));
@@ -298,7 +331,7 @@ impl Runtime {
     /// Whether every project on a host is in the scope.
     pub async fn scope_owns_host(&self, scope: &Scope, host: &Host) -> Result<bool, StoreError> {
         let projects = self.services.store.projects_on(host.id.clone()).await?;
-        Ok(projects.iter().all(|it| scope.allows_project(&it.project.name)))
+        Ok(projects.iter().all(|snapshot| scope.allows_project(&snapshot.project.name)))
     }
 
     /// Whether a DNS name is used, and only by projects of the scope.
@@ -306,7 +339,7 @@ impl Runtime {
         let Ok(domain) = hosting_model::service::domain::parse(name) else { return Ok(false) };
         let snapshot = self.services.ingress.snapshot().await?;
         let mut claims = snapshot.rows.domains.claims();
-        claims.retain(|it| it.domain.name == domain.name);
-        Ok(!claims.is_empty() && claims.iter().all(|it| scope.allows_project(&it.project.project.name)))
+        claims.retain(|claim| claim.domain.name == domain.name);
+        Ok(!claims.is_empty() && claims.iter().all(|claim| scope.allows_project(&claim.project.project.name)))
     }
 }

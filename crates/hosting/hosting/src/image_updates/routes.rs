@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use hosting_api::services::image_updates::{ImageUpdate, ImageUpdateList, UpdateImages};
+use hosting_core::services::deploy::PlanRefusal;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::service::image_update::Check;
 use model::Role;
@@ -11,8 +12,8 @@ use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
+use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::{ACTION, message, tracked};
 use crate::context::Context;
@@ -97,7 +98,7 @@ async fn try_update(
     }
     let mut plan = context.services.plan_image_update(&world, &chosen).await?;
     // Scripts run this to follow a tag, which is no consent to losing data.
-    plan.refusals.extend(plan.destructive.iter().map(ToString::to_string));
+    plan.refusals.extend(plan.destructive.iter().cloned().map(PlanRefusal::Destructive));
     require_own_hosts(context, caller, &plan).await?;
     if dry_run {
         return Ok(preview(

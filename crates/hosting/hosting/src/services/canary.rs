@@ -40,7 +40,7 @@ pub(super) async fn list(
         for (index, stage) in item.canary.iter().enumerate() {
             let live = running
                 .filter(|it| it.index == index)
-                .map(|it| ingress.canary_traffic(&snapshot, &it.id()).0);
+                .map(|it| ingress.canary_traffic(&snapshot, &it.id()).requests);
             let comparison = live.as_ref().unwrap_or(&stage.traffic);
             let state = if running.is_some() || stage.state.is_finished() {
                 stage.state

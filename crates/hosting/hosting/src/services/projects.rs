@@ -11,7 +11,7 @@ use hosting_api::services::{
     Deploy, DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson,
     ProjectList, Volume,
 };
-use hosting_core::services::deploy::DeployError;
+use hosting_core::services::deploy::{DeployError, render};
 use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica,
@@ -87,7 +87,9 @@ pub(super) async fn plan(
     match planned.await {
         Ok(plan) => Ok(Json(plan)),
         // A refusal during planning is returned as a plan that cannot start.
-        Err(DeployError::Refused(refusals)) => Ok(Json(Plan { project: name, refusals, ..Plan::default() })),
+        Err(DeployError::Refused(refusals)) => {
+            Ok(Json(Plan { project: name, refusals: render(&refusals), ..Plan::default() }))
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -117,9 +119,9 @@ async fn try_deploy(
     let validated = context.read_built_deployment(caller, &name, body).await?;
     let action = if body.adopt.is_some() { "project.adopt" } else { "project.deploy" };
     let entry = caller.entry(action, format!("project/{name}"));
-    let (_, deployment) = context
+    let deployment = context
         .services
-        .deploy(&name, &validated, |_| !caller.is_unattended(), &caller.name(), &entry)
+        .deploy(&name, &validated, &|_| !caller.is_unattended(), &caller.name(), &entry)
         .await?;
     deployment_response(context, deployment).await
 }
@@ -150,24 +152,27 @@ pub(super) async fn remove(
 }
 
 async fn removal_plan(context: &Context, snapshot: &ProjectSnapshot, delete: bool) -> Result<Plan, ApiError> {
-    let (project, hosts) = (&snapshot.project.name, service_json::hosts(context).await?);
+    let project = &snapshot.project.name;
+    let hosts = service_json::hosts(context).await?;
     let services = context.services.plan_removal(project, None).await?.to_api().services;
-    let (mut destructive, mut lines) = (Vec::new(), Vec::new());
-    for volume in snapshot.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
-        let name =
-            format!("volume {} on {}", volume.spec.name, service_json::host_name(&hosts, &volume.host_id));
+    let mut destructive = Vec::new();
+    let mut lines = Vec::new();
+    for volume in
+        snapshot.volumes.iter().filter(|volume| !volume.spec.name.is_live_named(bind::UPLOAD_VOLUME))
+    {
+        let key = volume.spec.name.to_string();
+        let name = format!("volume {key} on {}", service_json::host_name(&hosts, &volume.host_id));
         let trashed = format!("moves {name} to the trash, which then deletes it with all its data");
         match volume.spec.engine_name.as_ref().map(|(origin, _)| *origin) {
-            Some(VolumeOrigin::Named) if delete => destructive.push(
-                RiskKind::DeletedData.to(&[&volume.spec.name], format!("{trashed}, if Muster created it")),
-            ),
+            Some(VolumeOrigin::Named) if delete => destructive
+                .push(RiskKind::DeletedData.to(&[&key], format!("{trashed}, if Muster created it"))),
             None | Some(VolumeOrigin::Anonymous) if delete => {
-                destructive.push(RiskKind::DeletedData.to(&[&volume.spec.name], trashed))
+                destructive.push(RiskKind::DeletedData.to(&[&key], trashed))
             }
             _ => {
                 destructive.extend(
                     scheduler::adoption::unknown_to_compose(snapshot, volume)
-                        .map(|text| RiskKind::UnusedData.to(&[&volume.spec.name], text)),
+                        .map(|unknown| RiskKind::UnusedData.to(&[&key], unknown.to_string())),
                 );
                 lines.push(format!("= {name} is kept"));
             }
@@ -201,9 +206,7 @@ async fn try_remove(
     let entry = caller.entry("project.remove", format!("project/{name}"));
     if volumes {
         // The deployment below is refused during a move, which would leave running services without their volumes.
-        if let Some(refusal) = context.store.move_refusal(&snapshot.project.name).await? {
-            return Err(DeployError::Refused(vec![refusal]).into());
-        }
+        context.services.require_no_move(&snapshot.project.name).await?;
         context.services.trash_project(&snapshot, &caller.entry("volume.delete", "volume")).await?;
         context.services.release_volumes(&find(context, name).await?).await?;
         snapshot = find(context, name).await?;
@@ -360,10 +363,11 @@ async fn project_json(
             })
         })
     };
-    let volumes = snapshot.volumes.iter().map(|it| Volume {
-        name: it.spec.name.clone(),
-        host: service_json::host_name(hosts, &it.host_id),
-        used: used(&it.spec.name) || scheduler::anonymous::is_mounted(snapshot, &it.spec),
+    let volumes = snapshot.volumes.iter().map(|volume| Volume {
+        name: volume.spec.name.to_string(),
+        host: service_json::host_name(hosts, &volume.host_id),
+        used: volume.spec.name.as_live().is_some_and(used)
+            || scheduler::anonymous::is_mounted(snapshot, &volume.spec),
     });
     let deployment = match &snapshot.deployment {
         Some(deployment) => Some(service_json::redact_for_caller(

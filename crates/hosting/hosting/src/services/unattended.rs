@@ -20,7 +20,7 @@ impl Context {
             return Err(DeployError::NotFound(format!("there is no project {project}")));
         }
         request.allow_host_access = false;
-        let asked = self.services.validate_deployment(project, request).await?;
+        let asked = self.services.load_request(project, request).await?;
         let mut needs = new_network_volumes(&self.store, project, &asked.compose).await?;
         request.allow_host_access = asked.lacks_host_access() || !needs.is_empty();
         let (validated, _) = self.read_deployment(caller, project, request).await?;

@@ -4,7 +4,9 @@
 use host_proto::desired::telemetry::{BINARY_PATH, OTLP_HTTP_PORT};
 use hosting_api::services::telemetry::SetAppTelemetry;
 use hosting_api::services::{Deploy, TextFile};
-use hosting_core::services::deploy::{DeployError, ValidatedDeployment};
+use hosting_core::services::deploy::{
+    DeployError, PlanRefusal, PlanWarning, TelemetryRefusal, ValidatedDeployment,
+};
 use hosting_model::service::{ContainerSpec, NetworkSpec, SharedResources, TelemetryRole};
 use serde_json::{Value, json};
 
@@ -40,10 +42,7 @@ impl Context {
             if networks.iter().any(|it| service.spec.shared.network(&it.name).is_some()) {
                 set_endpoint(&mut service.spec.container);
             } else {
-                let name = &service.name;
-                validated.warnings.push(format!(
-                    "{name} is on none of the project's own networks, so it gets no {ENDPOINT}"
-                ));
+                validated.warnings.push(PlanWarning::CollectorUnreachable { service: service.name.clone() });
             }
         }
         if project.services.iter().any(|it| is_source(it) && !it.spec.domains.is_empty()) {
@@ -69,36 +68,32 @@ impl Context {
         validated: &ValidatedDeployment,
         is_scoped: bool,
     ) -> Result<SetAppTelemetry, DeployError> {
-        let refuse = |reason: &str| DeployError::Refused(vec![format!("x-muster.telemetry: {reason}")]);
+        let refuse = |reason| DeployError::from(PlanRefusal::Telemetry(reason));
         let compose::Project { name, services, networks, secrets, .. } = &validated.compose;
         let names = services.iter().map(|it| &it.name).chain(networks.iter().map(|it| &it.name));
         if let Some(taken) = names.chain(secrets.iter().map(|it| &it.name)).find(|it| it.starts_with(NAME)) {
-            return Err(refuse(&format!("names that start with {NAME} are reserved; rename {taken}")));
+            return Err(refuse(TelemetryRefusal::ReservedName { prefix: NAME, name: taken.clone() }));
         }
         if validated.adopt.is_some() {
-            return Err(refuse("adopt the project without it, and then deploy with it"));
+            return Err(refuse(TelemetryRefusal::Adoption));
         }
         // Anyone who can exec into the Collector can read the backend's credentials and the enrolment token.
         if is_scoped && !self.store.project(name.as_str()).await?.iter().any(crate::telemetry::has_collector)
         {
-            return Err(refuse("an operator without a scope must deploy the project with it once"));
+            return Err(refuse(TelemetryRefusal::Scoped));
         }
         let settings = crate::telemetry::settings(self).await?;
-        settings.ok_or_else(|| refuse("no backend is set; run muster telemetry set --endpoint URL"))
+        settings.ok_or_else(|| refuse(TelemetryRefusal::NoBackend))
     }
 
     /// Returns warnings if the ingress would not export all requests.
-    async fn request_export_warnings(&self) -> Result<Vec<String>, DeployError> {
+    async fn request_export_warnings(&self) -> Result<Vec<PlanWarning>, DeployError> {
         if !self.services.ingress.snapshot().await?.rows.settings.access_log {
-            return Ok(vec![
-                "requests are not exported while the access log is off; see muster ingress set".to_owned(),
-            ]);
+            return Ok(vec![PlanWarning::AccessLogOff]);
         }
         let hosts = self.store.hosts().await?;
         let outdated = scheduler::ingress::hosts(&hosts).into_iter().filter(|it| !it.facts.telemetry);
-        Ok(outdated
-            .map(|it| format!("requests through {} are not exported until its agent is upgraded", it.name))
-            .collect())
+        Ok(outdated.map(|host| PlanWarning::RequestsNotExported { host: host.name.clone() }).collect())
     }
 
     /// Generates the Collector's configuration files. Remote configuration is merged over the pipelines, but cannot

@@ -1,202 +1,115 @@
-//! Deployments in an isolated copy. The copy is created with its current releases at zero replicas, and already stores
-//! the releases to rehearse, so that they are sealed like any other and survive a restart.
+//! Plans the deployments of an isolated copy. The copy is created with its current releases at zero replicas, and already
+//! stores the releases to rehearse, so that they are sealed like any other and survive a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host_proto::id::{ProjectId, ReleaseId};
 use hosting_model::hosting::copy::CopyLayout;
-use hosting_model::hosting::{DataSteps, ProjectSnapshot, Release};
+use hosting_model::hosting::{Project, ProjectSnapshot, Release, Service};
 use hosting_model::service::Scale;
-use hosting_store::NewDeployment;
-use scheduler::copy::{Blueprint, Proposal};
-use server_base::clock;
-use store::{AuditEntry, Expected, StoreError};
+use scheduler::copy::Blueprint;
+use store::StoreError;
 
-use super::planner::compare_releases;
-use super::rollback::service_plan;
-use super::{
-    Change, DeployError, DeploymentPlan, ServicePlan, Services, SuppliedFile, ValidatedDeployment,
-    new_project, new_service,
-};
-use crate::services::allocate::{random, unsigned_millis};
-use crate::services::files::Content;
+use super::ids::IdGenerator;
+use super::plan::Target;
+use super::releases::{Diff, is_stopped};
+use super::{Change, DeploymentPlan, ServicePlan};
 
-impl DeploymentPlan {
-    /// The change that the plan makes.
-    pub fn proposal(&self) -> Proposal {
-        let changed = self.planned.iter().filter(|it| it.change != Change::Unchanged);
-        Proposal {
-            releases: changed.map(|it| (it.service.name.clone(), it.release.clone())).collect(),
-            reloads: self.data.reloads.iter().map(|it| it.service.clone()).collect(),
-        }
-    }
+/// The rows of a copy in which nothing runs yet.
+pub(crate) struct NewCopy {
+    pub(crate) plan: DeploymentPlan,
+    pub(crate) services: Vec<Service>,
+    pub(crate) releases: Vec<Release>,
+    pub(crate) layout: CopyLayout,
 }
 
-fn with_new_id(release: &Release) -> Result<Release, StoreError> {
-    let created_at = clock::now();
-    Ok(Release {
-        id: ReleaseId::generate(unsigned_millis(created_at), random()?),
-        created_at,
-        ..release.clone()
+pub(crate) fn create(
+    mut copy: ProjectSnapshot,
+    blueprint: Blueprint,
+    ids: &mut IdGenerator,
+) -> Result<NewCopy, StoreError> {
+    let names: BTreeSet<&String> = blueprint.current.keys().chain(blueprint.changes.keys()).collect();
+    let mut releases = Vec::new();
+    let mut planned = Vec::new();
+    let mut changes = BTreeMap::new();
+    for &name in &names {
+        let service = ids.new_service(&copy.project.id, name)?;
+        if let Some(current) = blueprint.current.get(name) {
+            let mut release = release_in_copy(current, &service, &names, ids)?;
+            release.spec.scale = Scale::Replicas { count: 0 };
+            releases.push(release.clone());
+            planned.push(ServicePlan::new(&copy, &service, Target::New(release), Diff::new(Change::New)));
+        }
+        if let Some(next) = blueprint.changes.get(name) {
+            let next = next.as_ref().map(|next| release_in_copy(next, &service, &names, ids)).transpose()?;
+            changes.insert(name.clone(), next.as_ref().map(|release| release.id.clone()));
+            releases.extend(next);
+        }
+        copy.services.push(service);
+    }
+    declare_resources(&mut copy.project, &releases);
+    Ok(NewCopy {
+        plan: DeploymentPlan::new(&copy, planned),
+        services: copy.services,
+        releases,
+        layout: CopyLayout { name: copy.project.name, started: blueprint.started, changes },
     })
 }
 
-impl Services {
-    /// A project, or an empty one of that name.
-    pub async fn project_or_empty(&self, name: &str) -> Result<ProjectSnapshot, StoreError> {
-        self.store.project(name).await?.map_or_else(|| new_project(name, clock::now()), Ok)
-    }
+fn release_in_copy(
+    original: &Release,
+    service: &Service,
+    copied: &BTreeSet<&String>,
+    ids: &mut IdGenerator,
+) -> Result<Release, StoreError> {
+    let mut release = Release { service_id: service.id.clone(), ..ids.copy_release(original)? };
+    release.spec.depends_on.retain(|dependency| copied.contains(&dependency.service));
+    Ok(release)
+}
 
-    /// Creates the copy `name`, in which nothing runs yet. The files of a `request` are stored in the copy only.
-    pub async fn create_copy(
-        &self,
-        name: &str,
-        mut blueprint: Blueprint,
-        request: Option<&ValidatedDeployment>,
-        entry: &AuditEntry,
-    ) -> Result<CopyLayout, DeployError> {
-        let (now, author) = (clock::now(), &entry.actor.name);
-        let entry = entry.with_object(format!("project/{name}"));
-        let id = ProjectId::generate(unsigned_millis(now), random()?);
-        let id = self.store.reserve_project(id, name.to_owned(), now).await?;
-        if let Some(request) = request {
-            self.store_copy_files(&id, &mut blueprint, request, &entry).await?;
+/// Gives a project the networks and volumes that its releases use.
+fn declare_resources(project: &mut Project, releases: &[Release]) {
+    let mut networks = BTreeMap::new();
+    let mut volumes = BTreeMap::new();
+    for release in releases {
+        for network in &release.spec.shared.networks {
+            networks.insert(&network.name, network);
         }
-        let mut snapshot = self.project_or_empty(name).await?;
-        let names: BTreeSet<_> = blueprint.current.keys().chain(blueprint.changes.keys()).collect();
-        let (mut releases, mut planned, mut changes) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for name in &names {
-            let service = new_service(&id, name, now)?;
-            let own = |it: &Release| {
-                let mut release = Release { service_id: service.id.clone(), ..with_new_id(it)? };
-                release.spec.depends_on.retain(|it| names.contains(&it.service));
-                Ok::<_, StoreError>(release)
-            };
-            if let Some(mut release) = blueprint.current.get(*name).map(own).transpose()? {
-                release.spec.scale = Scale::Replicas { count: 0 };
-                releases.push(release.clone());
-                planned.push(service_plan(
-                    &snapshot,
-                    &service,
-                    Some(release),
-                    true,
-                    (Change::New, Vec::new()),
-                ));
-            }
-            if let Some(next) = blueprint.changes.get(*name) {
-                let next = next.as_ref().map(own).transpose()?;
-                changes.insert((*name).clone(), next.as_ref().map(|it| it.id.clone()));
-                releases.extend(next);
-            }
-            snapshot.services.push(service);
+        for volume in &release.spec.shared.volumes {
+            volumes.insert(&volume.name, volume);
         }
-        let shared = || releases.iter().map(|it| &it.spec.shared);
-        let networks: BTreeMap<_, _> =
-            shared().flat_map(|it| &it.networks).map(|it| (&it.name, it)).collect();
-        let volumes: BTreeMap<_, _> = shared().flat_map(|it| &it.volumes).map(|it| (&it.name, it)).collect();
-        snapshot.project.networks = networks.into_values().cloned().collect();
-        snapshot.project.volumes = volumes.into_values().cloned().collect();
-        let new = NewDeployment {
-            items: DeploymentPlan::new(snapshot.project.clone(), planned).items(),
-            project: snapshot.project,
-            source: None,
-            expected: Expected::Any,
-            services: snapshot.services,
-            releases,
-            data: DataSteps::default(),
-            writes: Vec::new(),
-            created_by: author.clone(),
-            message: "create the copy".to_owned(),
-            created_at: now,
+    }
+    project.networks = networks.into_values().cloned().collect();
+    project.volumes = volumes.into_values().cloned().collect();
+}
+
+/// Gives one replica to each of these services that has none.
+pub(crate) fn start(
+    copy: &ProjectSnapshot,
+    names: &BTreeSet<String>,
+    ids: &mut IdGenerator,
+) -> Result<Vec<ServicePlan>, StoreError> {
+    let will_run = |name: &str| {
+        names.contains(name) || copy.service(name).is_some_and(|service| copy.desired(service).count > 0)
+    };
+    let mut planned = Vec::new();
+    for service in copy.services.iter().filter(|service| names.contains(&service.name)) {
+        let Some(stopped) = copy.desired(service).release.filter(|release| is_stopped(release)) else {
+            continue;
         };
-        self.store.begin_deployment(new, AuditEntry { action: "copy.create", ..entry }).await?;
-        self.enqueue_reconcile(id);
-        Ok(CopyLayout { name: name.to_owned(), started: blueprint.started, changes })
+        let mut release = ids.copy_release(stopped)?;
+        release.spec.scale = Scale::Replicas { count: 1 };
+        release.spec.depends_on.retain(|dependency| will_run(&dependency.service));
+        planned.push(ServicePlan::new(copy, service, Target::New(release), Diff::new(Change::Scaled)));
     }
+    Ok(planned)
+}
 
-    /// A plan names new file contents by IDs that are not stored anywhere.
-    async fn store_copy_files(
-        &self,
-        project: &ProjectId,
-        blueprint: &mut Blueprint,
-        request: &ValidatedDeployment,
-        entry: &AuditEntry,
-    ) -> Result<(), DeployError> {
-        let releases = blueprint.changes.values_mut().flatten().chain(blueprint.current.values_mut());
-        let mut files: Vec<_> = releases.flat_map(|it| &mut it.files).collect();
-        let stored = self.store.file_contents(files.iter().map(|(_, id)| (**id).clone()).collect()).await?;
-        files.retain(|(_, id)| stored.iter().all(|(known, ..)| *known != **id));
-        for ((kind, name), id) in files {
-            let supplied = request.contents.iter().find(|it| it.kind == *kind && it.name == *name);
-            let SuppliedFile { bytes, .. } = supplied.ok_or(StoreError::Missing("file"))?;
-            let content = Content { project, kind: *kind, name, bytes, author: &entry.actor.name };
-            *id = self.store_file(content, AuditEntry { action: "file.set", ..entry.clone() }).await?.0.id;
-        }
-        Ok(())
-    }
-
-    /// Gives one replica to each of these services that has none. Returns whether there was any.
-    pub async fn start_in_copy(
-        &self,
-        copy: &ProjectSnapshot,
-        names: &BTreeSet<String>,
-        entry: &AuditEntry,
-    ) -> Result<bool, DeployError> {
-        let runs = |name: &str| {
-            names.contains(name) || copy.service(name).is_some_and(|it| copy.desired(it).count > 0)
-        };
-        let mut planned = Vec::new();
-        for service in copy.services.iter().filter(|it| names.contains(&it.name)) {
-            let Some(stopped) = copy.desired(service).release.filter(|it| it.spec.scale.count() == 0) else {
-                continue;
-            };
-            let mut release = with_new_id(stopped)?;
-            release.spec.scale = Scale::Replicas { count: 1 };
-            release.spec.depends_on.retain(|it| runs(&it.service));
-            planned.push(service_plan(copy, service, Some(release), true, (Change::Scaled, Vec::new())));
-        }
-        self.deploy_in_copy(copy, planned, "start the current releases", entry).await
-    }
-
-    /// Deploys the change that a copy was created for, unless it has. Returns whether it had not.
-    pub async fn change_copy(
-        &self,
-        copy: &ProjectSnapshot,
-        layout: &CopyLayout,
-        entry: &AuditEntry,
-    ) -> Result<bool, DeployError> {
-        let mut planned = Vec::new();
-        for service in &copy.services {
-            let Some(id) = layout.changes.get(&service.name).filter(|it| **it != service.current) else {
-                continue;
-            };
-            let stored = self.store.releases(service.id.clone(), 1000).await?;
-            let next = stored.into_iter().find(|it| Some(&it.id) == id.as_ref());
-            let change = match (copy.desired(service).release, &next) {
-                (_, None) if id.is_some() => return Err(StoreError::Missing("release").into()),
-                (_, None) => Change::Removed,
-                (None, Some(_)) => Change::New,
-                (Some(current), Some(next)) => match compare_releases(current, next, false).0 {
-                    Change::Unchanged => Change::Scaled,
-                    change => change,
-                },
-            };
-            planned.push(service_plan(copy, service, next, false, (change, Vec::new())));
-        }
-        self.deploy_in_copy(copy, planned, "deploy the change", entry).await
-    }
-
-    async fn deploy_in_copy(
-        &self,
-        copy: &ProjectSnapshot,
-        planned: Vec<ServicePlan>,
-        message: &str,
-        entry: &AuditEntry,
-    ) -> Result<bool, DeployError> {
-        if planned.is_empty() {
-            return Ok(false);
-        }
-        let plan = self.place_plan(DeploymentPlan::new(copy.project.clone(), planned), copy).await?;
-        Ok(self.start_planned(&plan, &entry.actor.name, message, entry).await?.is_some())
-    }
+/// Moves a service to the release that the copy was created for, or removes it.
+pub(crate) fn change(copy: &ProjectSnapshot, service: &Service, next: Option<&Release>) -> ServicePlan {
+    let change = match Diff::between(copy.desired(service).release, next).change {
+        // The change counts as deployed only once its own release is current.
+        Change::Unchanged => Change::Scaled,
+        change => change,
+    };
+    ServicePlan::new(copy, service, Target::stored_or_removed(next), Diff::new(change))
 }

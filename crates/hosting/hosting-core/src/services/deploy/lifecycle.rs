@@ -1,124 +1,158 @@
-//! Restarting, stopping, starting and updating the image of a service. Each deploys a copy of the current release, so images
-//! stay pinned and volumes, including anonymous ones, pass to the next replicas.
+//! Restarting, scaling, removing and updating the image of a service. Each but the removal deploys a copy of the current
+//! release, so images stay pinned and volumes, including anonymous ones, pass to the next replicas.
 
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::image_update::TrackedImage;
-use hosting_model::service::{ANY_HOST, Scale, ServiceSpec};
-use server_base::clock;
+use hosting_model::service::{ANY_HOST, MAX_REPLICAS, Scale, ServiceSpec};
+use store::StoreError;
 
+use super::ids::IdGenerator;
 use super::overrides::Decision;
-use super::planner::compare_releases;
-use super::rollback::service_plan;
-use super::{Change, DeployError, DeploymentPlan, Services, completion, new_release};
+use super::plan::{Draft, Target};
+use super::releases::{
+    Diff, ReleaseHistory, current_release, force_new_containers, is_being_deployed, is_deployed, is_stopped,
+    replaces_running,
+};
+use super::{Change, DeployError, DeploymentPlan, PlanRefusal, ServicePlan};
 
-impl Services {
-    /// Replaces every replica, in the service's update order.
-    pub async fn plan_restart(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
-        let (snapshot, service, current) = self.find_with_current_release(project, service).await?;
-        if current.spec.scale.count() == 0 {
-            let name = format!("{project}/{}", service.name);
-            let text = format!("{name} is stopped; start it with muster services start {name}");
-            return Err(DeployError::Refused(vec![text]));
+/// A service that has a current release.
+pub(crate) struct DeployedService {
+    snapshot: ProjectSnapshot,
+    service: Service,
+    pub(crate) current: Release,
+}
+
+impl DeployedService {
+    pub(crate) fn new(snapshot: ProjectSnapshot, service: Service) -> Result<Self, DeployError> {
+        let Some(current) = current_release(&snapshot, &service).cloned() else {
+            let text = format!("{}/{} has no running release yet", snapshot.project.name, service.name);
+            return Err(DeployError::NotFound(text));
+        };
+        Ok(Self { snapshot, service, current })
+    }
+
+    pub(crate) fn restart(self, ids: &mut IdGenerator) -> Result<Draft, DeployError> {
+        let Self { snapshot, service, current } = self;
+        if is_stopped(&current) {
+            return Err(PlanRefusal::Stopped { project: snapshot.project.name, service: service.name }.into());
         }
-        let release = replacement(&snapshot, &service, &current)?;
-        let change = (Change::Changed, vec!["restart".to_owned()]);
-        let planned = service_plan(&snapshot, &service, Some(release), true, change);
-        self.plan_for_services(snapshot, vec![planned]).await
+        let release = replacement(&snapshot, &current, ids)?;
+        let diff = Diff { change: Change::Changed, lines: vec!["restart".to_owned()] };
+        let planned = ServicePlan::new(&snapshot, &service, Target::New(release), diff);
+        Ok(Draft::action(DeploymentPlan::new(&snapshot, vec![planned]), snapshot))
     }
 
-    /// Updates services to the latest digests of their tags, in one deployment.
-    pub async fn plan_image_update(
-        &self,
-        snapshot: &ProjectSnapshot,
-        services: &[(&Service, TrackedImage<'_>)],
-    ) -> Result<DeploymentPlan, DeployError> {
-        let mut all = Vec::new();
-        for (service, tracked) in services {
-            let Some(digest) = tracked.available() else { continue };
-            let mut release = replacement(snapshot, service, tracked.release)?;
-            release.spec.image_pins = [(ANY_HOST.to_owned(), digest.clone())].into();
-            release.spec.image_updates.applied = true;
-            let line = format!("image {} is now {digest:.19}", release.spec.container.image.short());
-            all.push(service_plan(snapshot, service, Some(release), true, (Change::Changed, vec![line])));
+    pub(crate) fn stop(self, ids: &mut IdGenerator) -> Result<Draft, DeployError> {
+        self.rescale(Scale::Replicas { count: 0 }, ids)
+    }
+
+    /// Only a stopped service needs its `history`.
+    pub(crate) fn start(self, history: &ReleaseHistory, ids: &mut IdGenerator) -> Result<Draft, DeployError> {
+        let scale = scale_before_stop(&self.current, history);
+        self.rescale(scale, ids)
+    }
+
+    pub(crate) fn scale(self, count: u32, ids: &mut IdGenerator) -> Result<Draft, DeployError> {
+        let name = &self.service.name;
+        let spec = &self.current.spec;
+        let invalid = |text| Err(DeployError::Input(text));
+        if count > MAX_REPLICAS {
+            return invalid(format!("a service can have at most {MAX_REPLICAS} replicas"));
         }
-        let mut plan = self.plan_for_services(snapshot.clone(), all).await?;
-        self.plan_canaries(&mut plan, snapshot).await?;
-        // Following a tag confirms no effect.
-        plan.writes.clear();
-        Ok(plan)
-    }
-
-    /// Removes every replica.
-    pub async fn plan_stop(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
-        let (snapshot, service, current) = self.find_with_current_release(project, service).await?;
-        self.plan_rescale(snapshot, &service, &current, Scale::Replicas { count: 0 }).await
-    }
-
-    /// Restores a stopped service's previous replica count.
-    pub async fn plan_start(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
-        let (snapshot, service, current) = self.find_with_current_release(project, service).await?;
-        let mut scale = current.spec.scale;
-        if scale.count() == 0 {
-            let successful = self.store.successful_releases(service.id.clone()).await?;
-            let releases = self.store.releases(service.id.clone(), 1000).await?;
-            let replaced = self.store.replaced_releases(service.id.clone()).await?;
-            let ran = |it: &&Release| it.spec.scale.count() > 0 && successful.contains(&it.id);
-            // The release that was stopped is not the newest after a rollback, and its deployment may have failed.
-            let stopped = releases
-                .iter()
-                .find(|it| it.spec.scale.count() > 0 && replaced.get(&current.id) == Some(&it.id));
-            let last = stopped.or_else(|| releases.iter().find(ran));
-            scale = last.map_or(Scale::Replicas { count: 1 }, |it| it.spec.scale);
+        if count > 1 && spec.scale == Scale::Singleton {
+            return invalid(format!("{name} is a singleton and cannot have more than one replica"));
         }
-        self.plan_rescale(snapshot, &service, &current, scale).await
+        if count > 1 && spec.container.networks.iter().any(|attachment| attachment.ipv4_address.is_some()) {
+            return invalid(format!("{name} has a fixed ipv4_address, which only one replica can use"));
+        }
+        match spec.scale {
+            Scale::Global => {
+                invalid(format!("{name} runs once on every host; change deploy.mode to scale it"))
+            }
+            Scale::Singleton if count == 1 => self.rescale(Scale::Singleton, ids),
+            Scale::Singleton | Scale::Replicas { .. } => self.rescale(Scale::Replicas { count }, ids),
+        }
     }
 
-    /// Plans the current release at a different scale, keeping its containers.
-    pub(super) async fn plan_rescale(
-        &self,
-        snapshot: ProjectSnapshot,
-        service: &Service,
-        current: &Release,
-        scale: Scale,
-    ) -> Result<DeploymentPlan, DeployError> {
+    /// The current release at a different scale, keeping its containers.
+    fn rescale(self, scale: Scale, ids: &mut IdGenerator) -> Result<Draft, DeployError> {
+        let Self { snapshot, service, current } = self;
         let spec = ServiceSpec { scale, ..current.spec.clone() };
-        let mut release = new_release(&service.id, spec, current.files.clone(), clock::now())?;
+        let mut release = ids.new_release(&service.id, spec, current.files.clone())?;
         release.container_hash.clone_from(&current.container_hash);
-        let change = super::planner::restore_missing_replicas(
-            &snapshot,
-            service,
-            &release,
-            compare_releases(current, &release, false),
-        );
-        let planned = service_plan(&snapshot, service, Some(release), true, change);
-        let plan = self.plan_for_services(snapshot, vec![planned]).await?;
-        Ok(DeploymentPlan { decision: Some(Decision::Scale), ..plan })
+        let mut diff = Diff::between(Some(&current), Some(&release));
+        diff.restore_missing_replicas(&snapshot, &release);
+        let planned = ServicePlan::new(&snapshot, &service, Target::New(release), diff);
+        let plan = DeploymentPlan {
+            decision: Some(Decision::Scale),
+            ..DeploymentPlan::new(&snapshot, vec![planned])
+        };
+        Ok(Draft::action(plan, snapshot))
     }
+}
 
-    pub(super) async fn find_with_current_release(
-        &self,
-        project: &str,
-        service: &str,
-    ) -> Result<(ProjectSnapshot, Service, Release), DeployError> {
-        let (snapshot, service) = self.find(project, service).await?;
-        let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id)).cloned();
-        let current = current.ok_or_else(|| {
-            DeployError::NotFound(format!("{project}/{} has no running release yet", service.name))
-        })?;
-        Ok((snapshot, service, current))
+fn scale_before_stop(current: &Release, history: &ReleaseHistory) -> Scale {
+    if !is_stopped(current) {
+        return current.spec.scale;
     }
+    // The release that was stopped is not the newest after a rollback, and its deployment may have failed.
+    if let Some(before) = history.predecessor(current)
+        && !is_stopped(before)
+    {
+        return before.spec.scale;
+    }
+    history.last_served().map_or(Scale::Replicas { count: 1 }, |release| release.spec.scale)
+}
+
+/// Updates services to the latest digests of their tags, in one deployment.
+pub(crate) fn update_images(
+    snapshot: &ProjectSnapshot,
+    services: &[(&Service, TrackedImage<'_>)],
+    ids: &mut IdGenerator,
+) -> Result<Draft, StoreError> {
+    let mut planned = Vec::new();
+    for (service, tracked) in services {
+        let Some(digest) = tracked.available() else { continue };
+        let mut release = replacement(snapshot, tracked.release, ids)?;
+        release.spec.image_pins = [(ANY_HOST.to_owned(), digest.clone())].into();
+        release.spec.image_updates.applied = true;
+        let line = format!("image {} is now {digest:.19}", release.spec.container.image.short());
+        let diff = Diff { change: Change::Changed, lines: vec![line] };
+        planned.push(ServicePlan::new(snapshot, service, Target::New(release), diff));
+    }
+    Ok(Draft::action(DeploymentPlan::new(snapshot, planned), snapshot.clone()))
+}
+
+pub(crate) fn remove_service(snapshot: ProjectSnapshot, name: &str) -> Result<Draft, DeployError> {
+    let service =
+        snapshot.service(name).ok_or_else(|| DeployError::no_service(&snapshot.project.name, name))?;
+    let planned = Vec::from_iter(removal(&snapshot, service));
+    let plan = DeploymentPlan { decision: Some(Decision::Remove), ..DeploymentPlan::new(&snapshot, planned) };
+    Ok(Draft::action(plan, snapshot))
+}
+
+/// The plan supersedes any running deployment: a project can be removed even if that deployment is stuck.
+pub(crate) fn remove_project(snapshot: &ProjectSnapshot) -> DeploymentPlan {
+    let planned = snapshot.services.iter().filter_map(|service| removal(snapshot, service)).collect();
+    DeploymentPlan::new(snapshot, planned)
+}
+
+fn removal(snapshot: &ProjectSnapshot, service: &Service) -> Option<ServicePlan> {
+    if !is_deployed(snapshot, service) && !is_being_deployed(snapshot, service) {
+        return None;
+    }
+    Some(ServicePlan::new(snapshot, service, Target::Removed, Diff::new(Change::Removed)))
 }
 
 /// Copies a release with a new container hash, so that its containers are replaced.
 fn replacement(
     snapshot: &ProjectSnapshot,
-    service: &Service,
     current: &Release,
-) -> Result<Release, DeployError> {
-    let mut release = new_release(&service.id, current.spec.clone(), current.files.clone(), clock::now())?;
-    let base_hash = current.container_hash.split('-').next().unwrap_or_default();
-    release.container_hash = format!("{base_hash}-{}", release.id);
-    release.spec.update.replaces_running =
-        completion::replaces_running(snapshot, service, Some(current), &release);
+    ids: &mut IdGenerator,
+) -> Result<Release, StoreError> {
+    let mut release = ids.new_release(&current.service_id, current.spec.clone(), current.files.clone())?;
+    release.container_hash.clone_from(&current.container_hash);
+    force_new_containers(&mut release);
+    release.spec.update.replaces_running = replaces_running(snapshot, Some(current), &release);
     Ok(release)
 }

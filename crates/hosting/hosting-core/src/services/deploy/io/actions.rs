@@ -1,0 +1,174 @@
+//! Loads and plans the deployments that need no Compose files.
+
+use hosting_model::hosting::{Deployment, ProjectSnapshot, Service};
+use hosting_model::service::image_update::TrackedImage;
+use hosting_store::trash::{Entry, TrashedProject};
+use store::StoreError;
+
+use super::intent::deployment_history;
+use super::{MAX_RELEASES, id_generator};
+use crate::services::Services;
+use crate::services::deploy::lifecycle::{self, DeployedService};
+use crate::services::deploy::plan::Draft;
+use crate::services::deploy::releases::{ReleaseHistory, is_stopped};
+use crate::services::deploy::review::PlanKind;
+use crate::services::deploy::trash::{self, ReturnInputs};
+use crate::services::deploy::undo::{self, UndoDraft, UndoRange};
+use crate::services::deploy::{DeployError, DeploymentPlan, ProjectIntent, Undo, rollback};
+
+impl Services {
+    /// Plans a rollback. The default target is the last successful release with replicas that differs from the current one.
+    pub async fn plan_rollback(
+        &self,
+        project: &str,
+        service: &str,
+        to: Option<u32>,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let (snapshot, service) = self.find(project, service).await?;
+        let history = self.release_history(&service.id).await?;
+        let rollback = rollback::roll_back(snapshot, &service, to, &history, &mut id_generator())?;
+        self.plan_action(rollback).await
+    }
+
+    /// Plans the return of a running deployment's services to the releases that they had before it.
+    pub async fn plan_abort(&self, snapshot: ProjectSnapshot) -> Result<DeploymentPlan, DeployError> {
+        // An abort is never refused.
+        Ok(DeploymentPlan { refusals: Vec::new(), ..self.plan_revert(snapshot).await? })
+    }
+
+    /// Plans the return of the services in the snapshot's deployment to their previous releases.
+    pub(crate) async fn plan_revert(&self, snapshot: ProjectSnapshot) -> Result<DeploymentPlan, StoreError> {
+        self.place_and_review(rollback::revert(snapshot), PlanKind::Internal).await
+    }
+
+    /// Replaces every replica, in the service's update order.
+    pub async fn plan_restart(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
+        let service = self.deployed_service(project, service).await?;
+        self.plan_action(service.restart(&mut id_generator())?).await
+    }
+
+    /// Removes every replica.
+    pub async fn plan_stop(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
+        let service = self.deployed_service(project, service).await?;
+        self.plan_action(service.stop(&mut id_generator())?).await
+    }
+
+    /// Restores a stopped service's previous replica count.
+    pub async fn plan_start(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
+        let service = self.deployed_service(project, service).await?;
+        let history = if is_stopped(&service.current) {
+            self.release_history(&service.current.service_id).await?
+        } else {
+            ReleaseHistory::default()
+        };
+        self.plan_action(service.start(&history, &mut id_generator())?).await
+    }
+
+    /// Plans a change of the replica count.
+    pub async fn plan_scale(
+        &self,
+        project: &str,
+        service: &str,
+        count: u32,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let service = self.deployed_service(project, service).await?;
+        self.plan_action(service.scale(count, &mut id_generator())?).await
+    }
+
+    /// Updates services to the latest digests of their tags, in one deployment.
+    pub async fn plan_image_update(
+        &self,
+        snapshot: &ProjectSnapshot,
+        services: &[(&Service, TrackedImage<'_>)],
+    ) -> Result<DeploymentPlan, DeployError> {
+        let draft = lifecycle::update_images(snapshot, services, &mut id_generator())?;
+        Ok(self.place_and_review(draft, PlanKind::ImageUpdate).await?)
+    }
+
+    /// Plans the removal of a service, or of all services of a project.
+    pub async fn plan_removal(
+        &self,
+        project: &str,
+        service: Option<&str>,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let snapshot = self.store.project(project).await?.ok_or_else(|| DeployError::no_project(project))?;
+        match service {
+            Some(service) => self.plan_action(lifecycle::remove_service(snapshot, service)?).await,
+            None => Ok(lifecycle::remove_project(&snapshot)),
+        }
+    }
+
+    /// Plans the undo of a deployment, and with it of all later ones.
+    pub async fn plan_undo(
+        &self,
+        snapshot: ProjectSnapshot,
+        undone: &Deployment,
+    ) -> Result<Undo, DeployError> {
+        let history = deployment_history(&self.store, &snapshot.project.id).await?;
+        let range = UndoRange::new(&snapshot.project.name, undone, &history)?;
+        let mut releases = Vec::new();
+        for service in &snapshot.services {
+            if let Some(id) = range.release_before(service)
+                && service.current.as_ref() != Some(&id)
+            {
+                releases.extend(self.stored_release(&service.id, &id, MAX_RELEASES).await?);
+            }
+        }
+        let mut base = None;
+        if let Some(deployment) = range.base()
+            && let Some(stored) =
+                self.store.project_source(snapshot.project.id.clone(), Some(deployment)).await?
+            && stored.complete
+        {
+            base = Some(ProjectIntent::parse(&stored)?);
+        }
+
+        let UndoDraft { mut draft, backups } = range.draft(snapshot, &releases);
+        let rolled_back = self.intent_after_decision(&draft.plan, &draft.snapshot, &history).await?;
+        let intent = match rolled_back {
+            Some(rolled_back) => Some(undo::intent_after(rolled_back, base, &mut draft.plan.warnings)?),
+            None => None,
+        };
+        Ok(Undo { plan: self.plan_action(draft).await?, backups, intent })
+    }
+
+    /// Plans a deployment of the releases that a project last ran, on the volumes that went into the trash with it.
+    pub async fn plan_return(
+        &self,
+        entry: &Entry,
+        project: &TrashedProject,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let snapshot = self.store.trashed_project(entry).await?.ok_or(StoreError::Missing("project"))?;
+        let namesake = self.store.project(&entry.project).await?;
+        let entries = self.store.trash().await?;
+        let has_adoption_host = match &project.adoption {
+            Some(adoption) => self.store.host(adoption.host_id.as_str()).await?.is_some(),
+            None => false,
+        };
+        let ingress = self.ingress.snapshot().await?;
+        let mut releases = Vec::new();
+        for (service, release) in &project.releases {
+            releases.extend(self.stored_release(service, release, u32::MAX).await?);
+        }
+        let inputs = ReturnInputs {
+            name: &entry.project,
+            project,
+            is_name_taken: namesake.is_some_and(|other| other.project.id != snapshot.project.id),
+            has_adoption_host,
+            releases: &releases,
+            trash: &entries,
+            claims: &ingress.rows.domains.claims(),
+        };
+        let draft = trash::draft_return(snapshot, &inputs, &mut id_generator())?;
+        self.plan_action(draft).await
+    }
+
+    async fn deployed_service(&self, project: &str, service: &str) -> Result<DeployedService, DeployError> {
+        let (snapshot, service) = self.find(project, service).await?;
+        DeployedService::new(snapshot, service)
+    }
+
+    async fn plan_action(&self, draft: Draft) -> Result<DeploymentPlan, DeployError> {
+        Ok(self.place_and_review(draft, PlanKind::Action).await?)
+    }
+}

@@ -1,0 +1,163 @@
+//! Loads the versions of a project's intent, and its variables.
+
+use std::collections::BTreeMap;
+
+use host_proto::id::ProjectId;
+use hosting_api::services::Deploy;
+use hosting_api::services::source::{ProjectOrigin, ProjectSource};
+use hosting_model::hosting::{Deployment, DeploymentId, ProjectSnapshot};
+use hosting_store::Store;
+use hosting_store::project_sources::{StoredSource, VariableChanges};
+use store::StoreError;
+
+use crate::services::Services;
+use crate::services::deploy::intent::{self, MAX_HISTORY, Variables};
+use crate::services::deploy::overrides::legacy::{self, LegacyHistory};
+use crate::services::deploy::overrides::{self, DecisionInputs};
+use crate::services::deploy::validate::{self, RequestInputs};
+use crate::services::deploy::{DeployError, DeploymentPlan, ProjectIntent, ValidatedDeployment, is_removed};
+
+/// Says which commit a project runs, and where it differs from that or from its files.
+pub async fn origin(store: &Store, snapshot: &ProjectSnapshot) -> Result<ProjectOrigin, StoreError> {
+    let intent = if is_removed(snapshot) { None } else { current_intent(store, snapshot).await? };
+    Ok(intent.unwrap_or_default().origin())
+}
+
+/// A project's current intent, unless it has none that can be deployed.
+async fn current_intent(
+    store: &Store,
+    snapshot: &ProjectSnapshot,
+) -> Result<Option<ProjectIntent>, StoreError> {
+    let project = &snapshot.project;
+    let stored = store.project_source(project.id.clone(), None).await?;
+    let Some(stored) = stored.filter(|stored| stored.complete) else { return Ok(None) };
+    let mut intent = ProjectIntent::parse(&stored)?;
+    intent.first_deployment = intent.first_deployment.or(stored.deployment);
+    if !intent.has_overrides {
+        let history = LegacyHistory {
+            with_files: store.deployments_with_source(project.id.clone()).await?,
+            deployments: deployment_history(store, &project.id).await?,
+        };
+        let mut releases = Vec::new();
+        for item in history.actions() {
+            let ids = item.from.iter().chain(&item.to).cloned().collect();
+            releases.extend(store.releases_without_secrets(ids).await?);
+        }
+        legacy::infer_overrides(&mut intent, snapshot, &history, &releases);
+    }
+    // A project whose Git source was deleted follows no commit.
+    if intent.commit.is_some() && store.git_source_of(&project.name).await?.is_none() {
+        intent.commit = None;
+    }
+    Ok(Some(intent))
+}
+
+/// Newest first.
+pub(super) async fn deployment_history(
+    store: &Store,
+    project: &ProjectId,
+) -> Result<Vec<Deployment>, StoreError> {
+    store.deployments(Some(project.clone()), i64::MAX, MAX_HISTORY).await
+}
+
+impl Services {
+    /// Loads what is stored about a request's project, and validates the request against it.
+    pub async fn load_request(
+        &self,
+        project: &str,
+        body: &Deploy,
+    ) -> Result<ValidatedDeployment, DeployError> {
+        let snapshot = self.store.project(project).await?;
+        let redeployed = match &body.redeploy {
+            // With `adopt`, the request is invalid whatever is stored.
+            Some(redeploy) if body.adopt.is_none() => {
+                Some(self.stored_intent(project, snapshot.as_ref(), redeploy.deployment.as_deref()).await?)
+            }
+            _ => None,
+        };
+        let variables = self.stored_variables(project).await?;
+        let current = match &snapshot {
+            Some(snapshot) => current_intent(&self.store, snapshot).await?,
+            None => None,
+        };
+        validate::validate_deployment(
+            project,
+            body,
+            RequestInputs { snapshot, current, redeployed, variables },
+        )
+    }
+
+    /// Validates `changes` and returns the project's variables with them applied.
+    pub async fn variables_after(
+        &self,
+        project: &str,
+        changes: &VariableChanges,
+    ) -> Result<Variables, DeployError> {
+        validate::apply_variable_changes(self.stored_variables(project).await?, changes)
+    }
+
+    /// Exports the files of a deployment, or the current ones, without the contents of secrets.
+    pub async fn export(
+        &self,
+        project: &str,
+        deployment: Option<&str>,
+    ) -> Result<ProjectSource, DeployError> {
+        let snapshot = self.store.project(project).await?;
+        let stored = self.stored_intent(project, snapshot.as_ref(), deployment).await?;
+        Ok(intent::export(project, &stored)?)
+    }
+
+    /// The project's intent with the plan's decision recorded. Only a rollback needs the `history`.
+    pub(super) async fn intent_after_decision(
+        &self,
+        plan: &DeploymentPlan,
+        snapshot: &ProjectSnapshot,
+        history: &[Deployment],
+    ) -> Result<Option<ProjectIntent>, StoreError> {
+        let Some(current) = current_intent(&self.store, snapshot).await? else { return Ok(None) };
+        let mut origins = BTreeMap::new();
+        for planned in &plan.planned {
+            let Some(target) = &planned.release else { continue };
+            let Some(deployment) = overrides::first_deployment_of(history, &target.id) else { continue };
+            if let Some(stored) = self.store.project_source(plan.project.id.clone(), Some(deployment)).await?
+            {
+                origins.insert(target.id.clone(), ProjectIntent::parse(&stored)?);
+            }
+        }
+        Ok(Some(overrides::record_decision(plan, snapshot, DecisionInputs { current, origins })))
+    }
+
+    async fn stored_variables(&self, project: &str) -> Result<Variables, StoreError> {
+        let stored = self.store.project_variables(project.to_owned()).await?;
+        Ok(stored.into_iter().map(|variable| (variable.name, variable.value)).collect())
+    }
+
+    /// The intent of a deployment, or the current one.
+    async fn stored_intent(
+        &self,
+        project: &str,
+        snapshot: Option<&ProjectSnapshot>,
+        deployment: Option<&str>,
+    ) -> Result<StoredSource, DeployError> {
+        let id = snapshot.ok_or_else(|| DeployError::no_project(project))?.project.id.clone();
+        let Some(number) = deployment else {
+            return self
+                .store
+                .project_source(id, None)
+                .await?
+                .ok_or_else(|| DeployError::not_deployed(project));
+        };
+        let found = match number.parse() {
+            Ok(number) => self.store.deployment(DeploymentId(number)).await?,
+            Err(_) => None,
+        };
+        let Some(deployment) = found.filter(|deployment| deployment.project_id == id) else {
+            return Err(DeployError::NotFound(format!("{project} has no deployment {number}")));
+        };
+        self.store.project_source(id, Some(deployment.id)).await?.ok_or_else(|| {
+            DeployError::NotFound(format!(
+                "the files of deployment {number} were not kept; omit it for the latest"
+            ))
+        })
+    }
+}

@@ -1,0 +1,214 @@
+//! Loads the hosts that a draft is placed on, and then what its review needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use host_proto::desired::{READY_PORTS, SERVICE_ADDRESSES};
+use host_proto::id::HostId;
+use host_proto::task::backup::DIRECTORIES;
+use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::service::bind::Archive;
+use scheduler::HostView;
+use server_base::blobs::chunks;
+use server_base::clock;
+use store::StoreError;
+
+use crate::domains::conflicts::host_conflicts;
+use crate::domains::snapshot::Snapshot;
+use crate::services::Services;
+use crate::services::deploy::placement::{self, Placed};
+use crate::services::deploy::plan::Draft;
+use crate::services::deploy::review::data_steps::DataHistory;
+use crate::services::deploy::review::deletions::{self, Listing};
+use crate::services::deploy::review::domains::{self, IngressInputs};
+use crate::services::deploy::review::old_agents::OldAgents;
+use crate::services::deploy::review::storage::{self, StorageInputs};
+use crate::services::deploy::review::trashed_names::{self, TrashHost};
+use crate::services::deploy::review::{
+    FilesInputs, PlanKind, ReviewInputs, exposure, replaced_files, review,
+};
+use crate::services::deploy::{Change, DeploymentPlan, ProjectIntent, ValidatedDeployment};
+use crate::services::state::HostCache;
+use crate::services::views::{HostViewQuery, has_ports};
+
+impl Services {
+    /// Completes a draft. Every plan that can start a container passes through here.
+    pub(super) async fn place_and_review(
+        &self,
+        draft: Draft,
+        kind: PlanKind<'_>,
+    ) -> Result<DeploymentPlan, StoreError> {
+        let deploying = placement::while_deploying(&draft, clock::now());
+        let Draft { plan, snapshot: before, appendix } = draft;
+        let project_hosts = HostViewQuery::project_hosts(&deploying, has_ports(&deploying));
+        let hosts = self.host_views(&project_hosts).await?;
+        let mut placed = placement::place(plan.clone(), &deploying, hosts);
+        if !placed.fits_current_hosts {
+            let hosts = self.host_views(&project_hosts.all_hosts()).await?;
+            placed = placement::place(plan, &deploying, hosts);
+        }
+
+        let ingress = self.ingress.snapshot().await?;
+        let inputs = ReviewInputs {
+            before: &before,
+            deploying: &deploying,
+            old_agents: self.old_agents(&placed.hosts),
+            storage: self.storage_inputs(&placed, &deploying).await?,
+            ingress: self.ingress_inputs(&placed.plan, &ingress).await?,
+            state_bytes: self.state_bytes(placed.growths.hosts_to_check()).await?,
+            data: self.data_history(&placed.plan, kind).await?,
+            files: match kind {
+                PlanKind::Files(request) => self.files_inputs(&placed.plan, &before, request).await?,
+                PlanKind::Internal | PlanKind::Action | PlanKind::ImageUpdate => FilesInputs::default(),
+            },
+        };
+        Ok(review(placed, appendix, kind, &inputs))
+    }
+
+    fn old_agents(&self, hosts: &[HostView]) -> OldAgents {
+        let without = |feature: &str| {
+            let ids = hosts.iter().map(|view| &view.host.id);
+            ids.filter(|id| self.live.has_feature(id, feature) == Some(false)).cloned().collect()
+        };
+        OldAgents {
+            without_stable_addresses: without(SERVICE_ADDRESSES),
+            without_port_checks: without(READY_PORTS),
+            without_directory_backups: without(DIRECTORIES),
+        }
+    }
+
+    async fn storage_inputs(
+        &self,
+        placed: &Placed,
+        snapshot: &ProjectSnapshot,
+    ) -> Result<StorageInputs, StoreError> {
+        let project = &snapshot.project.name;
+        let proposed = storage::proposed(&placed.plan, &placed.hosts);
+        let mut neighbours = Vec::new();
+        for host in storage::neighbour_hosts(project, &proposed, &placed.hosts) {
+            neighbours.extend(self.store.projects_on(host).await?);
+        }
+        let findings = scheduler::storage::review(snapshot, &proposed, &placed.hosts, &neighbours);
+        let mut stopped = BTreeMap::new();
+        if !findings.refusals.is_empty() {
+            for release in storage::stopped_releases(snapshot) {
+                stopped.insert(release.service_id.clone(), self.release_history(&release.service_id).await?);
+            }
+        }
+        let scheduled = self.store.volumes_scheduled_by_command(project).await?;
+        let backup_targets = self.store.backup_targets().await?;
+        let trash = if storage::concerns_trash(&proposed, &findings) {
+            self.store.trash().await?
+        } else {
+            Vec::new()
+        };
+        let mut trash_hosts = BTreeMap::new();
+        for collision in trashed_names::collisions(snapshot, &proposed, &trash) {
+            let Some(host) = self.store.host(collision.host_id.as_str()).await? else { continue };
+            let projects = self.store.projects_on(host.id.clone()).await?;
+            trash_hosts.insert(host.id.clone(), TrashHost { host, projects });
+        }
+        Ok(StorageInputs { neighbours, findings, stopped, scheduled, backup_targets, trash, trash_hosts })
+    }
+
+    async fn ingress_inputs<'a>(
+        &self,
+        plan: &DeploymentPlan,
+        ingress: &'a Snapshot,
+    ) -> Result<IngressInputs<'a>, StoreError> {
+        let rows = &ingress.rows;
+        let claims = rows.domains.claims();
+        let all_hosts = if domains::concerns_ingress_hosts(plan, &claims, &rows.settings) {
+            self.store.host_profiles().await?
+        } else {
+            Arc::default()
+        };
+        let conflicts = if domains::adds_domain(plan, &claims) {
+            host_conflicts(&self.store, &self.live, &rows.settings, Some(&plan.project.id)).await?
+        } else {
+            Vec::new()
+        };
+        let hosts_without_canaries = self.ingress.hosts_without(ingress, |status| status.canaries.is_some());
+        Ok(IngressInputs { rows, claims, now: clock::wall(), all_hosts, conflicts, hosts_without_canaries })
+    }
+
+    async fn state_bytes(&self, hosts: Vec<HostId>) -> Result<BTreeMap<HostId, usize>, StoreError> {
+        let mut sizes = BTreeMap::new();
+        for host in hosts {
+            let desired = self.load_desired_state(&host, &mut HostCache::default()).await?;
+            sizes.insert(host, desired.map_or(0, |(state, _)| state.size()));
+        }
+        Ok(sizes)
+    }
+
+    async fn data_history(
+        &self,
+        plan: &DeploymentPlan,
+        kind: PlanKind<'_>,
+    ) -> Result<Option<DataHistory>, StoreError> {
+        if matches!(kind, PlanKind::Internal) || plan.project.is_copy() {
+            return Ok(None);
+        }
+        let mut deployed = BTreeSet::new();
+        for planned in &plan.planned {
+            if planned.change != Change::Unchanged && !planned.is_new_release {
+                deployed.extend(self.store.successful_releases(planned.service.id.clone()).await?);
+            }
+        }
+        let scheduled = self.store.scheduled_volumes(&plan.project.name).await?;
+        Ok(Some(DataHistory { deployed, scheduled }))
+    }
+
+    async fn files_inputs(
+        &self,
+        plan: &DeploymentPlan,
+        snapshot: &ProjectSnapshot,
+        request: &ValidatedDeployment,
+    ) -> Result<FilesInputs, StoreError> {
+        let mut inputs = FilesInputs::default();
+        for upload in deletions::changed_uploads(plan, snapshot) {
+            let Some(old) = upload.old else { continue };
+            // A new upload's blobs are sent only after the plan is accepted, so the request lists its files.
+            let new = match request.upload_files.get(upload.path) {
+                Some(files) => Some(files.iter().map(PathBuf::from).collect()),
+                None => self.archived_files(upload.new).await?,
+            };
+            let Some(new) = new else { continue };
+            let Some(old) = self.archived_files(old).await? else { continue };
+            inputs.uploads.insert(upload.path.to_owned(), Listing { old, new });
+        }
+        if !exposure::new_names(plan).is_empty() {
+            inputs.all_projects = self.store.placed_projects().await?;
+        }
+        if replaced_files::may_replace(plan, &request.intent)
+            && let Some(stored) = self.store.project_source(plan.project.id.clone(), None).await?
+        {
+            inputs.stored_intent = Some(ProjectIntent::parse(&stored)?);
+        }
+        Ok(inputs)
+    }
+
+    /// The files, links and exclusion markers of an archive; `None` if it cannot be read.
+    async fn archived_files(&self, archive: &Archive) -> Result<Option<BTreeSet<PathBuf>>, StoreError> {
+        let mut stream: Box<dyn Read + Send> = Box::new(io::empty());
+        for chunk in &archive.chunks {
+            let Some(sealed) = self.store.content(chunk.clone()).await? else { return Ok(None) };
+            let Ok(bytes) = chunks::open(&self.sealer, chunk, &sealed) else { return Ok(None) };
+            stream = Box::new(stream.chain(io::Cursor::new(bytes)));
+        }
+        Ok(server_base::tasks::blocking(move || list_tar(stream)).await.ok().flatten())
+    }
+}
+
+fn list_tar(stream: Box<dyn Read + Send>) -> Option<BTreeSet<PathBuf>> {
+    let mut files = BTreeSet::new();
+    for entry in tar::Archive::new(stream).entries().ok()? {
+        let entry = entry.ok()?;
+        if !entry.header().entry_type().is_dir() {
+            files.insert(entry.path().ok()?.strip_prefix("root").ok()?.to_owned());
+        }
+    }
+    Some(files)
+}

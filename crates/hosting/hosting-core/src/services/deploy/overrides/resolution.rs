@@ -1,0 +1,212 @@
+//! Decides which overrides survive a request, and which begin with it. Files that change a service deploy it anew.
+//! Otherwise it keeps what it runs, and takes only the new *settings*: the project's variables, and the files that are
+//! generated for its databases and domain.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hosting_api::services::Deploy;
+use hosting_model::ImageRef;
+use hosting_model::states::OverrideKind;
+
+use super::definition::{Definition, Definitions};
+use super::{Override, Overrides};
+use crate::services::deploy::{ProjectIntent, ValidatedDeployment};
+
+/// What a request does to the project's overrides.
+#[derive(Default)]
+pub(crate) struct Resolution {
+    /// The services that are not simply deployed as their files say.
+    pub(super) kept: BTreeMap<String, Keep>,
+    pub(super) ended: Overrides,
+    /// The services whose override ends if they turn out as their files say.
+    pub(super) provisional: BTreeSet<String>,
+    /// The services whose override ends only because the files of their build changed.
+    rebuilt: BTreeSet<String>,
+    /// The images that were built for the previous version.
+    earlier_images: Vec<ImageRef>,
+}
+
+pub(super) enum Keep {
+    Untouched,
+    WithSettings(Box<SettingsChange>),
+}
+
+/// A service's definition in the same files, under the old and the new settings.
+pub(super) struct SettingsChange {
+    pub(super) old: Definition,
+    pub(super) new: Definition,
+}
+
+impl Resolution {
+    pub(crate) fn is_untouched(&self, service: &str) -> bool {
+        matches!(self.kept.get(service), Some(Keep::Untouched))
+    }
+}
+
+impl ValidatedDeployment {
+    /// The overridden services whose new build turned out as the same image, as when only a README has changed.
+    pub fn rebuilt_unchanged(&self) -> Vec<&String> {
+        let Resolution { rebuilt, earlier_images, .. } = &self.resolution;
+        let mut unchanged = Vec::new();
+        for service in &self.compose.services {
+            if rebuilt.contains(&service.name) && earlier_images.contains(&service.spec.container.image) {
+                unchanged.push(&service.name);
+            }
+        }
+        unchanged
+    }
+
+    /// Whether a request leaves alone a service that its files do not define.
+    pub(crate) fn keeps_undefined(&self, service: &str) -> bool {
+        self.resolution.kept.contains_key(service) && !self.intent.overrides.of(service).is_empty()
+    }
+}
+
+/// Sets the commit and the overrides of `next`, the version that `body` asks for.
+pub(crate) fn resolve(
+    project: &str,
+    body: &Deploy,
+    previous: &ProjectIntent,
+    next: &mut ProjectIntent,
+) -> Resolution {
+    let earlier_images = previous.images.values().filter_map(|image| image.parse().ok()).collect();
+    let mut resolution = Resolution { earlier_images, ..Resolution::default() };
+    next.commit = match &body.push {
+        Some(push) => Some(push.commit.clone()),
+        None => previous.commit.clone(),
+    };
+    next.overrides = Overrides::default();
+    next.is_edited = false;
+
+    let bypasses_git = next.commit.is_some() && body.push.is_none();
+    // A comparison parses the files three more times, which most deployments do not need.
+    if bypasses_git || !previous.overrides.is_empty() {
+        let comparison = Comparison {
+            body,
+            previous,
+            before: previous.definitions(project),
+            with_old_settings: next.definitions_with_settings_of(previous, project),
+            after: next.definitions(project),
+            changes_variables: next.project_variables != previous.project_variables,
+        };
+        comparison.carry_over(next, &mut resolution);
+        if bypasses_git {
+            comparison.record_edits(project, next, &resolution.ended);
+        }
+    }
+    for service in &body.keep_services {
+        resolution.kept.insert(service.clone(), Keep::Untouched);
+        if let Some(own) = resolution.ended.remove(service) {
+            next.overrides.replace(service, own);
+        }
+        // A Git source keeps the services whose deployment was aborted.
+        if body.push.is_some() && next.overrides.of(service).is_empty() {
+            next.overrides.set(service, OverrideKind::RolledBack, previous.commit.clone());
+            resolution.provisional.insert(service.clone());
+        }
+    }
+    resolution
+}
+
+/// Separates what a request's files change from what its settings change.
+struct Comparison<'a> {
+    body: &'a Deploy,
+    previous: &'a ProjectIntent,
+    /// The old files under the old settings.
+    before: Definitions,
+    /// The new files under the old settings.
+    with_old_settings: Definitions,
+    /// The new files under the new settings.
+    after: Definitions,
+    changes_variables: bool,
+}
+
+impl Comparison<'_> {
+    fn carry_over(&self, next: &mut ProjectIntent, resolution: &mut Resolution) {
+        for (service, own) in self.previous.overrides.iter() {
+            if !self.holds(service, own) {
+                resolution.ended.replace(service, own.clone());
+                if self.is_only_rebuilt(service) {
+                    resolution.rebuilt.insert(service.clone());
+                }
+                continue;
+            }
+            // A removal or a replica count overrides nothing once the files lack the service.
+            if !self.after.contains_key(service) && !own.iter().any(Override::changes_code) {
+                continue;
+            }
+            next.overrides.replace(service, own.clone());
+            resolution.kept.insert(service.clone(), self.how_to_keep(service));
+            if self.body.push.is_some() && !next.overrides.has(service, OverrideKind::RolledBack) {
+                resolution.provisional.insert(service.clone());
+            }
+        }
+    }
+
+    /// Whether a service's overrides survive the request.
+    fn holds(&self, service: &str, own: &[Override]) -> bool {
+        if let Some(push) = &self.body.push {
+            return !push.changed.contains(service);
+        }
+        // A full set of files, a reset and an earlier deployment each say what the whole project is to run.
+        let Some(redeploy) = &self.body.redeploy else { return false };
+        if redeploy.reset || redeploy.deployment.is_some() {
+            return false;
+        }
+        // Scripts start stopped services with a redeployment that changes nothing.
+        if own.iter().all(Override::is_scale) && self.changes_nothing() {
+            return false;
+        }
+        self.with_old_settings.get(service) == self.before.get(service)
+    }
+
+    fn changes_nothing(&self) -> bool {
+        if self.body.force || !self.body.files.is_empty() {
+            return false;
+        }
+        let sets_variables =
+            self.body.redeploy.as_ref().is_some_and(|redeploy| !redeploy.variables.is_empty());
+        if sets_variables || self.changes_variables {
+            return false;
+        }
+        self.before == self.after
+    }
+
+    fn is_only_rebuilt(&self, service: &str) -> bool {
+        let Some(old) = self.before.get(service) else { return false };
+        self.with_old_settings.get(service).is_some_and(|new| old.differs_only_in_build(new))
+    }
+
+    fn how_to_keep(&self, service: &str) -> Keep {
+        let Some(old) = self.with_old_settings.get(service) else { return Keep::Untouched };
+        let Some(new) = self.after.get(service) else { return Keep::Untouched };
+        // A forced deployment replaces the containers even if no setting changes.
+        if old == new && !self.body.force {
+            return Keep::Untouched;
+        }
+        Keep::WithSettings(Box::new(SettingsChange { old: old.clone(), new: new.clone() }))
+    }
+
+    /// These files are not the repository's, so its next commit must know which services they changed.
+    fn record_edits(&self, project: &str, next: &mut ProjectIntent, ended: &Overrides) {
+        let mut with_old_variables = self.previous.definitions_of(project, next.request.clone());
+        if with_old_variables.is_empty() {
+            // The files require a variable that is new.
+            with_old_variables = self.after.clone();
+        }
+        next.is_edited = self.previous.is_edited;
+        for service in self.before.keys().chain(self.after.keys()) {
+            // Any other override that holds already says that the service does not run the commit.
+            if !next.overrides.of(service).iter().all(Override::is_scale) {
+                continue;
+            }
+            let is_edited_now = with_old_variables.get(service) != self.before.get(service);
+            let returns_to_edit =
+                self.previous.is_edited && ended.of(service).iter().any(Override::changes_code);
+            if is_edited_now || returns_to_edit {
+                next.overrides.set(service, OverrideKind::Edited, None);
+                next.is_edited = true;
+            }
+        }
+    }
+}

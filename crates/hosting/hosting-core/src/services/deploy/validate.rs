@@ -1,0 +1,156 @@
+//! Combines a deploy request with the project's intent and variables into the next version of that intent.
+
+use hosting_api::services::Deploy;
+use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::states::OverrideKind;
+use hosting_store::project_sources::{StoredSource, VariableChanges};
+
+use super::intent::Variables;
+use super::overrides::{self, Overrides, Resolution, is_removed};
+use super::{DeployError, PlanRefusal, PlanWarning, ProjectIntent, ValidatedDeployment, host_access};
+
+/// Maximum number of variables per project.
+const MAX_VARIABLES: usize = 1000;
+/// Maximum total size of their names and values, in bytes.
+const MAX_VARIABLE_BYTES: usize = 1 << 20;
+
+/// What is stored about the project of a request.
+pub(crate) struct RequestInputs {
+    pub(crate) snapshot: Option<ProjectSnapshot>,
+    pub(crate) current: Option<ProjectIntent>,
+    /// The version of the intent that a redeploy request refers to.
+    pub(crate) redeployed: Option<StoredSource>,
+    pub(crate) variables: Variables,
+}
+
+pub(crate) fn validate_deployment(
+    project: &str,
+    body: &Deploy,
+    inputs: RequestInputs,
+) -> Result<ValidatedDeployment, DeployError> {
+    let mut intent = requested_intent(project, body, inputs.redeployed.as_ref())?;
+    intent.project_variables = apply_variable_changes(inputs.variables, &intent.variable_changes)?;
+    let mut previous = inputs.current.unwrap_or_default();
+    // A removed project returns as a whole.
+    if inputs.snapshot.as_ref().is_some_and(is_removed) {
+        previous.overrides = Overrides::default();
+    }
+    let resolution = overrides::resolve(project, body, &previous, &mut intent);
+    let mut parsed =
+        parse_keeping_access(project, intent.effective(), inputs.snapshot.as_ref(), &resolution)?;
+    intent.note_secret_variables(&parsed.compose);
+    intent.pass_variables(&mut parsed.compose);
+
+    let mut warnings = Vec::new();
+    if body.redeploy.is_none() {
+        warn_about_overridden_variables(&intent, &mut warnings);
+    }
+    if !parsed.compose.services.iter().any(|service| service.project_variables) {
+        warn_about_unused_variables(&intent, &mut warnings);
+    }
+    for (service, own) in intent.overrides.iter() {
+        if previous.overrides.of(service) != own && intent.overrides.has(service, OverrideKind::Edited) {
+            warnings.push(PlanWarning::DiffersFromRepository { service: service.clone() });
+        }
+    }
+    Ok(ValidatedDeployment { intent, resolution, warnings, ..parsed })
+}
+
+fn requested_intent(
+    project: &str,
+    body: &Deploy,
+    redeployed: Option<&StoredSource>,
+) -> Result<ProjectIntent, DeployError> {
+    let Some(redeploy) = &body.redeploy else { return Ok(ProjectIntent::new(body.clone())) };
+    if body.adopt.is_some() {
+        return Err(DeployError::Input("adopt and redeploy cannot be combined".to_owned()));
+    }
+    let stored = redeployed.ok_or_else(|| DeployError::not_deployed(project))?;
+    if !stored.complete {
+        return Err(PlanRefusal::FilesNotKept { project: project.to_owned() }.into());
+    }
+    let mut intent = ProjectIntent::parse(stored)?;
+    intent.first_deployment = None;
+    intent.overlay(body);
+    intent.variable_changes.clone_from(&redeploy.variables);
+    Ok(intent)
+}
+
+/// Parses a request. With `keep_host_access`, it needs no new consent unless a service would gain access.
+fn parse_keeping_access(
+    project: &str,
+    request: Deploy,
+    snapshot: Option<&ProjectSnapshot>,
+    resolution: &Resolution,
+) -> Result<ValidatedDeployment, DeployError> {
+    let as_requested = ValidatedDeployment::parse(project, &request)?;
+    let Some(snapshot) = snapshot else { return Ok(as_requested) };
+    if request.allow_host_access || !request.keep_host_access {
+        return Ok(as_requested);
+    }
+    let with_access = ValidatedDeployment::parse(project, &Deploy { allow_host_access: true, ..request })?;
+    for service in &with_access.compose.services {
+        if resolution.is_untouched(&service.name) {
+            continue;
+        }
+        if !host_access::is_already_granted(snapshot, service) {
+            return Ok(as_requested);
+        }
+    }
+    Ok(with_access)
+}
+
+fn warn_about_overridden_variables(intent: &ProjectIntent, warnings: &mut Vec<PlanWarning>) {
+    for (name, sent) in &intent.request.variables {
+        if intent.project_variables.get(name).is_some_and(|stored| stored != sent) {
+            warnings.push(PlanWarning::VariableOverridden { name: name.clone() });
+        }
+    }
+}
+
+fn warn_about_unused_variables(intent: &ProjectIntent, warnings: &mut Vec<PlanWarning>) {
+    let request = &intent.request;
+    for (name, value) in &intent.variable_changes {
+        let mut texts = request.files.iter().map(|file| &file.text).chain(request.env_files.values());
+        if value.is_some() && !texts.any(|text| text.contains(name)) {
+            warnings.push(PlanWarning::VariableUnused { name: name.clone() });
+        }
+    }
+}
+
+/// Validates `changes` and applies them.
+pub(crate) fn apply_variable_changes(
+    mut variables: Variables,
+    changes: &VariableChanges,
+) -> Result<Variables, DeployError> {
+    if changes.is_empty() {
+        return Ok(variables);
+    }
+    for (name, value) in changes {
+        if !is_variable_name(name) {
+            return Err(DeployError::Input(format!(
+                "invalid variable name {name:?}; use up to 200 letters, digits and underscores, with no digit first"
+            )));
+        }
+        let Some(value) = value else {
+            variables.remove(name);
+            continue;
+        };
+        if value.contains('\0') {
+            return Err(DeployError::Input(format!("the value of {name} contains a NUL character")));
+        }
+        variables.insert(name.clone(), value.clone());
+    }
+    let bytes: usize = variables.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if variables.len() > MAX_VARIABLES || bytes > MAX_VARIABLE_BYTES {
+        let text = format!("a project can have at most {MAX_VARIABLES} variables, of 1 MiB in total");
+        return Err(DeployError::Input(text));
+    }
+    Ok(variables)
+}
+
+fn is_variable_name(name: &str) -> bool {
+    name.starts_with(|first: char| !first.is_ascii_digit())
+        && name.len() <= 200
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
