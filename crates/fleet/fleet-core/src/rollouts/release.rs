@@ -11,7 +11,6 @@ use fleet_plan::Plan;
 use fleet_plan::compose::is_baseless;
 use fleet_store::AssignmentChange;
 use model::{AssignmentId, RevisionId, RunningTime};
-use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
