@@ -113,6 +113,9 @@ pub struct Plan {
     pub refusals: Vec<String>,
     /// Human-readable plan, one line per action.
     pub text: Vec<String>,
+    /// For a deletion, the index of the line in `text` that says how to restore from the trash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_hint_line: Option<usize>,
 }
 
 /// What a change puts at risk.
@@ -138,6 +141,13 @@ impl Plan {
         });
         let text = destructive.iter().map(|it| format!("! {it}")).chain(lines).collect();
         Self { summary, destructive, risks: risks.collect(), text, ..Self::default() }
+    }
+
+    /// Appends the line that says how to restore from the trash.
+    pub fn with_restore_hint(mut self, line: String) -> Self {
+        self.restore_hint_line = Some(self.text.len());
+        self.text.push(line);
+        self
     }
 }
 

@@ -129,10 +129,20 @@ pub(super) fn confirm_deletion(
     confirmation: ConfirmFlags,
 ) -> Result<bool, Failure> {
     if purge {
-        plan.text.retain(|it| !it.contains("muster trash restore"));
+        remove_restore_hint(&mut plan);
         plan.text.push("! --purge deletes it from the trash at once; this cannot be undone".to_owned());
     }
     plans::confirm(confirmation, Format::Table, &plan, &plans::text(&plan))
+}
+
+fn remove_restore_hint(plan: &mut Plan) {
+    match plan.restore_hint_line.take() {
+        Some(index) if index < plan.text.len() => {
+            plan.text.remove(index);
+        }
+        // An older server does not mark the line.
+        _ => plan.text.retain(|line| !line.contains("muster trash restore")),
+    }
 }
 
 /// The entries of the trash with this ID or project name. An older server has no trash.
@@ -165,4 +175,21 @@ pub(super) async fn after_deletion(
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_purge_does_not_promise_a_restore() {
+        let marked = Plan::new(String::new(), Vec::new(), ["- web".to_owned()])
+            .with_restore_hint("any wording".to_owned());
+        let older =
+            Plan::new(String::new(), Vec::new(), ["- web", "= muster trash restore shop"].map(str::to_owned));
+        for mut plan in [marked, older] {
+            remove_restore_hint(&mut plan);
+            assert_eq!(plan.text, ["- web"]);
+        }
+    }
 }

@@ -248,9 +248,9 @@ async fn rm(client: &Client, id: &str, purge: bool, confirmation: ConfirmFlags) 
         let Backup { project, volume, created_at, target, size_bytes, .. } = client.backup(id).await?;
         let summary =
             format!("Delete the backup of {project}/{volume} of {} from {target}.", format_time(&created_at));
-        let line = size_bytes
-            .map(|_| format!("= it moves to the trash; to bring it back: muster trash restore {id}"));
-        Plan::new(summary, Vec::new(), line)
+        let plan = Plan::new(summary, Vec::new(), []);
+        let hint = format!("= it moves to the trash; to bring it back: muster trash restore {id}");
+        if size_bytes.is_some() { plan.with_restore_hint(hint) } else { plan }
     } else {
         plans::fetch(client, &Change::delete_volume(id)).await?
     };
