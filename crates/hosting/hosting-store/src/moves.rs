@@ -26,14 +26,6 @@ impl Store {
         .await
     }
 
-    /// Why a project cannot be changed now, if a move is the cause.
-    pub async fn move_refusal(&self, project: &str) -> Result<Option<String>, StoreError> {
-        let refusal = |id| {
-            format!("{project} has the move {id} in progress; wait for it, or see muster services moves")
-        };
-        Ok(self.active_move(project).await?.map(refusal))
-    }
-
     /// Whether a project has a restore in progress. One that only waits for its services does not count: a service that
     /// does not start on one backup must not keep the operator from trying another.
     pub async fn is_restoring(&self, project: &str) -> Result<bool, StoreError> {
