@@ -97,7 +97,7 @@ pub(crate) async fn import_files(
     let mut files = effective.and_then(|config| config.config_map).unwrap_or_default().config_map;
     let description =
         found.parts.get(Part::Description).and_then(|it| AgentDescription::decode(it.clone()).ok());
-    if description.is_some_and(|it| bridge::is_bridge(&it.into())) {
+    if description.is_some_and(|wire| bridge::is_bridge(&fleet_model::attribute::from_description(wire))) {
         files = run_blocking(move || bridge::resource::import(&files)).await?;
         if files.is_empty() {
             return Err(ApiError::conflict(
