@@ -205,7 +205,7 @@ impl Sources {
                     continue;
                 }
             };
-            let is_current = |key: &(String, i64)| all.iter().any(|it| it.key() == *key);
+            let is_current = |key: &(String, i64)| all.iter().any(|source| source.key() == *key);
             for (key, task) in running.extract_if(.., |key, _| !is_current(key)) {
                 task.abort();
                 lock(&self.shared.controls).remove(&key);
@@ -294,7 +294,7 @@ impl StoredSource {
 
     /// Why it may not act.
     fn suspension(&self) -> Option<String> {
-        let name = &self.owner.as_ref().filter(|it| !it.is_authorized)?.name;
+        let name = &self.owner.as_ref().filter(|owner| !owner.is_authorized)?.name;
         Some(format!(
             "its owner {name} is not an active admin any more; take it over with muster users access {name} --take-over"
         ))
@@ -352,7 +352,7 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     fn require_approval(&self, reasons: Vec<Risk>) -> Result<(), SyncError> {
-        match reasons.iter().all(|it| it.is_among(&self.approved)) {
+        match reasons.iter().all(|risk| risk.is_among(&self.approved)) {
             true => Ok(()),
             false => Err(SyncError::NeedsApproval(reasons)),
         }

@@ -65,13 +65,13 @@ async fn start(
     let body = deployment.intent.effective();
     for needed in needed {
         if needed.task.is_some() || needed.image().is_some() {
-            builds.extend(needed.task.map(|it| it.id));
+            builds.extend(needed.task.map(|task| task.id));
             continue;
         }
         let archives = needed
             .recipe
             .sources()
-            .filter_map(|it| if let Source::Archive(it) = it { Some(it) } else { None });
+            .filter_map(|context| if let Source::Archive(context) = context { Some(context) } else { None });
         let blobs: Vec<String> = archives.flatten().cloned().collect();
         if let Some(blob) = context.store.missing_content(blobs.clone()).await?.first() {
             return Err(
@@ -120,11 +120,16 @@ async fn select_builder(
         project: Some(project.to_owned()),
         ..TaskFilter::default()
     };
-    let last =
-        services.store.tasks(filter).await?.into_iter().find(Task::has_succeeded).and_then(|it| it.host_id);
+    let last = services
+        .store
+        .tasks(filter)
+        .await?
+        .into_iter()
+        .find(Task::has_succeeded)
+        .and_then(|task| task.host_id);
     let mut hosts = services.store.hosts().await?;
     hosts.retain(|host| crate::context::scope::may_place(caller, host));
-    let is_labelled = |host: &Host| host.labels.get(BUILDER_LABEL).is_some_and(|it| it == "true");
+    let is_labelled = |host: &Host| host.labels.get(BUILDER_LABEL).is_some_and(|value| value == "true");
     let allowed = |host: &&Host| match named {
         Some(name) => host.name == name,
         None => host.mode == HostMode::Normal || (host.mode == HostMode::Cordoned && is_labelled(host)),
@@ -132,7 +137,7 @@ async fn select_builder(
     let can_build =
         |host: &&Host| services.live.supports(&host.id, BUILDS) && !services.live.is_without_engine(&host.id);
     let best = hosts.iter().filter(allowed).filter(can_build).max_by_key(|host| {
-        let is_native = platform.is_none_or(|it| scheduler::platform::is_native(host, it));
+        let is_native = platform.is_none_or(|platform| scheduler::platform::is_native(host, platform));
         // The published wire format lacks most build options.
         let is_full = !host.facts.published_format;
         (is_native, is_labelled(host), is_full, Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
@@ -159,18 +164,20 @@ async fn build_request(
     // need any.
     let recipe_json = serde_json::to_string(&(&recipe, &repository)).unwrap_or_default();
     let is_remote = matches!(recipe.context, Source::Remote(_));
-    let is_needed =
-        |it: &RegistryAuth| is_remote || it.is_for("docker.io") || recipe_json.contains(&it.registry);
+    let is_needed = |credential: &RegistryAuth| {
+        is_remote || credential.is_for("docker.io") || recipe_json.contains(&credential.registry)
+    };
     let grants = services.store.registry_grants().await?;
-    let is_granted =
-        |it: &RegistryAuth| task.host_id.iter().any(|host| grants.allows(&it.registry, host, &task.project));
+    let is_granted = |credential: &RegistryAuth| {
+        task.host_id.iter().any(|host| grants.allows(&credential.registry, host, &task.project))
+    };
     let auth = services
         .credentials(services.store.registries().await?)
         .into_iter()
         .filter(is_needed)
         .filter(is_granted)
         .collect();
-    if recipe_json.len() + secrets.values().map(|it: &Secret| it.expose().len()).sum::<usize>()
+    if recipe_json.len() + secrets.values().map(|secret: &Secret| secret.expose().len()).sum::<usize>()
         > MAX_REQUEST_BYTES
     {
         let text = format!("{}: the Dockerfile, arguments and secrets exceed 8 MiB", task.service);
@@ -202,7 +209,7 @@ async fn build_secret(
             (body.secret_files.get(path).cloned(), format!("the file {path} was not given"))
         }
         SecretSource::Variable(name) => (
-            body.variables.get(name).map(|it| STANDARD.encode(it)),
+            body.variables.get(name).map(|value| STANDARD.encode(value)),
             format!("the variable {name} is not set"),
         ),
         SecretSource::Stored(name) => (
@@ -220,8 +227,11 @@ async fn stored_secret(
 ) -> Result<Option<String>, DeployError> {
     let Some(snapshot) = services.store.project(project).await? else { return Ok(None) };
     let known = services.store.files_of(snapshot.project.id).await?.into_iter();
-    let id =
-        known.filter(|it| it.kind == FileKind::Secret && it.name == name).map(|it| it.id).take(1).collect();
+    let id = known
+        .filter(|file| file.kind == FileKind::Secret && file.name == name)
+        .map(|file| file.id)
+        .take(1)
+        .collect();
     let Some((id, _, sealed)) = services.store.file_contents(id).await?.into_iter().next() else {
         return Ok(None);
     };

@@ -59,7 +59,7 @@ fn domain_not_found(name: &str) -> ApiError {
 async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<DomainList>, ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
     let mut items = views::domains(&context, &snapshot);
-    items.retain(|it| caller.can_access_project(&it.project));
+    items.retain(|item| caller.can_access_project(&item.project));
     Ok(Json(DomainList { items }))
 }
 
@@ -104,10 +104,10 @@ pub(super) async fn add_domain(
         {
             return Err(ApiError::conflict(reason.to_string()));
         }
-        if let Some(other) = claims.iter().find(|it| it.domain.key() == new.key()) {
+        if let Some(other) = claims.iter().find(|claim| claim.domain.key() == new.key()) {
             return Err(ApiError::conflict(format!("domain {new} is already used by {}", other.owner())));
         }
-        if claims.iter().filter(|it| it.service.id == service.id).count() >= MAX_DOMAINS {
+        if claims.iter().filter(|claim| claim.service.id == service.id).count() >= MAX_DOMAINS {
             return Err(invalid(format!("a service can have at most {MAX_DOMAINS} domains")));
         }
         if let Some(reason) =
@@ -119,7 +119,7 @@ pub(super) async fn add_domain(
     };
     context.services.ingress.update(decide).await?;
     let snapshot = context.services.ingress.snapshot().await?;
-    let added = views::domains(context, &snapshot).into_iter().find(|it| it.id() == new.to_string());
+    let added = views::domains(context, &snapshot).into_iter().find(|item| item.id() == new.to_string());
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
 }
 
@@ -176,8 +176,9 @@ async fn remove(
     caller.require(Role::Operator)?;
     let old = parse(&name, query.only(&["path"])?.get("path")).map_err(|_| domain_not_found(&name))?;
     let decide = |rows: &IngressRows| {
-        let claims = rows.domains.claims().into_iter().filter(|it| it.domain.key() == old.key());
-        let claim = claims.max_by_key(|it| it.manual).ok_or_else(|| domain_not_found(&old.to_string()))?;
+        let claims = rows.domains.claims().into_iter().filter(|claim| claim.domain.key() == old.key());
+        let claim =
+            claims.max_by_key(|claim| claim.manual).ok_or_else(|| domain_not_found(&old.to_string()))?;
         let owner = claim.owner();
         if !claim.manual {
             return Err(ApiError::conflict(format!(
@@ -204,8 +205,10 @@ async fn retry(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let (name, now) = (domain::parse(&name).map_err(|_| domain_not_found(&name))?.name, clock::now());
-    let decide = |rows: &IngressRows| match rows.orders.iter().find(|it| it.name == name) {
-        _ if !rows.domains.claims().iter().any(|it| it.domain.name == name) => Err(domain_not_found(&name)),
+    let decide = |rows: &IngressRows| match rows.orders.iter().find(|order| order.name == name) {
+        _ if !rows.domains.claims().iter().any(|claim| claim.domain.name == name) => {
+            Err(domain_not_found(&name))
+        }
         None => Err(ApiError::conflict(format!("{name} has no failed order; see `muster domains list`"))),
         Some(order) if now < order.limited_until => {
             let until = clock::rfc3339(order.limited_until);
@@ -248,10 +251,11 @@ async fn change(
         let entry = caller
             .entry("ingress.change", "ingress/settings")
             .with(Some(json!(rows.settings)), Some(json!(new)));
-        let account =
-            |it: &Settings| [&it.acme_directory, &it.acme_email, &it.acme_ca_pem].map(String::clone);
+        let account = |settings: &Settings| {
+            [&settings.acme_directory, &settings.acme_email, &settings.acme_ca_pem].map(String::clone)
+        };
         let restarted = if account(&new) == account(&rows.settings) { &[] } else { rows.orders.as_slice() };
-        let writes = restarted.iter().map(|it| IngressWrite::RemoveOrder(it.name.clone()));
+        let writes = restarted.iter().map(|order| IngressWrite::RemoveOrder(order.name.clone()));
         Ok::<_, ApiError>((writes.chain([IngressWrite::Settings(new)]).collect(), Some(entry)))
     };
     context.services.ingress.update(decide).await?;
@@ -304,7 +308,7 @@ async fn remove_certificate(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let decide = |rows: &IngressRows| {
-        let Some(old) = rows.certificates.iter().find(|it| it.id.as_str() == id) else {
+        let Some(old) = rows.certificates.iter().find(|certificate| certificate.id.as_str() == id) else {
             return Err(ApiError::not_found(format!("certificate {id:?} not found")));
         };
         let entry = caller

@@ -75,7 +75,8 @@ async fn projects_with_updates(
 }
 
 fn message(plan: &DeploymentPlan) -> String {
-    let lines: BTreeSet<_> = plan.planned.iter().filter_map(|it| it.changes.first().cloned()).collect();
+    let lines: BTreeSet<_> =
+        plan.planned.iter().filter_map(|planned| planned.changes.first().cloned()).collect();
     Vec::from_iter(lines).join("; ")
 }
 
@@ -86,9 +87,9 @@ async fn update_images(services: &Services, project: &ProjectId) -> Result<(), D
         return Ok(());
     };
     let is_reconnecting =
-        snapshot.hosts().into_iter().any(|it| services.live.presence(it) == Presence::Awaited);
+        snapshot.hosts().into_iter().any(|host| services.live.presence(host) == Presence::Awaited);
     if snapshot.deployment.is_none() && !is_reconnecting {
-        let checks = check_images(services, &snapshot, |it| it.is_due(clock::now())).await?;
+        let checks = check_images(services, &snapshot, |tracked| tracked.is_due(clock::now())).await?;
         if let Some(plan) = services.automatic_image_update(&snapshot, &checks).await? {
             let entry =
                 AuditEntry::system(clock::now(), ACTION, format!("project/{}", snapshot.project.name));
@@ -131,7 +132,7 @@ async fn resolve_tag(
 ) -> Result<String, String> {
     let replica = snapshot
         .replicas_of(&service.id)
-        .find(|it| it.is_active() && services.live.supports(&it.host_id, FEATURE));
+        .find(|replica| replica.is_active() && services.live.supports(&replica.host_id, FEATURE));
     let replica = replica.ok_or("its hosts are offline, or their agents need an upgrade")?;
     let request = Frame::notification(ToAgent::ImageCheck(ImageCheck { image: image.to_owned() }));
     let (sender, mut responses) = mpsc::channel(256);
@@ -139,8 +140,8 @@ async fn resolve_tag(
     let response = async {
         loop {
             match responses.recv().await? {
-                ToServer::ImageChecked(it) if it.image == image => {
-                    return Some(it.digest.ok_or(it.error));
+                ToServer::ImageChecked(checked) if checked.image == image => {
+                    return Some(checked.digest.ok_or(checked.error));
                 }
                 _ => {}
             }

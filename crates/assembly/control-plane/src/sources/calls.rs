@@ -39,7 +39,7 @@ impl LocalApi {
 
     pub(super) fn with_rights(&self, scope: Option<Scope>, approved: &[Risk]) -> Result<Self, SyncError> {
         let effects =
-            approved.iter().filter(|it| it.kind == RiskKind::Telemetry).map(|it| it.subject.concat());
+            approved.iter().filter(|risk| risk.kind == RiskKind::Telemetry).map(|risk| risk.subject.concat());
         let caller = Caller::unattended(self.caller.name(), scope, effects.collect()).map_err(temporary)?;
         Ok(Self { caller, ..self.clone() })
     }
@@ -88,8 +88,8 @@ impl LocalApi {
         if status.is_success() {
             return serde_json::from_slice(&bytes).map_err(temporary);
         }
-        let detail =
-            serde_json::from_slice::<Problem>(&bytes).map_or_else(|_| status.to_string(), |it| it.detail);
+        let detail = serde_json::from_slice::<Problem>(&bytes)
+            .map_or_else(|_| status.to_string(), |problem| problem.detail);
         let is_transient = status.is_server_error() || matches!(status.as_u16(), 409 | 412);
         Err(if is_transient { SyncError::Temporary(detail) } else { SyncError::Permanent(detail) })
     }

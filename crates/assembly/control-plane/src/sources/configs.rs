@@ -11,6 +11,7 @@ use fleet_api::assignments::{
 use fleet_api::configs::{Check, CheckRequest, ConfigDetail, NewFile};
 use fleet_api::impact::Impact;
 use fleet_model::AssignmentState;
+use fleet_model::states::EffectKind;
 use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::states::SourceState;
 use http::Method;
@@ -49,39 +50,52 @@ struct Step {
 impl Step {
     /// An operator may have edited the selector.
     fn selector(&self) -> &str {
-        self.existing.as_ref().map_or(&self.desired.selector, |it| &it.selector)
+        self.existing.as_ref().map_or(&self.desired.selector, |assignment| &assignment.selector)
     }
 }
 
 impl AppliedConfigs {
     /// Takes the step's assignment out of `unmatched`. With `retry`, a rollout that was aborted or rolled back restarts.
     fn step(&mut self, desired: NewAssignment, unmatched: &mut Vec<Assignment>, retry: bool) -> Step {
-        let is_same = |it: &NewAssignment| it.config == desired.config && it.selector == desired.selector;
-        let known = self.assignments.iter().find(|(_, it)| is_same(it));
-        let matches = |it: &Assignment| {
-            let config = if it.layer { format!("layer/{}", it.config) } else { it.config.clone() };
-            config == desired.config && it.selector == desired.selector
+        let is_same =
+            |other: &NewAssignment| other.config == desired.config && other.selector == desired.selector;
+        let known = self.assignments.iter().find(|(_, applied)| is_same(applied));
+        let matches = |assignment: &Assignment| {
+            let config = if assignment.layer {
+                format!("layer/{}", assignment.config)
+            } else {
+                assignment.config.clone()
+            };
+            config == desired.config && assignment.selector == desired.selector
         };
-        let by_id = known.and_then(|(id, _)| unmatched.iter().position(|it| it.id == *id));
+        let by_id = known.and_then(|(id, _)| unmatched.iter().position(|assignment| assignment.id == *id));
         let existing =
             by_id.or_else(|| unmatched.iter().position(matches)).map(|index| unmatched.remove(index));
-        let mut applied_as = known.filter(|(_, it)| **it == desired).map(|(id, _)| id.clone());
-        if let Some(ended) = existing.as_ref().filter(|it| retry && has_ended(it)) {
+        let mut applied_as = known.filter(|(_, applied)| **applied == desired).map(|(id, _)| id.clone());
+        if let Some(ended) = existing.as_ref().filter(|assignment| retry && has_ended(assignment)) {
             self.assignments.remove(&ended.id);
             self.offered.remove(&ended.id);
             applied_as = None;
         }
         let needs_rollout = applied_as.is_none()
-            && existing.as_ref().is_none_or(|it| {
-                let is_new = self.offered.get(&it.id) != desired.revision.as_ref();
-                let differs = Some(it.revision) != desired.revision;
-                is_new && (differs || (has_ended(it) && it.settled_revision != desired.revision))
-            });
+            && existing.as_ref().is_none_or(|assignment| self.needs_rollout(assignment, desired.revision));
         Step { desired, existing, applied_as, needs_rollout }
     }
 
+    fn needs_rollout(&self, existing: &Assignment, revision: Option<u32>) -> bool {
+        // A revision is offered once, so that an operator's rollback or abort lasts.
+        if self.offered.get(&existing.id) == revision.as_ref() {
+            return false;
+        }
+        if Some(existing.revision) != revision {
+            return true;
+        }
+        has_ended(existing) && existing.settled_revision != revision
+    }
+
     fn record(&mut self, id: &str, desired: NewAssignment) {
-        self.assignments.retain(|_, it| it.config != desired.config || it.selector != desired.selector);
+        self.assignments
+            .retain(|_, applied| applied.config != desired.config || applied.selector != desired.selector);
         self.offered.insert(id.to_owned(), desired.revision.unwrap_or_default());
         self.assignments.insert(id.to_owned(), desired);
     }
@@ -105,13 +119,16 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) ->
             steps.push(attempt.status.configs.step(desired, &mut unmatched, attempt.is_repeated));
         }
     }
-    let orphaned = unmatched.iter().filter(|it| it.created_by == api.caller.name());
-    let orphaned = orphaned.map(|it| {
-        format!("assignment {} of {} is no longer in {MANIFEST} and was left as it is", it.id, it.config)
+    let orphaned = unmatched.iter().filter(|assignment| assignment.created_by == api.caller.name());
+    let orphaned = orphaned.map(|assignment| {
+        format!(
+            "assignment {} of {} is no longer in {MANIFEST} and was left as it is",
+            assignment.id, assignment.config
+        )
     });
     attempt.status.warnings = orphaned.collect();
     let mut risks = Vec::new();
-    for step in steps.iter().filter(|it| it.applied_as.is_none()) {
+    for step in steps.iter().filter(|step| step.applied_as.is_none()) {
         for risk in effects(api, step, &steps).await? {
             if !risk.is_among(&risks) {
                 risks.push(risk);
@@ -120,7 +137,7 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) ->
     }
     attempt.require_approval(risks)?;
     // A layer must not reach an agent before the base that it relies on.
-    steps.sort_by_key(|it| it.desired.config.starts_with("layer/"));
+    steps.sort_by_key(|step| step.desired.config.starts_with("layer/"));
     let mut started = Vec::new();
     for step in steps {
         let id = match &step.applied_as {
@@ -132,7 +149,7 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) ->
     }
     // An assignment that returns to the manifest is a change.
     let applied = &mut attempt.status.configs;
-    applied.assignments.retain(|id, _| started.iter().any(|(it, _)| it == id));
+    applied.assignments.retain(|id, _| started.iter().any(|(started_id, _)| started_id == id));
     applied.offered.retain(|id, _| applied.assignments.contains_key(id));
     attempt.status.assignments = started;
     Ok(())
@@ -141,7 +158,7 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) ->
 /// The selector as the server stores it for a caller with this scope.
 fn narrowed(scope: Option<&Scope>, selector: String) -> String {
     let narrowed = scope.and_then(|scope| scope.restrict_selector(&Selector::parse(&selector).ok()?));
-    narrowed.map_or(selector, |it| it.to_string())
+    narrowed.map_or(selector, |narrowed| narrowed.to_string())
 }
 
 /// Returns the revision with a commit's files. Unchanged files are not saved again over a later revision by an operator.
@@ -151,7 +168,7 @@ async fn revision_for(
     files: Vec<NewFile>,
     exists: bool,
 ) -> Result<u32, SyncError> {
-    let bodies: Vec<_> = files.iter().map(|it| (&it.name, &it.body)).collect();
+    let bodies: Vec<_> = files.iter().map(|file| (&file.name, &file.body)).collect();
     let hash = hex::encode(attempt.sources.sealer.fingerprint(name, json!(bodies).to_string().as_bytes()));
     if let Some((_, number)) = attempt.status.configs.revisions.get(name).filter(|(old, _)| *old == hash)
         && attempt.api.get::<Value>(&format!("/configs/{name}/revisions/{number}")).await?.is_some()
@@ -167,7 +184,7 @@ async fn revision_for(
 /// unnamed file, a single new file stays unnamed.
 async fn check(api: &LocalApi, name: &str, files: &mut [NewFile]) -> Result<bool, SyncError> {
     let stored: Option<ConfigDetail> = api.get(&format!("/configs/{name}")).await?;
-    if let ([file], Some([old])) = (&mut *files, stored.as_ref().map(|it| it.files.as_slice()))
+    if let ([file], Some([old])) = (&mut *files, stored.as_ref().map(|revision| revision.files.as_slice()))
         && old.name.is_empty()
     {
         file.name = String::new();
@@ -175,8 +192,11 @@ async fn check(api: &LocalApi, name: &str, files: &mut [NewFile]) -> Result<bool
     }
     let request = CheckRequest { files: files.to_vec(), config: Some(name.to_owned()) };
     let check: Check = api.post("/configs/check", &request).await?;
-    match check.problems.iter().find(|it| it.severity == "error") {
-        Some(it) => Err(SyncError::Permanent(format!("{name}: {}:{}: {}", it.file, it.line, it.message))),
+    match check.problems.iter().find(|problem| problem.severity == "error") {
+        Some(problem) => Err(SyncError::Permanent(format!(
+            "{name}: {}:{}: {}",
+            problem.file, problem.line, problem.message
+        ))),
         None => Ok(stored.is_some()),
     }
 }
@@ -215,55 +235,71 @@ fn has_ended(assignment: &Assignment) -> bool {
 /// Describes what a step would delete, stop or newly override, when all steps of the commit are merged.
 async fn effects(api: &LocalApi, step: &Step, all: &[Step]) -> Result<Vec<Risk>, SyncError> {
     let (desired, existing) = (&step.desired, step.existing.as_ref());
-    let moves = existing.is_some_and(|it| desired.priority.is_some_and(|priority| priority != it.priority));
+    let moves = existing
+        .is_some_and(|assignment| desired.priority.is_some_and(|priority| priority != assignment.priority));
     if !step.needs_rollout && !moves {
         return Ok(Vec::new());
     }
-    let others = all.iter().filter(|it| it.needs_rollout && it.desired != *desired).map(|it| Companion {
-        config: it.desired.config.clone(),
-        revision: it.desired.revision.unwrap_or_default(),
-        selector: it.selector().to_owned(),
-        priority: it.desired.priority,
-        assignment: it.existing.as_ref().map(|it| it.id.clone()),
-    });
+    let others =
+        all.iter().filter(|other| other.needs_rollout && other.desired != *desired).map(|other| Companion {
+            config: other.desired.config.clone(),
+            revision: other.desired.revision.unwrap_or_default(),
+            selector: other.selector().to_owned(),
+            priority: other.desired.priority,
+            assignment: other.existing.as_ref().map(|assignment| assignment.id.clone()),
+        });
     let request = PreviewRequest {
         config: desired.config.clone(),
-        revision: if step.needs_rollout { desired.revision } else { existing.map(|it| it.revision) },
+        revision: if step.needs_rollout {
+            desired.revision
+        } else {
+            existing.map(|assignment| assignment.revision)
+        },
         selector: step.selector().to_owned(),
         priority: desired.priority,
         batch_percent: desired.batch_percent,
-        assignment: existing.map(|it| it.id.clone()),
+        assignment: existing.map(|assignment| assignment.id.clone()),
         limit: None,
         strategy: desired.strategy.clone(),
         with: others.collect(),
     };
     let mut impact = preview(api, &request).await?;
     // Conflicts that the agents already run with have been accepted.
-    let current = existing.and_then(|it| if has_ended(it) { it.settled_revision } else { Some(it.revision) });
+    let current = existing.and_then(|assignment| {
+        if has_ended(assignment) { assignment.settled_revision } else { Some(assignment.revision) }
+    });
     if current.is_some() && !impact.conflicts.is_empty() {
         let running = PreviewRequest { revision: current, priority: None, with: Vec::new(), ..request };
         let known = preview(api, &running).await?.conflicts;
-        impact.conflicts.retain(|new| known.iter().all(|it| it.id != new.id));
+        impact.conflicts.retain(|new| known.iter().all(|conflict| conflict.id != new.id));
     }
     // An agent that arrives later and would lose something is held then.
-    impact.effects.retain(|it| it.agents > 0);
+    impact.effects.retain(|effect| effect.agents > 0);
     let name = &desired.config;
-    if let Some(invalid) = impact.effects.iter().find(|it| it.kind == "invalid merge") {
+    if let Some(invalid) =
+        impact.effects.iter().find(|effect| effect.kind == EffectKind::InvalidMerge.as_str())
+    {
         return Err(SyncError::Permanent(format!("{name}: {}", invalid.detail)));
     }
-    let mut lines: Vec<_> =
-        impact.conflicts.into_iter().map(|it| RiskKind::Telemetry.to(&[&it.id], it.detail)).collect();
+    let mut lines: Vec<_> = impact
+        .conflicts
+        .into_iter()
+        .map(|conflict| RiskKind::Telemetry.to(&[&conflict.id], conflict.detail))
+        .collect();
     lines.extend(
         impact
             .effects
             .into_iter()
-            .filter(|it| it.kind != "waits for queue")
-            .map(|it| RiskKind::Telemetry.to(&[&it.id], it.detail)),
+            .filter(|effect| effect.kind != EffectKind::WaitsForQueue.as_str())
+            .map(|effect| RiskKind::Telemetry.to(&[&effect.id], effect.detail)),
     );
-    for it in impact.deleted_resources.items {
+    for resource in impact.deleted_resources.items {
         lines.push(RiskKind::Telemetry.to(
-            &[name, &it.detail, &it.instance_uid],
-            format!("{name} deletes the Kubernetes resource {} on {}", it.detail, it.instance_uid),
+            &[name, &resource.detail, &resource.instance_uid],
+            format!(
+                "{name} deletes the Kubernetes resource {} on {}",
+                resource.detail, resource.instance_uid
+            ),
         ));
     }
     let stopped = impact.stopped_collectors.total;
@@ -294,8 +330,8 @@ async fn roll_out(api: &LocalApi, step: &Step) -> Result<String, SyncError> {
         api.post::<Value>(&format!("{path}/revision"), &change).await?;
     }
     let (requested, current_strategy) = (json!(strategy), json!(existing.strategy));
-    let differs = priority.is_some_and(|it| it != existing.priority)
-        || batch_percent.is_some_and(|it| it != existing.batch_percent)
+    let differs = priority.is_some_and(|priority| priority != existing.priority)
+        || batch_percent.is_some_and(|percent| percent != existing.batch_percent)
         || requested.as_object().into_iter().flatten().any(|(key, value)| current_strategy[key] != *value);
     if differs {
         let patch = AssignmentPatch { selector: None, priority, batch_percent, strategy };
@@ -320,12 +356,16 @@ pub(super) async fn outcome(
         let state = current.state.parse::<AssignmentState>().ok();
         if current.revision == *revision && state == Some(AssignmentState::Done) {
             reasons.extend(
-                current.failure().map(|it| format!("{} See muster assignments show {id}", it.message)),
+                current
+                    .failure()
+                    .map(|failure| format!("{} See muster assignments show {id}", failure.message)),
             );
             // Configurations are often committed before their agents exist, which the assignment itself says.
-            let worst =
-                current.conditions.first().filter(|it| Health::of(&it.health) > Some(Health::Inactive));
-            caveats.extend(worst.map(|it| format!("when its rollout ended: {}", it.message)));
+            let worst = current
+                .conditions
+                .first()
+                .filter(|condition| Health::of(&condition.health) > Some(Health::Inactive));
+            caveats.extend(worst.map(|condition| format!("when its rollout ended: {}", condition.message)));
         } else if has_ended(&current) || state == Some(AssignmentState::Paused) {
             reasons.push(format!(
                 "the rollout of {} is {}; see muster assignments show {id}",

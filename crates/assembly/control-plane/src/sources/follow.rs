@@ -90,7 +90,7 @@ impl SourceTask {
             let tip = git.head().await?;
             // A branch that is deleted must not hand the deployments to another one.
             let followed = status.branch.as_ref().or(status.commit.as_ref().map(|_| &settings.branch));
-            match followed.filter(|it| tip.branch != **it && tip.branch != settings.branch) {
+            match followed.filter(|followed| tip.branch != **followed && tip.branch != settings.branch) {
                 Some(branch) => {
                     Err(format!("the repository has no branch {branch}, or it is no longer the default"))
                 }
@@ -104,7 +104,7 @@ impl SourceTask {
         lock(&self.control.activity).checked_at = Some(clock::now());
         status.unreachable = None;
         let head = tip.commit.clone();
-        self.checkout.take_if(|it| it.commit != head || requested.is_some() || !status.retry);
+        self.checkout.take_if(|checkout| checkout.commit != head || requested.is_some() || !status.retry);
         let is_new = status.commit.as_ref() != Some(&head) || status.state() == SourceState::Syncing
 // It was passed over while its project was removed.
 || (self.source.running.has_services && status.state() == SourceState::Synced && status.synced_commit != status.commit)
@@ -116,9 +116,10 @@ impl SourceTask {
             }
             return self.save(status).await;
         }
-        let undoes_overrides = requested.as_ref().is_some_and(|it| it.is_repeated && it.commit == head)
-            && (self.source.running.is_removed
-                || matches!(status.state, Some(SourceState::Synced | SourceState::Superseded)));
+        let undoes_overrides =
+            requested.as_ref().is_some_and(|request| request.is_repeated && request.commit == head)
+                && (self.source.running.is_removed
+                    || matches!(status.state, Some(SourceState::Synced | SourceState::Superseded)));
         let mut status =
             Status { commit: Some(head.clone()), branch: Some(tip.branch.clone()), ..status.carried_over() };
         if undoes_overrides {
@@ -166,13 +167,13 @@ impl SourceTask {
         self.checkout = Some(checkout.clone());
         status.commit = Some(checkout.commit.clone());
         status.subject = Some(checkout.subject.clone());
-        let for_commit = requested.filter(|it| it.commit == checkout.commit);
-        let approved = for_commit.map(|it| it.approved.as_slice()).unwrap_or_default();
+        let for_commit = requested.filter(|request| request.commit == checkout.commit);
+        let approved = for_commit.map(|request| request.approved.as_slice()).unwrap_or_default();
         let mut attempt = Attempt {
             sources: &self.sources,
             source: &self.source,
             api: self.api.with_rights(self.source.row.scope.clone(), approved)?,
-            is_repeated: for_commit.is_some_and(|it| it.is_repeated),
+            is_repeated: for_commit.is_some_and(|request| request.is_repeated),
             message: format!("commit {}: {}", short_commit(&checkout.commit), checkout.subject),
             approved: approved.to_vec(),
             status,
@@ -192,14 +193,15 @@ impl SourceTask {
     async fn require_go_ahead(&self, requested: Option<&SyncRequest>) -> Result<(), SyncError> {
         let source = self.sources.find(&self.source.row.name).await.map_err(temporary)?;
         let is_frozen = requested.is_none() && self.sources.history.frozen_since().is_some();
-        let reason = source.and_then(|it| it.suspension()).or_else(|| is_frozen.then(|| FROZEN.to_owned()));
-        reason.map_or(Ok(()), |it| Err(SyncError::Temporary(it)))
+        let reason =
+            source.and_then(|source| source.suspension()).or_else(|| is_frozen.then(|| FROZEN.to_owned()));
+        reason.map_or(Ok(()), |reason| Err(SyncError::Temporary(reason)))
     }
 
     /// Describes a commit that was deployed without a record of its services.
     async fn describe_applied(&self, git: Git<'_>, tip: &Tip) -> Option<AppliedServices> {
         let _permit = self.sources.shared.checkouts.acquire().await.ok()?;
-        let checkout = git.check_out(tip).await.ok().filter(|it| it.commit == tip.commit)?;
+        let checkout = git.check_out(tip).await.ok().filter(|checkout| checkout.commit == tip.commit)?;
         project::describe_applied(&self.sources, &self.api, &self.source, checkout).await.ok()
     }
 
@@ -292,7 +294,7 @@ impl SourceTask {
 
     async fn is_paused(&self, status: &Status) -> bool {
         let Some(project) = &self.source.settings.project else { return false };
-        self.sources.running(project, status).await.is_ok_and(|it| it.is_removed)
+        self.sources.running(project, status).await.is_ok_and(|running| running.is_removed)
     }
 
     /// Stores the status if it changed, with an audit entry when a commit reaches an outcome. If that fails, the step

@@ -89,7 +89,10 @@ impl<'a> Git<'a> {
             let directory = tempfile::tempdir_in(parent.canonicalize()?)?;
             let files = [
                 ("key", credentials.ssh_key.as_deref().map(text::pem)),
-                ("known_hosts", settings.known_hosts.as_deref().map(|it| text::unix_lines(it).into_owned())),
+                (
+                    "known_hosts",
+                    settings.known_hosts.as_deref().map(|hosts| text::unix_lines(hosts).into_owned()),
+                ),
                 ("ca", settings.ca.as_deref().map(text::pem)),
             ];
             for (name, text) in files.iter().filter_map(|(name, text)| Some((name, text.as_ref()?))) {
@@ -114,12 +117,12 @@ impl<'a> Git<'a> {
         let values =
             |name| listed.lines().filter_map(move |line| line.strip_suffix(name)?.strip_suffix('\t'));
         let tip = |name, branch: &str| {
-            let commit = values(name).find(|it| !it.starts_with("ref:"))?;
+            let commit = values(name).find(|value| !value.starts_with("ref:"))?;
             Some(Tip { commit: commit.to_owned(), branch: branch.to_owned() })
         };
         let default = values("HEAD")
-            .find_map(|it| it.strip_prefix("ref: refs/heads/"))
-            .filter(|it| wanted == "main" && !it.contains([':', '*']));
+            .find_map(|value| value.strip_prefix("ref: refs/heads/"))
+            .filter(|default| wanted == "main" && !default.contains([':', '*']));
         tip(reference.as_str(), wanted)
             .or_else(|| tip("HEAD", default?))
             .ok_or_else(|| format!("the repository has no branch {wanted}"))
@@ -151,7 +154,11 @@ impl<'a> Git<'a> {
         Ok(Checkout {
             root: self.directory.path().join("files"),
             commit: commit.to_owned(),
-            subject: subject.chars().filter(|it| !model::name::is_invisible(*it)).take(100).collect(),
+            subject: subject
+                .chars()
+                .filter(|character| !model::name::is_invisible(*character))
+                .take(100)
+                .collect(),
             _directory: self.directory,
         })
     }
@@ -160,7 +167,7 @@ impl<'a> Git<'a> {
         let packs = self.directory.path().join("git/objects/pack");
         let size = || {
             let files = fs::read_dir(&packs).into_iter().flatten().flatten();
-            files.filter_map(|it| Some(it.metadata().ok()?.len())).sum::<u64>()
+            files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()
         };
         while size() <= MAX_BYTES {
             tokio::time::sleep(Duration::from_millis(500)).await;
@@ -180,10 +187,11 @@ impl<'a> Git<'a> {
             ("GIT_SSH_COMMAND", SSH_COMMAND),
         ]);
         let own_ca = self.settings.ca.as_ref().map(|_| directory.join("ca").into_os_string());
-        command.envs(own_ca.or_else(|| std::env::var_os("SSL_CERT_FILE")).map(|it| ("GIT_SSL_CAINFO", it)));
-        let header = self.basic_auth().map(|it| format!("Authorization: Basic {it}"));
+        command
+            .envs(own_ca.or_else(|| std::env::var_os("SSL_CERT_FILE")).map(|path| ("GIT_SSL_CAINFO", path)));
+        let header = self.basic_auth().map(|credentials| format!("Authorization: Basic {credentials}"));
         let config: Vec<_> =
-            CONFIG.into_iter().chain(header.as_deref().map(|it| ("http.extraHeader", it))).collect();
+            CONFIG.into_iter().chain(header.as_deref().map(|header| ("http.extraHeader", header))).collect();
         command.env("GIT_CONFIG_COUNT", config.len().to_string());
         for (index, (key, value)) in config.into_iter().enumerate() {
             command
@@ -238,7 +246,7 @@ impl<'a> Git<'a> {
         let words: Vec<_> = text.split_whitespace().collect();
         format!(
             "git: {}",
-            words.join(" ").chars().filter(|it| !it.is_control()).take(500).collect::<String>()
+            words.join(" ").chars().filter(|character| !character.is_control()).take(500).collect::<String>()
         )
     }
 }

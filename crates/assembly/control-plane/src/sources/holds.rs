@@ -9,7 +9,7 @@ use server_base::http::problem::ApiError;
 use super::{Sources, Status, StoredSource, routes, short_commit};
 
 pub(crate) async fn list(sources: &Sources) -> Result<Vec<Hold>, ApiError> {
-    Ok(sources.all().await?.iter().filter_map(|it| hold(sources, it)).collect())
+    Ok(sources.all().await?.iter().filter_map(|source| hold(sources, source)).collect())
 }
 
 pub(crate) async fn decide(
@@ -19,7 +19,7 @@ pub(crate) async fn decide(
     decision: Decision,
 ) -> Result<(), ApiError> {
     let name = &answered.subject;
-    let source = sources.find(name).await?.filter(|it| hold(sources, it).as_ref() == Some(answered));
+    let source = sources.find(name).await?.filter(|source| hold(sources, source).as_ref() == Some(answered));
     let source = source.ok_or_else(|| {
         ApiError::conflict(format!("that commit is not waiting any more; see muster sources show {name}"))
     })?;

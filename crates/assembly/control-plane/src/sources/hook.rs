@@ -48,7 +48,7 @@ pub(super) async fn receive(
         parts
             .headers
             .get(*header)
-            .is_some_and(|it| verify_slices_are_equal(it.as_bytes(), expected.as_bytes()).is_ok())
+            .is_some_and(|value| verify_slices_are_equal(value.as_bytes(), expected.as_bytes()).is_ok())
     };
     if !expected_headers.iter().any(header_matches) {
         return Err(not_found());

@@ -52,7 +52,7 @@ pub(super) fn load(checkout: &Checkout, path: &str) -> Result<BTreeMap<String, C
         let mut bytes = Vec::new();
         let file = origin.open(&directory.join(name));
         total += file
-            .and_then(|it| it.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+            .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
             .map_err(|error| format!("cannot read {name}: {error}"))?;
         if bytes.len() as u64 > MAX_FILE_BYTES || total > MAX_TOTAL_BYTES {
             return Err(format!("{name}: a file can have at most 1 MiB, and all together 64 MiB"));
@@ -67,7 +67,8 @@ pub(super) fn load(checkout: &Checkout, path: &str) -> Result<BTreeMap<String, C
         let invalid = |text: &str| format!("{MANIFEST}: {name}: {text}");
         fleet::check_config_name(name).map_err(|error| invalid(error.detail()))?;
         for path in &config.files {
-            let name = Path::new(path).file_name().and_then(|it| it.to_str()).unwrap_or_default().to_owned();
+            let name =
+                Path::new(path).file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
             config.contents.push(NewFile { name, content_type: None, body: read(path)? });
         }
         let mut seen = Vec::new();

@@ -57,10 +57,11 @@ fn project_path(source: &StoredSource) -> String {
 async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) -> Result<Packed, SyncError> {
     let (base, settings) = (project_path(source), source.settings.clone());
     let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
-    let variables = variables.items.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
+    let variables =
+        variables.items.into_iter().filter_map(|variable| Some((variable.name, variable.value?))).collect();
     let adoption: Adoption = api.get(&format!("{base}/adoption")).await?.unwrap_or_default();
     let options = Options {
-        files: settings.files.iter().map(|it| checkout.root.join(&settings.path).join(it)).collect(),
+        files: settings.files.iter().map(|file| checkout.root.join(&settings.path).join(file)).collect(),
         project: settings.project,
         profile: settings.profiles,
         app: hosting::services::apps::settings(&source.app).map_err(SyncError::Permanent)?,
@@ -69,7 +70,7 @@ async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) ->
     let packed = server_base::tasks::blocking(move || {
         let root = format!("{}/", checkout.root.display());
         pack(&checkout, &settings.path, &options, variables, &adoption.paths)
-            .map_err(|it| it.to_string().replace(&root, ""))
+            .map_err(|error| error.to_string().replace(&root, ""))
     });
     packed.await.map_err(temporary)?.map_err(SyncError::Permanent)
 }
@@ -121,7 +122,7 @@ async fn review(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<(), Sy
     let (plan, mut risks) = plan_with_rights(attempt, &mut packed.request).await?;
     attempt.status.exceeds_scope = !risks.is_empty();
     risks.extend(plan.removals());
-    let emptied = packed.empty_binds.iter().filter(|it| attempt.status.uploads.contains(it));
+    let emptied = packed.empty_binds.iter().filter(|path| attempt.status.uploads.contains(path));
     risks.extend(emptied.map(|path| {
         RiskKind::EmptyVolume
             .to(&[path], format!("{path} is still mounted, but has no files in the repository any more"))
@@ -147,7 +148,7 @@ async fn compare(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool,
     let applied = attempt.status.services.clone().unwrap_or_default();
     let comparison = applied.compare(&sources.sealer, project, &packed.effective(), &packed.variables);
     let previous = deployment(&attempt.api, applied.deployment.as_deref()).await?;
-    let state = previous.as_ref().and_then(|it| DeploymentState::of(&it.state));
+    let state = previous.as_ref().and_then(|deployment| DeploymentState::of(&deployment.state));
     if comparison.is_same
         && !attempt.is_repeated
         && matches!(state, Some(Running | RollingBack | RolledBack | Failed))
@@ -157,7 +158,7 @@ async fn compare(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool,
     }
     let mut changed = comparison.changed;
     if applied.is_empty() {
-        changed.extend(running.origin.overrides.into_iter().map(|it| it.service));
+        changed.extend(running.origin.overrides.into_iter().map(|entry| entry.service));
     } else if applied.commit.as_ref().or(attempt.status.synced_commit.as_ref()) == Some(&packed.commit.id) {
         // Only the source's settings differ.
         changed.clear();
@@ -165,8 +166,8 @@ async fn compare(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool,
     // An abort is an operator's decision; an automatic rollback is not.
     match previous.filter(|_| matches!(state, Some(RollingBack | RolledBack))) {
         Some(previous) if previous.aborted && !attempt.is_repeated && running.has_services => {
-            let aborted = previous.services.into_iter().map(|it| it.name);
-            packed.request.keep_services = aborted.filter(|it| !changed.contains(it)).collect();
+            let aborted = previous.services.into_iter().map(|service| service.name);
+            packed.request.keep_services = aborted.filter(|service| !changed.contains(service)).collect();
         }
         Some(_) => changed.extend(applied.changed),
         None => {}
@@ -195,9 +196,9 @@ async fn plan_with_rights(
     }
     let (plan, host_access) = planned?;
     attempt.api = unscoped;
-    let outside = refusals
-        .iter()
-        .map(|it| RiskKind::OutsideScope.to(&[project], format!("leaves the source's scope: {it}")));
+    let outside = refusals.iter().map(|refusal| {
+        RiskKind::OutsideScope.to(&[project], format!("leaves the source's scope: {refusal}"))
+    });
     Ok((plan, outside.chain(host_access).collect()))
 }
 
@@ -224,8 +225,9 @@ fn pack(
     let (in_place, binds, warnings) =
         (sources.in_place(adopted), sources.binds.clone(), sources.warnings.clone());
     let (request, blobs) = sources.pack(&origin, options, &in_place)?;
-    let is_empty =
-        |path: &String| !in_place.contains(path) && request.uploads.get(path).is_none_or(|it| it.files == 0);
+    let is_empty = |path: &String| {
+        !in_place.contains(path) && request.uploads.get(path).is_none_or(|upload| upload.files == 0)
+    };
     let empty_binds = binds.into_iter().filter(is_empty).collect();
     let commit = Commit { id: checkout.commit.clone(), subject: checkout.subject.clone() };
     Ok(Packed { commit, request, blobs, empty_binds, variables, warnings })
@@ -256,13 +258,13 @@ pub(super) async fn deploy(attempt: &mut Attempt<'_>, packed: Packed) -> Result<
     let started = start(attempt, &request).await?;
     // A commit that changes no service shares the fate of the deployment before it.
     let before = attempt.status.services.as_ref().filter(|_| started.is_none() && !attempt.is_repeated);
-    let previous = deployment(api, before.and_then(|it| it.deployment.as_deref())).await?;
-    let watched = started.clone().or(previous.filter(can_change).map(|it| it.id));
+    let previous = deployment(api, before.and_then(|applied| applied.deployment.as_deref())).await?;
+    let watched = started.clone().or(previous.filter(can_change).map(|deployment| deployment.id));
     attempt.status.services =
         Some(AppliedServices::new(&attempt.sources.sealer, project, &effective, watched)?);
     attempt.status.deployment = started;
     attempt.status.uploads =
-        request.uploads.into_iter().filter(|(_, it)| it.files > 0).map(|(path, _)| path).collect();
+        request.uploads.into_iter().filter(|(_, upload)| upload.files > 0).map(|(path, _)| path).collect();
     Ok(())
 }
 
@@ -303,7 +305,7 @@ async fn wait_for_build(api: &LocalApi, mut build: Task) -> Result<(), SyncError
 pub(super) fn can_change(deployment: &Deployment) -> bool {
     deployment.watched_until.is_some()
         || DeploymentState::of(&deployment.state)
-            .is_some_and(|it| it == DeploymentState::Failed || !it.is_finished())
+            .is_some_and(|state| state == DeploymentState::Failed || !state.is_finished())
 }
 
 /// Returns the state of a commit, given its deployment.

@@ -37,8 +37,9 @@ pub(crate) fn router() -> OpenApiRouter<Sources> {
 #[utoipa::path(get, path = "/sources", operation_id = "list_sources", tag = "sources",
     responses((status = OK, description = "The sources, sorted by name.", body = SourceList)))]
 async fn list(State(sources): State<Sources>, caller: Caller) -> Result<Json<SourceList>, ApiError> {
-    let list =
-        SourceList { items: sources.all().await?.iter().map(|it| describe(&sources, &caller, it)).collect() };
+    let list = SourceList {
+        items: sources.all().await?.iter().map(|source| describe(&sources, &caller, source)).collect(),
+    };
     Ok(Json(list))
 }
 
@@ -77,9 +78,9 @@ async fn set(
     settings::validate_and_complete(&name, &mut new.settings)?;
     let _settings_guard = sources.shared.settings_lock.lock().await;
     let (mut old, others): (Vec<_>, Vec<_>) =
-        sources.all().await?.into_iter().partition(|it| it.row.name == name);
+        sources.all().await?.into_iter().partition(|source| source.row.name == name);
     let (old, project) = (old.pop(), &new.settings.project);
-    if let Some(other) = others.iter().find(|it| project.is_some() && it.settings.project == *project) {
+    if let Some(other) = others.iter().find(|other| project.is_some() && other.settings.project == *project) {
         return Err(ApiError::conflict(format!(
             "the source {} already deploys this project",
             other.row.name
@@ -101,19 +102,20 @@ async fn set(
     credentials.update(&new)?;
     let mut saved = SavedSource::default();
     if old.is_none() || new.new_hook_secret {
-        credentials.hook_secret = hex::encode(random::bytes::<32>().map_err(|it| ApiError::internal(&it))?);
+        credentials.hook_secret =
+            hex::encode(random::bytes::<32>().map_err(|error| ApiError::internal(&error))?);
         saved.secret = Some(credentials.hook_secret.clone());
     }
-    let version = old.as_ref().map_or(0, |it| it.row.version + 1).max(clock::wall().0);
-    let old = old.filter(|it| it.settings.project == *project);
+    let version = old.as_ref().map_or(0, |old| old.row.version + 1).max(clock::wall().0);
+    let old = old.filter(|old| old.settings.project == *project);
     let scope = scope::choose(&sources, &new, old.as_ref()).await?;
-    let app = new.app.take().or_else(|| Some(old.as_ref()?.app.clone())).filter(|it| *it != App::default());
+    let app = new.app.take().or_else(|| Some(old.as_ref()?.app.clone())).filter(|app| *app != App::default());
     let mut stored_settings = json!(new.settings);
     if let Some(app) = &app {
         prepare_app(&sources, &caller, new.settings.project.as_deref(), app).await?;
         stored_settings["app"] = json!(app);
     }
-    let (settings, status) = (new.settings, old.map(|it| it.status.carried_over()).unwrap_or_default());
+    let (settings, status) = (new.settings, old.map(|old| old.status.carried_over()).unwrap_or_default());
     let row = GitSourceRow {
         sealed: credentials.seal(&sources.sealer, &name)?,
         settings: stored_settings.to_string(),
@@ -132,7 +134,7 @@ async fn set(
         Some(_) => request_sync(&sources, &caller, &source, SyncRequest::default()),
         None => describe(&sources, &caller, &source),
     };
-    if sources.store.user_by_name(caller.user_name()).await?.is_some_and(|it| !it.is_local()) {
+    if sources.store.user_by_name(caller.user_name()).await?.is_some_and(|user| !user.is_local()) {
         let warning = "the source is suspended whenever the identity provider ends your session, until you sign in again";
         saved.source.warnings.push(warning.to_owned());
     }
@@ -257,8 +259,8 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
     response.conditions = sources.status.json(&response.name, conditions);
     response.settings = source.settings.clone();
     response.settings.branch = status.branch.unwrap_or(response.settings.branch);
-    response.app = Some(source.app.clone()).filter(|it| *it != App::default());
-    response.owner = source.owner.as_ref().map(|it| it.name.clone());
+    response.app = Some(source.app.clone()).filter(|app| *app != App::default());
+    response.owner = source.owner.as_ref().map(|owner| owner.name.clone());
     response.scope = source.row.scope.as_ref().map(scope_to_api);
     response.commit = status.commit;
     response.subject = status.subject;
@@ -266,7 +268,8 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
 
     // Reasons and warnings can quote files and variable values.
     if caller.role() >= Role::Operator {
-        response.reasons = source.suspension().or(status.unreachable).map_or(status.reasons, |it| vec![it]);
+        response.reasons =
+            source.suspension().or(status.unreachable).map_or(status.reasons, |error| vec![error]);
         response.reasons.extend(source.running.differences(&response.name));
         response.warnings = status.warnings;
         response.warnings.extend(sources.history.frozen_since().map(|_| FROZEN.to_owned()));

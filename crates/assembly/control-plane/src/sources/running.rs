@@ -18,10 +18,14 @@ pub(super) struct Running {
 
 impl Sources {
     pub(super) async fn running(&self, project: &str, status: &Status) -> Result<Running, StoreError> {
-        if let Some(snapshot) = self.store.project(project).await?.filter(|it| !is_removed(it)) {
+        if let Some(snapshot) = self.store.project(project).await?.filter(|snapshot| !is_removed(snapshot)) {
             // It stays paused until a person's deployment has brought the project back.
-            let own = status.services.as_ref().filter(|it| !it.is_empty()).map(|it| &it.deployment);
-            let is_returning = snapshot.services.iter().all(|it| it.current.is_none())
+            let own = status
+                .services
+                .as_ref()
+                .filter(|applied| !applied.is_empty())
+                .map(|applied| &applied.deployment);
+            let is_returning = snapshot.services.iter().all(|service| service.current.is_none())
                 && snapshot
                     .deployment
                     .as_ref()
@@ -33,7 +37,7 @@ impl Sources {
                 is_removed: is_returning,
             });
         }
-        let Some(applied) = status.services.as_ref().filter(|it| !it.is_empty()) else {
+        let Some(applied) = status.services.as_ref().filter(|applied| !applied.is_empty()) else {
             return Ok(Running::default());
         };
         let last = match applied.deployment.as_ref().and_then(|id| id.parse().ok()) {
@@ -41,15 +45,15 @@ impl Sources {
             None => None,
         };
         // A first deployment that is rolled back leaves no service either.
-        let never_ran = match last
-            .filter(|it| matches!(it.state, DeploymentState::RollingBack | DeploymentState::RolledBack))
-        {
+        let never_ran = match last.filter(|deployment| {
+            matches!(deployment.state, DeploymentState::RollingBack | DeploymentState::RolledBack)
+        }) {
             Some(failed) => self
                 .store
                 .deployments(Some(failed.project_id), i64::MAX, 1)
                 .await?
                 .iter()
-                .all(|it| it.id == failed.id),
+                .all(|latest| latest.id == failed.id),
             None => false,
         };
         Ok(Running { is_removed: !never_ran, ..Running::default() })
@@ -68,8 +72,8 @@ impl Running {
         self.origin
             .overrides
             .iter()
-            .filter(|it| other_code.contains(&it.kind.as_str()))
-            .map(|it| it.text.clone())
+            .filter(|entry| other_code.contains(&entry.kind.as_str()))
+            .map(|entry| entry.text.clone())
             .collect()
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn choose(
     let invalid = |text: String| ApiError::unprocessable(Some("scope".to_owned()), text);
     let project = new.settings.project.as_deref();
     let own: BTreeSet<_> =
-        project.into_iter().filter_map(|it| Pattern::try_from(it.to_owned()).ok()).collect();
+        project.into_iter().filter_map(|name| Pattern::try_from(name.to_owned()).ok()).collect();
     match (&new.scope, new.unscoped, old, project) {
         (Some(_), true, ..) => Err(invalid("give either scope or unscoped".to_owned())),
         (Some(scope), false, ..) => {
@@ -42,21 +42,25 @@ pub(super) async fn choose(
 
 /// The roles and scopes of the users and groups that have a scope.
 async fn teams(sources: &Sources) -> Result<Vec<(Role, Scope)>, StoreError> {
-    let users = sources.store.users().await?.into_iter().filter_map(|it| Some((it.role, it.scope?)));
-    let groups = sources.store.sso_groups().await?.into_iter().filter_map(|it| Some((it.role, it.scope?)));
+    let users = sources.store.users().await?.into_iter().filter_map(|user| Some((user.role, user.scope?)));
+    let groups =
+        sources.store.sso_groups().await?.into_iter().filter_map(|group| Some((group.role, group.scope?)));
     Ok(users.chain(groups).collect())
 }
 
 /// The union of the scopes of the operators who were given a project.
 async fn team_scope(sources: &Sources, project: &str) -> Result<Scope, StoreError> {
-    let scopes = teams(sources).await?.into_iter().filter(|it| it.0 == Role::Operator).map(|it| it.1);
-    let names_project =
-        |scope: &Scope| scope.projects.iter().any(|it| it.as_str() != "*" && it.matches(project));
+    let scopes =
+        teams(sources).await?.into_iter().filter(|(role, _)| *role == Role::Operator).map(|(_, scope)| scope);
+    let names_project = |scope: &Scope| {
+        scope.projects.iter().any(|pattern| pattern.as_str() != "*" && pattern.matches(project))
+    };
     let mut team = scopes.filter(names_project).fold(Scope::default(), |all, one| all.union(&one));
     // A default must not move what already runs elsewhere.
     if let Some(snapshot) = sources.store.project(project).await? {
-        let (used, hosts) = (snapshot.hosts(), sources.store.hosts().await?);
-        if hosts.iter().any(|it| used.contains(&it.id) && !team.allows_placement(&it.labels)) {
+        let used = snapshot.hosts();
+        let hosts = sources.store.hosts().await?;
+        if hosts.iter().any(|host| used.contains(&host.id) && !team.allows_placement(&host.labels)) {
             team.hosts.clear();
         }
     }
@@ -66,6 +70,6 @@ async fn team_scope(sources: &Sources, project: &str) -> Result<Scope, StoreErro
 /// Whether a commit that leaves the source's scope may wait for approval instead of failing. That is so where nobody
 /// has a scope, because there is no other team to protect.
 pub(super) async fn can_be_lifted(sources: &Sources, source: &StoredSource) -> Result<bool, StoreError> {
-    let is_placed_freely = source.row.scope.as_ref().is_some_and(|it| it.hosts.is_empty());
+    let is_placed_freely = source.row.scope.as_ref().is_some_and(|scope| scope.hosts.is_empty());
     Ok(is_placed_freely && teams(sources).await?.is_empty())
 }

@@ -43,10 +43,10 @@ impl AppliedServices {
     ) -> Result<Self, SyncError> {
         let variables = serde_json::to_vec(&request.variables).map_err(temporary)?;
         Ok(Self {
-            commit: request.push.as_ref().map(|it| it.commit.id.clone()),
+            commit: request.push.as_ref().map(|push| push.commit.id.clone()),
             fingerprints: fingerprints(sealer, project, request),
             variables: hex::encode(sealer.seal(SEALED_AS, &variables).map_err(temporary)?.ciphertext),
-            changed: request.push.iter().flat_map(|it| it.changed.clone()).collect(),
+            changed: request.push.iter().flat_map(|push| push.changed.clone()).collect(),
             deployment,
         })
     }
@@ -67,14 +67,15 @@ impl AppliedServices {
         let current = fingerprints(sealer, project, request);
         let sealed = hex::decode(&self.variables).unwrap_or_default();
         let old = sealer.open_ciphertext(SEALED_AS, sealed).ok();
-        let old: Variables = old.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        let old: Variables = old.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
         let mut with_old_values = request.clone();
         with_old_values.variables.retain(|name, _| !stored.contains_key(name));
         with_old_values.variables.extend(old.into_iter().filter(|(name, _)| stored.contains_key(name)));
         let with_old_values = fingerprints(sealer, project, &with_old_values);
         let is_changed = |name: &&String| {
             let before = self.fingerprints.get(*name);
-            before.is_none() || [&current, &with_old_values].iter().all(|it| it.get(*name) != before)
+            before.is_none()
+                || [&current, &with_old_values].iter().all(|fingerprints| fingerprints.get(*name) != before)
         };
         let changed = current.keys().chain(self.fingerprints.keys()).filter(is_changed).cloned().collect();
         Comparison { changed, is_same: current == self.fingerprints }

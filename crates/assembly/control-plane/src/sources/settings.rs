@@ -25,13 +25,13 @@ pub(super) struct Credentials {
 impl Credentials {
     pub(super) fn open(sealer: &Sealer, row: &GitSourceRow) -> Result<Self, ApiError> {
         let bytes = sealer.open(&format!("git-source/{}", row.name), &row.sealed);
-        serde_json::from_slice(&bytes.map_err(|it| ApiError::internal(&it))?)
-            .map_err(|it| ApiError::internal(&it))
+        serde_json::from_slice(&bytes.map_err(|error| ApiError::internal(&error))?)
+            .map_err(|error| ApiError::internal(&error))
     }
 
     pub(super) fn seal(&self, sealer: &Sealer, name: &str) -> Result<SealedSecret, ApiError> {
-        let bytes = serde_json::to_vec(self).map_err(|it| ApiError::internal(&it))?;
-        sealer.seal(&format!("git-source/{name}"), &bytes).map_err(|it| ApiError::internal(&it))
+        let bytes = serde_json::to_vec(self).map_err(|error| ApiError::internal(&error))?;
+        sealer.seal(&format!("git-source/{name}"), &bytes).map_err(|error| ApiError::internal(&error))
     }
 
     /// Applies the credentials of a request, and checks that they suit its URL.
@@ -45,11 +45,11 @@ impl Credentials {
             return require(false, "ssh_key", problem);
         }
         let is_ssh = is_ssh(&new.settings.url)?;
-        let has_key = self.ssh_key.as_ref().is_some_and(|it| it.contains("PRIVATE KEY"));
+        let has_key = self.ssh_key.as_ref().is_some_and(|key| key.contains("PRIVATE KEY"));
         require(is_ssh || self.ssh_key.is_none(), "ssh_key", "an SSH key needs an SSH URL")?;
         require(!is_ssh || self.token.is_none(), "token", "a token needs an HTTPS URL")?;
         require(!is_ssh || has_key, "ssh_key", "an SSH URL needs the private half of a deploy key")?;
-        let has_host_keys = new.settings.known_hosts.as_ref().is_some_and(|it| !it.trim().is_empty());
+        let has_host_keys = new.settings.known_hosts.as_ref().is_some_and(|hosts| !hosts.trim().is_empty());
         require(
             !is_ssh || has_host_keys,
             "known_hosts",
@@ -77,7 +77,7 @@ fn key_problem(key: &str) -> Option<&'static str> {
         return Some(PASSPHRASE);
     }
     let body = rest.split_once("-----END").map(|(body, _)| body.split_whitespace().collect::<String>());
-    match body.and_then(|it| STANDARD.decode(it).ok()) {
+    match body.and_then(|body| STANDARD.decode(body).ok()) {
         None => Some("the SSH key is incomplete or damaged; copy the whole file again"),
         Some(bytes) if label.contains("OPENSSH") && !bytes.starts_with(UNENCRYPTED) => Some(PASSPHRASE),
         Some(_) => None,
@@ -108,10 +108,12 @@ pub(super) fn validate_and_complete(name: &str, settings: &mut SourceSettings) -
     let branch = &settings.branch;
     let is_branch = (1..=200).contains(&branch.len())
         && !branch.contains("..")
-        && branch.chars().all(|it| it.is_alphanumeric() || "._-/+".contains(it));
+        && branch.chars().all(|character| character.is_alphanumeric() || "._-/+".contains(character));
     require(is_branch, "branch", "a branch name must consist of letters, digits and . _ - / +")?;
     let is_inside = |path: &String| {
-        Path::new(path).components().all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
+        Path::new(path)
+            .components()
+            .all(|component| matches!(component, Component::Normal(_) | Component::CurDir))
     };
     require(
         is_inside(&settings.path),
@@ -136,17 +138,17 @@ fn is_ssh(url: &str) -> Result<bool, ApiError> {
     let is_safe = |text: &str, others: &str| {
         !text.is_empty()
             && !text.starts_with('-')
-            && text.chars().all(|it| it.is_ascii_alphanumeric() || others.contains(it))
+            && text.chars().all(|character| character.is_ascii_alphanumeric() || others.contains(character))
     };
     require(url.len() <= 2000 && is_safe(host, ".-_:[]") && is_safe(path, "._-/~%+@"), "url", FORMS)?;
     if scheme == "ssh" {
-        return require(user.is_some_and(|it| is_safe(it, "._-")), "url", FORMS).map(|()| true);
+        return require(user.is_some_and(|user| is_safe(user, "._-")), "url", FORMS).map(|()| true);
     }
     require(matches!(scheme, "https" | "http"), "url", FORMS)?;
     require(user.is_none(), "url", "the URL must not contain credentials; give the token separately")?;
     let name = host.rsplit_once(':').filter(|_| !host.ends_with(']')).map_or(host, |(name, _)| name);
     let is_loopback = name == "localhost"
-        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
+        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     let text = "plain HTTP would let the network change what is deployed; use HTTPS or SSH";
     require(scheme == "https" || is_loopback, "url", text).map(|()| false)
 }

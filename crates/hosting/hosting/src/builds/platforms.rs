@@ -28,7 +28,7 @@ impl Fleet {
         let mut platforms = BTreeMap::new();
         let is_mixed = !self.hosts.iter().all(|(host, _)| platform::is_native(host, "linux/amd64"));
         for (name, is_required) in
-            services.filter(|_| is_mixed).flat_map(|it| self.service_platforms(build, it))
+            services.filter(|_| is_mixed).flat_map(|service| self.service_platforms(build, service))
         {
             *platforms.entry(Some(name)).or_default() |= is_required;
         }
@@ -55,8 +55,10 @@ impl Fleet {
             .collect();
         let (snapshot, has_data) = (self.snapshot.as_ref(), !spec.shared_data_volumes().is_empty());
         let project_hosts = snapshot.map(ProjectSnapshot::hosts).unwrap_or_default();
-        let service_hosts = snapshot.and_then(|it| Some(it.replicas_of(&it.service(&service.name)?.id)));
-        let service_hosts: Vec<_> = service_hosts.into_iter().flatten().map(|it| &it.host_id).collect();
+        let service_hosts =
+            snapshot.and_then(|snapshot| Some(snapshot.replicas_of(&snapshot.service(&service.name)?.id)));
+        let service_hosts: Vec<_> =
+            service_hosts.into_iter().flatten().map(|replica| &replica.host_id).collect();
         let is_builder = |host: &Host| self.builder.as_ref() == Some(&host.name);
         let most_likely = allowed.iter().max_by_key(|(host, is_available, _)| {
             let (id, runs) = (&host.id, service_hosts.contains(&&host.id));
@@ -72,6 +74,6 @@ impl Fleet {
             .iter()
             .filter(|(host, _, name)| (!has_data || service_hosts.contains(&&host.id)) && can_build(name));
         let others = others.map(|(_, is_available, name)| (name.clone(), *is_available));
-        first.map(|it| (it.clone(), true)).into_iter().chain(others).collect()
+        first.map(|platform| (platform.clone(), true)).into_iter().chain(others).collect()
     }
 }

@@ -44,7 +44,8 @@ impl RequiredImage {
 
     /// Returns the line that describes this build in a deployment plan.
     pub(crate) fn plan_line(&self) -> String {
-        let platform = self.recipe.platform.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
+        let platform =
+            self.recipe.platform.as_ref().map(|platform| format!(" for {platform}")).unwrap_or_default();
         format!("* {}: build {}{platform}", self.service, self.repository)
     }
 
@@ -60,7 +61,9 @@ type PlatformImages = BTreeMap<Option<String>, ImageRef>;
 
 fn apply_built_images(container: &mut ContainerSpec, built: &PlatformImages) {
     let requested_arch = container.engine.platform.as_deref().map(platform::architecture);
-    let matching = built.iter().find(|(it, _)| it.as_deref().map(platform::architecture) == requested_arch);
+    let matching = built
+        .iter()
+        .find(|(built_for, _)| built_for.as_deref().map(platform::architecture) == requested_arch);
     let Some((platform, image)) = matching.or(built.first_key_value()) else { return };
     container.image = image.clone();
     container.pull = Pull::Missing;
@@ -73,9 +76,9 @@ fn apply_built_images(container: &mut ContainerSpec, built: &PlatformImages) {
 }
 
 fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> Result<Recipe, DeployError> {
-    let source = |context: &String| match files.and_then(|it| it.contexts.get(context)) {
+    let source = |context: &String| match files.and_then(|files| files.contexts.get(context)) {
         _ if is_remote(context) => Ok(Source::Remote(context.clone())),
-        Some(chunks) if chunks.len() <= MAX_CHUNKS && chunks.iter().all(|it| is_sha256(it)) => {
+        Some(chunks) if chunks.len() <= MAX_CHUNKS && chunks.iter().all(|chunk| is_sha256(chunk)) => {
             Ok(Source::Archive(chunks.clone()))
         }
         Some(_) => Err(DeployError::Input(format!(
@@ -89,7 +92,7 @@ fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> 
     let named = build.additional_contexts.iter().map(|(name, context)| Ok((name.clone(), source(context)?)));
     let dockerfile = match is_remote(&build.context) {
         true => build.dockerfile.clone(),
-        false => build.dockerfile_inline.clone().or_else(|| files.map(|it| it.dockerfile.clone())),
+        false => build.dockerfile_inline.clone().or_else(|| files.map(|files| files.dockerfile.clone())),
     };
     Ok(Recipe {
         context: source(&build.context)?,
@@ -103,7 +106,7 @@ fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> 
 fn repository(registry: Option<&str>, project: &str, service: &str) -> String {
     let [project, service] = [project, service].map(|name| {
         let segments: Vec<_> =
-            name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty()).collect();
+            name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|segment| !segment.is_empty()).collect();
         if segments.is_empty() { "image".to_owned() } else { segments.join("-").to_ascii_lowercase() }
     });
     match registry {
@@ -135,7 +138,7 @@ pub(super) async fn read_with_builds(
     let read = read_once(services, scope, project, body).await?;
     let unchanged = read.0.rebuilt_unchanged();
     let Some(mut push) = body.push.clone().filter(|_| !unchanged.is_empty()) else { return Ok(read) };
-    push.changed.retain(|it| !unchanged.contains(&it));
+    push.changed.retain(|service| !unchanged.contains(&service));
     read_once(services, scope, project, &Deploy { push: Some(push), ..body.clone() }).await
 }
 
@@ -155,11 +158,11 @@ async fn read_once(
         .clone()
         .unwrap_or_else(|| BuildInputs { never: true, ..BuildInputs::default() });
     let (mut required, mut images): (Vec<RequiredImage>, _) = (Vec::new(), BTreeMap::new());
-    if compose.services.iter().all(|it| it.build.is_none()) {
+    if compose.services.iter().all(|service| service.build.is_none()) {
         return Ok((deployment, required));
     }
     let mut fleet = fleet(services, project, compose.builder.host.clone()).await?;
-    fleet.hosts.retain(|(host, _)| scope.is_none_or(|it| it.allows_placement(&host.labels)));
+    fleet.hosts.retain(|(host, _)| scope.is_none_or(|scope| scope.allows_placement(&host.labels)));
     let (all_services, registry) = (compose.services.clone(), compose.builder.registry.as_deref());
     for service in &mut compose.services {
         let Some(build) = service.build.take() else { continue };
@@ -170,8 +173,8 @@ async fn read_once(
             continue;
         }
         let (recipe, name) = (recipe(&service.name, &build, files)?, &service.spec.container.image);
-        let uses_image = |it: &&compose::Service| {
-            it.name == service.name || (it.build.is_none() && it.spec.container.image == *name)
+        let uses_image = |other: &&compose::Service| {
+            other.name == service.name || (other.build.is_none() && other.spec.container.image == *name)
         };
         let mut built = PlatformImages::new();
         for (platform, is_required) in fleet.platforms(&build, all_services.iter().filter(uses_image)) {
@@ -186,20 +189,21 @@ async fn read_once(
             if !is_required && stored_image.is_none() && task.as_ref().and_then(Task::image).is_none() {
                 continue;
             }
-            let index = required.iter().position(|it| it.fingerprint == fingerprint).unwrap_or_else(|| {
-                let repository = repository(registry, project, &service.name);
-                let (service, build) = (service.name.clone(), build.clone());
-                required.push(RequiredImage {
-                    service,
-                    fingerprint,
-                    repository,
-                    recipe,
-                    build,
-                    task,
-                    stored_image,
+            let index =
+                required.iter().position(|image| image.fingerprint == fingerprint).unwrap_or_else(|| {
+                    let repository = repository(registry, project, &service.name);
+                    let (service, build) = (service.name.clone(), build.clone());
+                    required.push(RequiredImage {
+                        service,
+                        fingerprint,
+                        repository,
+                        recipe,
+                        build,
+                        task,
+                        stored_image,
+                    });
+                    required.len() - 1
                 });
-                required.len() - 1
-            });
             built.insert(platform, required[index].reference()?);
         }
         let name = name.to_string();
@@ -207,13 +211,13 @@ async fn read_once(
         images.insert(name, built);
     }
     // Other services can name a built image, as they can under Compose.
-    for container in compose.services.iter_mut().map(|it| &mut it.spec.container) {
+    for container in compose.services.iter_mut().map(|service| &mut service.spec.container) {
         if let Some(built) = images.get(&container.image.to_string()) {
             apply_built_images(container, built);
         }
     }
     deployment.intent.images =
-        required.iter().filter_map(|it| Some((it.fingerprint.clone(), it.image()?))).collect();
+        required.iter().filter_map(|image| Some((image.fingerprint.clone(), image.image()?))).collect();
     Ok((deployment, required))
 }
 
@@ -239,11 +243,14 @@ async fn find_reusable_build(
     let (project, name) = (Some(project.to_owned()), Some(fingerprint.to_owned()));
     let filter = TaskFilter { kinds: vec![TaskKind::Build], project, name, ..TaskFilter::default() };
     let builds = services.store.tasks(filter).await?;
-    let is_fixed = recipe.sources().all(|it| matches!(it, Source::Archive(_)));
+    let is_fixed = recipe.sources().all(|context| matches!(context, Source::Archive(_)));
     let reuse = is_fixed && !(inputs.always || inputs.no_cache || inputs.pull);
-    let named = builds.iter().find(|it| inputs.ids.iter().any(|id| id == it.id.as_str()));
-    let latest =
-        || builds.iter().find(|it| reuse && !it.cancelling && (it.outcome.is_none() || it.has_succeeded()));
+    let named = builds.iter().find(|build| inputs.ids.iter().any(|id| id == build.id.as_str()));
+    let latest = || {
+        builds
+            .iter()
+            .find(|build| reuse && !build.cancelling && (build.outcome.is_none() || build.has_succeeded()))
+    };
     let Some(task) = named.or_else(latest) else { return Ok(None) };
     let exists = task.image().is_none() || existing_image(services, task.image()).await?.is_some();
     Ok(exists.then(|| task.clone()))
@@ -252,7 +259,8 @@ async fn find_reusable_build(
 /// Returns the image, unless it was deleted from the built-in registry.
 async fn existing_image(services: &Services, image: Option<String>) -> Result<Option<String>, DeployError> {
     let Some(image) = image else { return Ok(None) };
-    let built_in = image.strip_prefix(BUILT_IN_REGISTRY).and_then(|it| it.strip_prefix('/')?.split_once('@'));
+    let built_in =
+        image.strip_prefix(BUILT_IN_REGISTRY).and_then(|path| path.strip_prefix('/')?.split_once('@'));
     let exists = match built_in {
         // Touching the image also protects it from garbage collection until it is deployed.
         Some((repository, digest)) => {

@@ -47,12 +47,12 @@ pub(crate) async fn download(
 async fn running_build(context: &Context, id: &str, host: &HostId) -> Result<Option<Build>, ApiError> {
     let Ok(id) = id.parse::<TaskId>() else { return Ok(None) };
     let task = context.store.task(id.clone()).await?;
-    if !task.is_some_and(|it| it.host_id.as_ref() == Some(host) && it.outcome.is_none()) {
+    if !task.is_some_and(|task| task.host_id.as_ref() == Some(host) && task.outcome.is_none()) {
         return Ok(None);
     }
     let sealed = context.store.task_request(id.clone()).await?;
-    let request = sealed.and_then(|it| context.sealer.open(&sealed_as(&id), &it).ok());
-    Ok(request.and_then(|it| serde_json::from_slice(it.as_slice()).ok()))
+    let request = sealed.and_then(|sealed| context.sealer.open(&sealed_as(&id), &sealed).ok());
+    Ok(request.and_then(|bytes| serde_json::from_slice(bytes.as_slice()).ok()))
 }
 
 async fn blob(context: Context, sha256: String, host: HostId) -> io::Result<Vec<u8>> {
@@ -150,7 +150,8 @@ mod tests {
         let context = context.into_inner().unwrap();
         for size in [1, 511, 513, context.len()] {
             let mut packer = Packer::new("FROM scratch\n", 77).unwrap();
-            let mut packed: Vec<u8> = context.chunks(size).flat_map(|it| packer.push(it).unwrap()).collect();
+            let mut packed: Vec<u8> =
+                context.chunks(size).flat_map(|chunk| packer.push(chunk).unwrap()).collect();
             packed.extend(packer.finish().unwrap());
             let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(&*packed));
             let entries = archive.entries().unwrap().map(|entry| {

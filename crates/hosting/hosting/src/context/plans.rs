@@ -28,7 +28,7 @@ impl<S: Send + Sync> FromRequestParts<S> for DryRun {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self(parts.extensions.get::<MatchedPath>().is_some_and(|it| it.as_str().ends_with(SUFFIX))))
+        Ok(Self(parts.extensions.get::<MatchedPath>().is_some_and(|path| path.as_str().ends_with(SUFFIX))))
     }
 }
 

@@ -88,10 +88,12 @@ async fn try_update(
     require_no_host_access(&context.store, caller, &world.project.name).await?;
     let checks = context.store.image_checks(world.project.id.clone()).await?;
     let mut chosen = tracked(&world, &checks);
-    chosen.retain(|(service, it)| {
-        it.available().is_some() && it.available() == body.digests.get(&service.name)
+    chosen.retain(|(service, tracked)| {
+        tracked.available().is_some() && tracked.available() == body.digests.get(&service.name)
     });
-    if let Some(name) = body.digests.keys().find(|name| chosen.iter().all(|(it, _)| it.name != **name)) {
+    if let Some(name) =
+        body.digests.keys().find(|name| chosen.iter().all(|(service, _)| service.name != **name))
+    {
         return Err(ApiError::conflict(format!(
             "that update is not available for {name:.100}; check the images again"
         )));
@@ -115,17 +117,18 @@ async fn try_update(
 
 fn view(world: &ProjectSnapshot, checks: &[Check]) -> Json<ImageUpdateList> {
     let mut list = ImageUpdateList::default();
-    for (service, it) in tracked(world, checks) {
-        let (mut out, spec) = (ImageUpdate::default(), &it.release.spec);
+    for (service, image) in tracked(world, checks) {
+        let spec = &image.release.spec;
+        let mut out = ImageUpdate::default();
         out.service = service.name.clone();
         out.image = spec.container.image.short();
         out.action = spec.image_updates.action.into();
-        out.state = it.state().into();
-        out.running = it.running().cloned();
-        out.available = it.available().cloned();
+        out.state = image.state().into();
+        out.running = image.running().cloned();
+        out.available = image.available().cloned();
 
-        out.error = it.check.and_then(|it| it.result.clone().err());
-        out.checked_at = it.check.map(|it| rfc3339(it.at));
+        out.error = image.check.and_then(|check| check.result.clone().err());
+        out.checked_at = image.check.map(|check| rfc3339(check.at));
         list.items.push(out);
     }
     Json(list)

@@ -39,7 +39,7 @@ pub(super) async fn list(
         Some(name) => vec![find(&context, name).await?.into()],
         None => context.store.project_snapshots().await?,
     };
-    projects.retain(|it| caller.can_access_project(&it.project.name));
+    projects.retain(|snapshot| caller.can_access_project(&snapshot.project.name));
     let projects = projects.iter().map(AsRef::as_ref).collect();
     let services = service_json::services_of_each(&context, projects, &hosts).await?;
     Ok(Json(ServiceList { items: services.into_iter().flatten().collect() }))
@@ -60,7 +60,7 @@ pub(super) async fn show(
     let found = service_json::services(&context, &snapshot, &hosts)
         .await?
         .into_iter()
-        .find(|it| it.name == service.name);
+        .find(|candidate| candidate.name == service.name);
     found.map(Json).ok_or_else(|| ApiError::not_found(format!("there is no service {project}/{name}")))
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn releases(
     let replaced = context.store.replaced_releases(service.id.clone()).await?;
     let before = |release: &Release| {
         let id = replaced.get(&release.id)?;
-        releases.iter().find(|it| it.id == *id)
+        releases.iter().find(|earlier| earlier.id == *id)
     };
     let items = releases.iter().map(|release| ReleaseJson {
         number: release.number,
@@ -285,8 +285,8 @@ pub async fn require_own_hosts(
     plan: &DeploymentPlan,
 ) -> Result<(), ApiError> {
     crate::context::scope::check_planned_domains(context, caller, plan).await?;
-    let growing = plan.planned.iter().filter(|it| caller.scope().is_some() && it.after() > 0);
-    let names: Vec<String> = growing.flat_map(|it| it.hosts.clone()).collect();
+    let growing = plan.planned.iter().filter(|planned| caller.scope().is_some() && planned.after() > 0);
+    let names: Vec<String> = growing.flat_map(|planned| planned.hosts.clone()).collect();
     for name in names {
         if !context
             .store

@@ -24,26 +24,37 @@ pub(super) async fn compose_projects(
 ) -> Result<Json<ComposeProjectList>, ApiError> {
     let host = crate::context::find_host(&context, &name).await?;
     let load = context.store.host_loads(Some(vec![host.id.clone()]), false).await?.pop();
-    let inventory = load.and_then(|it| it.inventory).unwrap_or_default();
+    let inventory = load.and_then(|load| load.inventory).unwrap_or_default();
     let projects = context.store.projects_on(host.id.clone()).await?;
-    let names: BTreeSet<&String> =
-        inventory.containers.iter().flat_map(|it| &it.compose).map(|it| &it.project).collect();
+    let names: BTreeSet<&String> = inventory
+        .containers
+        .iter()
+        .flat_map(|container| &container.compose)
+        .map(|labels| &labels.project)
+        .collect();
     let mut list = ComposeProjectList::default();
     for name in names {
         let containers = inventory.project_containers(name);
-        let volumes =
-            containers.clone().flat_map(|(it, _)| &it.mounts).filter_map(|it| it.storage.volume.clone());
-        let adopter = projects.iter().find(|it| {
-            it.adoption.as_ref().is_some_and(|it| it.host_id == host.id && it.compose_project == *name)
+        let volumes = containers
+            .clone()
+            .flat_map(|(container, _)| &container.mounts)
+            .filter_map(|mount| mount.storage.volume.clone());
+        let adopter = projects.iter().find(|snapshot| {
+            snapshot
+                .adoption
+                .as_ref()
+                .is_some_and(|adoption| adoption.host_id == host.id && adoption.compose_project == *name)
         });
         let mut project = ComposeProject::default();
         project.name.clone_from(name);
-        project.directory = containers.clone().map(|(_, it)| it.directory.clone()).max().unwrap_or_default();
-        project.running = containers.clone().filter(|(it, _)| it.running).count();
-        project.volumes = Vec::from_iter(volumes.filter(|it| !is_sha256(it)).collect::<BTreeSet<_>>());
+        project.directory =
+            containers.clone().map(|(_, labels)| labels.directory.clone()).max().unwrap_or_default();
+        project.running = containers.clone().filter(|(container, _)| container.running).count();
+        project.volumes =
+            Vec::from_iter(volumes.filter(|volume| !is_sha256(volume)).collect::<BTreeSet<_>>());
         project.containers =
-            Vec::from_iter(containers.map(|(it, _)| it.name.clone()).collect::<BTreeSet<_>>());
-        project.adopted_as = adopter.map(|it| it.project.name.clone());
+            Vec::from_iter(containers.map(|(container, _)| container.name.clone()).collect::<BTreeSet<_>>());
+        project.adopted_as = adopter.map(|snapshot| snapshot.project.name.clone());
         list.items.push(project);
     }
     Ok(Json(list))
@@ -60,8 +71,8 @@ pub(super) async fn show(
 ) -> Result<Json<Adoption>, ApiError> {
     let mut response = Adoption::default();
     if let Some(adoption) = super::projects::find(&context, &name).await?.adoption {
-        response.host = context.store.host(adoption.host_id.as_str()).await?.map(|it| it.name);
-        response.paths = adoption.paths.keys().map(|it| bind::relative_path(it)).collect();
+        response.host = context.store.host(adoption.host_id.as_str()).await?.map(|host| host.name);
+        response.paths = adoption.paths.keys().map(|path| bind::relative_path(path)).collect();
     }
     Ok(Json(response))
 }

@@ -25,7 +25,7 @@ use crate::context::Context;
 pub fn settings(app: &App) -> Result<Settings, String> {
     let App { service, port, domain, databases, backup_target } = app.clone();
     let mut settings = Settings { service, port, domain, databases: Vec::new(), backup_target };
-    databases.iter().try_for_each(|it| settings.add_database(it))?;
+    databases.iter().try_for_each(|database| settings.add_database(database))?;
     settings.validate().map(|()| settings)
 }
 
@@ -37,10 +37,10 @@ pub async fn generate_passwords(
     settings: &Settings,
 ) -> Result<(), ApiError> {
     let stored = store.project_variables(project.to_owned()).await?;
-    let names = settings.databases.iter().map(|it| it.password_variable());
+    let names = settings.databases.iter().map(|database| database.password_variable());
     let mut changes = BTreeMap::new();
-    for name in names.filter(|name| !stored.iter().any(|it| it.name == *name)) {
-        let bytes = server_base::random::bytes::<24>().map_err(|it| ApiError::internal(&it))?;
+    for name in names.filter(|name| !stored.iter().any(|variable| variable.name == *name)) {
+        let bytes = server_base::random::bytes::<24>().map_err(|error| ApiError::internal(&error))?;
         changes.insert(name, Some(hex::encode(bytes)));
     }
     if changes.is_empty() {
@@ -68,17 +68,18 @@ pub(super) async fn write(
     caller.require(Role::Operator)?;
     let project = project_name(&project)?;
     let invalid = |field: &str, text: String| ApiError::unprocessable(Some(field.to_owned()), text);
-    let settings = settings(&body.app).map_err(|it| invalid("app", it))?;
+    let settings = settings(&body.app).map_err(|error| invalid("app", error))?;
     let variables = context.services.variables_after(&project, &BTreeMap::new()).await?;
     let mut files = body.files;
     let (name, generated) = match body.image {
         Some(image) if files.is_empty() => {
-            let image = image.trim().parse::<ImageRef>().map_err(|it| invalid("image", it.to_string()))?;
+            let image =
+                image.trim().parse::<ImageRef>().map_err(|error| invalid("image", error.to_string()))?;
             ("compose.yaml", settings.project_file(&Workload::Image(image)))
         }
         None if !files.is_empty() => {
             let sources: Vec<_> =
-                files.iter().map(|it| compose::SourceFile { name: &it.name, text: &it.text }).collect();
+                files.iter().map(|file| compose::SourceFile { name: &file.name, text: &file.text }).collect();
             let input = compose::Input {
                 files: &sources,
                 env: &variables,
@@ -86,7 +87,10 @@ pub(super) async fn write(
                 project: Some(&project),
                 env_files: &BTreeMap::<String, String>::new(),
             };
-            (OVERRIDE_FILE, settings.override_file(&input, |_| None).map_err(|it| invalid("files", it))?)
+            (
+                OVERRIDE_FILE,
+                settings.override_file(&input, |_| None).map_err(|error| invalid("files", error))?,
+            )
         }
         _ => return Err(invalid("image", "give either image or files".to_owned())),
     };

@@ -32,15 +32,15 @@ pub(super) async fn list(
 ) -> Result<Json<CanaryStageList>, ApiError> {
     let deployment = find_deployment(&context, &id).await?;
     let project = find(&context, deployment.project_id.as_str()).await?;
-    let current = project.deployment.as_ref().filter(|it| it.id == deployment.id);
+    let current = project.deployment.as_ref().filter(|running| running.id == deployment.id);
     let ingress = &context.services.ingress;
     let (snapshot, mut list) = (ingress.snapshot().await?, CanaryStageList::default());
     for item in &current.unwrap_or(&deployment).items {
         let running = current.and_then(|_| Canary::of(&project, &item.service_id));
         for (index, stage) in item.canary.iter().enumerate() {
             let live = running
-                .filter(|it| it.index == index)
-                .map(|it| ingress.canary_traffic(&snapshot, &it.id()).requests);
+                .filter(|canary| canary.index == index)
+                .map(|canary| ingress.canary_traffic(&snapshot, &canary.id()).requests);
             let comparison = live.as_ref().unwrap_or(&stage.traffic);
             let state = if running.is_some() || stage.state.is_finished() {
                 stage.state
@@ -93,9 +93,14 @@ async fn try_approve(
     let deployment = find_deployment(context, id).await?;
     let project = find(context, deployment.project_id.as_str()).await?;
     let (mut writes, mut approved) = (Vec::new(), Vec::new());
-    for item in project.deployment.iter().filter(|it| it.id == deployment.id).flat_map(|it| &it.items) {
+    for item in project
+        .deployment
+        .iter()
+        .filter(|running| running.id == deployment.id)
+        .flat_map(|running| &running.items)
+    {
         if let Some(canary) =
-            Canary::of(&project, &item.service_id).filter(|it| it.stage().state.accepts_approval())
+            Canary::of(&project, &item.service_id).filter(|canary| canary.stage().state.accepts_approval())
         {
             let mut stages = item.canary.clone();
             stages[canary.index].approved_by = Some(caller.name());
@@ -111,7 +116,7 @@ async fn try_approve(
     if dry_run {
         let summary =
             format!("Approve deployment {id}: each waiting canary gets its next share of requests.");
-        let lines = approved.iter().map(|it| format!("~ the stage of {it} ends"));
+        let lines = approved.iter().map(|service| format!("~ the stage of {service} ends"));
         return Ok(preview(Plan { project: project.project.name, ..Plan::new(summary, Vec::new(), lines) }));
     }
     let after = json!({ "project": project.project.name, "stages": approved });

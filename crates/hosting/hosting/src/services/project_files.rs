@@ -36,10 +36,10 @@ pub(super) async fn list(
     let items = files.into_iter().filter(|file| file.kind == FileKind::Secret).map(|file| {
         let uses = |service: &&hosting_model::hosting::Service| {
             let release = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
-            release.is_some_and(|it| it.files.values().any(|id| *id == file.id))
+            release.is_some_and(|release| release.files.values().any(|id| *id == file.id))
         };
         SecretJson {
-            used_by: snapshot.services.iter().filter(uses).map(|it| it.name.clone()).collect(),
+            used_by: snapshot.services.iter().filter(uses).map(|service| service.name.clone()).collect(),
             name: file.name.clone(),
             version: file.number,
             size_bytes: file.size_bytes,

@@ -37,7 +37,7 @@ pub(super) async fn list(
 ) -> Result<Json<ProjectList>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let mut projects = context.store.project_snapshots().await?;
-    projects.retain(|it| caller.can_access_project(&it.project.name));
+    projects.retain(|snapshot| caller.can_access_project(&snapshot.project.name));
     let snapshots = projects.iter().map(AsRef::as_ref).collect();
     let services = service_json::services_of_each(&context, snapshots, &hosts).await?;
     let mut items = Vec::new();
@@ -79,9 +79,9 @@ pub(super) async fn plan(
     let planned = async {
         let (validated, builds) = context.read_deployment(&caller, &name, &body).await?;
         let mut plan = context.services.plan(&name, &validated).await?.to_api();
-        let pending = builds.iter().filter(|it| it.image().is_none());
+        let pending = builds.iter().filter(|build| build.image().is_none());
         let at = plan.destructive.len();
-        plan.text.splice(at..at, pending.map(|it| it.plan_line()));
+        plan.text.splice(at..at, pending.map(|build| build.plan_line()));
         Ok(plan)
     };
     match planned.await {
@@ -178,6 +178,7 @@ async fn removal_plan(context: &Context, snapshot: &ProjectSnapshot, delete: boo
             }
         }
     }
+    let restore_hint_line = delete.then_some(destructive.len() + lines.len());
     if delete {
         let kept = context.trash_retention;
         lines.push(format!(
@@ -187,13 +188,18 @@ async fn removal_plan(context: &Context, snapshot: &ProjectSnapshot, delete: boo
     if let Some(source) = context.store.git_source_of(project).await? {
         lines.push(format!("= its Git source pauses; to deploy it again: muster sources sync {source}"));
     }
-    let names: Vec<&str> = services.iter().map(|it| it.name.as_str()).collect();
+    let names: Vec<&str> = services.iter().map(|service| service.name.as_str()).collect();
     let summary = match names.as_slice() {
         [] => format!("Remove project {project}."),
         [one] => format!("Remove project {project}: 1 service will stop ({one})."),
         all => format!("Remove project {project}: {} services will stop ({}).", all.len(), all.join(", ")),
     };
-    Ok(Plan { project: project.clone(), services, ..Plan::new(summary, destructive, lines) })
+    Ok(Plan {
+        project: project.clone(),
+        services,
+        restore_hint_line,
+        ..Plan::new(summary, destructive, lines)
+    })
 }
 
 async fn try_remove(
@@ -211,7 +217,9 @@ async fn try_remove(
         context.services.release_volumes(&find(context, name).await?).await?;
         snapshot = find(context, name).await?;
     }
-    if let Some(removal) = snapshot.deployment.as_ref().filter(|it| removes_all_services(it, &snapshot)) {
+    if let Some(removal) =
+        snapshot.deployment.as_ref().filter(|deployment| removes_all_services(deployment, &snapshot))
+    {
         return deployment_response(context, Some(removal.clone())).await;
     }
     let plan = context.services.plan_removal(name, None).await?;
@@ -250,7 +258,7 @@ pub(super) async fn deployments(
     let found =
         context.store.deployments_in(caller.scope(), project, before.unwrap_or(i64::MAX), limit).await?;
     let is_full_page = found.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
-    let next = found.last().filter(|_| is_full_page).map(|it| it.id.0.to_string());
+    let next = found.last().filter(|_| is_full_page).map(|deployment| deployment.id.0.to_string());
     let (mut items, mut projects) = (Vec::new(), HashMap::new());
     for deployment in found {
         let snapshot = match projects.entry(deployment.project_id.clone()) {
@@ -357,7 +365,7 @@ async fn project_json(
     hosts: &service_json::Hosts,
 ) -> Result<ProjectJson, ApiError> {
     let used = |name: &str| {
-        snapshot.services.iter().filter_map(|it| snapshot.desired(it).release).any(|release| {
+        snapshot.services.iter().filter_map(|service| snapshot.desired(service).release).any(|release| {
             release.spec.container.mounts.iter().any(|mount| {
                 matches!(&mount.source, hosting_model::service::MountSource::Volume { volume, .. } if volume == name)
             })
@@ -406,24 +414,25 @@ async fn deployment_json(
     for item in &deployment.items {
         let number = |id: &Option<host_proto::id::ReleaseId>| {
             let id = id.as_ref()?;
-            releases.iter().find(|it| it.id == *id).map(|it| it.number)
+            releases.iter().find(|release| release.id == *id).map(|release| release.number)
         };
-        let target = item.to.as_ref().and_then(|id| releases.iter().find(|it| it.id == *id));
-        let (new, old): (Vec<_>, Vec<_>) = snapshot.replicas_of(&item.service_id).partition(|it| {
-            let hash = snapshot.release_of(it).map(|release| &release.container_hash);
+        let target = item.to.as_ref().and_then(|id| releases.iter().find(|release| release.id == *id));
+        let (new, old): (Vec<_>, Vec<_>) = snapshot.replicas_of(&item.service_id).partition(|replica| {
+            let hash = snapshot.release_of(replica).map(|release| &release.container_hash);
             hash.is_some() && hash == target.map(|release| &release.container_hash)
         });
         let working = |all: &[&Replica]| {
             let live = &context.services.live;
             let is_known =
                 |host| live.presence(host) == scheduler::Presence::Online && !live.is_without_engine(host);
-            let working = all.iter().filter(|it| snapshot.is_working(it) && is_known(&it.host_id));
+            let working =
+                all.iter().filter(|replica| snapshot.is_working(replica) && is_known(&replica.host_id));
             u32::try_from(working.count()).unwrap_or(u32::MAX)
         };
         let (state, reason) = match &item.outcome {
             ItemOutcome::Waiting => (DeployedState::Waiting, None),
             ItemOutcome::Done => {
-                let warning = new.iter().find_map(|it| it.report.as_ref()?.warning.clone());
+                let warning = new.iter().find_map(|replica| replica.report.as_ref()?.warning.clone());
                 let notes = scheduler::canary::summary(&item.canary).into_iter().chain(warning);
                 (DeployedState::Done, notes.reduce(|one, other| format!("{one}; {other}")))
             }
@@ -432,8 +441,10 @@ async fn deployment_json(
         let pending_reason =
             (!deployment.state.is_finished()).then(|| context.services.waits_for(&item.service_id)).flatten();
         // Include the cause of the delay, such as an unresponsive registry. It may still resolve.
-        let last_error =
-            new.iter().filter(|it| !it.is_ready()).find_map(|it| it.report.as_ref()?.last_error.as_deref());
+        let last_error = new
+            .iter()
+            .filter(|replica| !replica.is_ready())
+            .find_map(|replica| replica.report.as_ref()?.last_error.as_deref());
         let pending_reason = pending_reason.map(|description| match last_error {
             Some(last_error) => format!("{description}: {last_error}"),
             None => description,
@@ -463,6 +474,6 @@ async fn deployment_json(
         watched_until: deployment.watched_until(server_base::clock::now()).map(rfc3339),
         backups: deployment.data.backups.iter().map(service_json::linked_backup).collect(),
         aborted: deployment.aborted,
-        undoes: deployment.data.undoes.map(|it| it.0.to_string()),
+        undoes: deployment.data.undoes.map(|id| id.0.to_string()),
     })
 }

@@ -38,7 +38,10 @@ pub(super) async fn change(
     caller.require(Role::Admin)?;
     let invalid = |field: &str, text: String| ApiError::unprocessable(Some(field.to_owned()), text);
     let known = context.store.hosts().await?;
-    let host_id = |name: &String| match known.iter().find(|it| it.name == *name || it.id.as_str() == name) {
+    let host_id = |name: &String| match known
+        .iter()
+        .find(|host| host.name == *name || host.id.as_str() == name)
+    {
         _ if [RegistryGrant::ALL, RegistryGrant::ADMIN].contains(&name.as_str()) => Ok(name.clone()),
         Some(host) => Ok(host.id.to_string()),
         None => Err(invalid("hosts", format!("host {name:?} not found; use a host name, @admin or @all"))),
@@ -47,14 +50,15 @@ pub(super) async fn change(
         true => Ok(name.clone()),
         false => Err(invalid("projects", format!("invalid project {name:?}; use a project name or @all"))),
     };
-    let hosts = change.hosts.as_ref().map(|it| it.iter().map(host_id).collect::<Result<BTreeSet<_>, _>>());
+    let hosts =
+        change.hosts.as_ref().map(|names| names.iter().map(host_id).collect::<Result<BTreeSet<_>, _>>());
     let projects =
-        change.projects.as_ref().map(|it| it.iter().map(project).collect::<Result<BTreeSet<_>, _>>());
+        change.projects.as_ref().map(|names| names.iter().map(project).collect::<Result<BTreeSet<_>, _>>());
     let (hosts, projects) = (hosts.transpose()?, projects.transpose()?);
     let missing =
         || ApiError::not_found(format!("no credential found for {registry}; see muster registries set"));
     let current = async || {
-        load_grants(&context).await?.into_iter().find(|it| it.registry == registry).ok_or_else(missing)
+        load_grants(&context).await?.into_iter().find(|grant| grant.registry == registry).ok_or_else(missing)
     };
     let before = current().await?;
     let after = json!({
@@ -75,8 +79,8 @@ pub(super) async fn change(
 async fn load_grants(context: &Context) -> Result<Vec<GrantJson>, ApiError> {
     let hosts = context.store.hosts().await?;
     let grants = context.store.registry_grants().await?.grants.into_iter().map(|(registry, grant)| {
-        let groups = grant.hosts.iter().filter(|it| it.starts_with('@'));
-        let names = hosts.iter().filter(|it| grant.hosts.contains(it.id.as_str())).map(|it| &it.name);
+        let groups = grant.hosts.iter().filter(|entry| entry.starts_with('@'));
+        let names = hosts.iter().filter(|host| grant.hosts.contains(host.id.as_str())).map(|host| &host.name);
         GrantJson {
             hosts: groups.chain(names).cloned().collect(),
             registry,

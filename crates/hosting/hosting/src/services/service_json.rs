@@ -26,8 +26,9 @@ pub async fn hosts(context: &Context) -> Result<Hosts, ApiError> {
 
 /// Removes job output that the caller may not read from a deployment. Every role may read a replica's log.
 pub fn redact_for_caller(caller: &Caller, mut deployment: Deployment) -> Deployment {
-    let reasons = deployment.services.iter_mut().map(|it| &mut it.reason).chain([&mut deployment.reason]);
-    let errors = deployment.backups.iter_mut().map(|it| &mut it.error);
+    let reasons =
+        deployment.services.iter_mut().map(|service| &mut service.reason).chain([&mut deployment.reason]);
+    let errors = deployment.backups.iter_mut().map(|backup| &mut backup.error);
     reasons.chain(errors).for_each(|reason| hide_task_output(caller, reason));
     deployment
 }
@@ -64,17 +65,17 @@ pub(super) async fn services_of_each(
     projects: Vec<&ProjectSnapshot>,
     hosts: &Hosts,
 ) -> Result<Vec<Vec<ServiceJson>>, ApiError> {
-    let ids = projects.iter().map(|it| it.project.id.clone()).collect();
-    let used: BTreeSet<HostId> = projects.iter().flat_map(|it| it.hosts()).cloned().collect();
+    let ids = projects.iter().map(|snapshot| snapshot.project.id.clone()).collect();
+    let used: BTreeSet<HostId> = projects.iter().flat_map(|snapshot| snapshot.hosts()).cloned().collect();
     let deployments = recent_deployments(context, ids).await?;
     let volume_hosts = context.services.volume_hosts(Some(used.into_iter().collect())).await?;
     let mut all = Vec::new();
     for (snapshot, deployments) in projects.into_iter().zip(deployments) {
         let conditions = judge_services(context, snapshot, hosts, &deployments).await?;
-        let convert = |(it, mut conditions): (&Service, Vec<Condition>)| {
+        let convert = |(stored, mut conditions): (&Service, Vec<Condition>)| {
             // The volume raises the alert about it.
-            conditions.extend(scheduler::storage::service_condition(snapshot, it, &volume_hosts));
-            service(context, snapshot, it, hosts, conditions)
+            conditions.extend(scheduler::storage::service_condition(snapshot, stored, &volume_hosts));
+            service(context, snapshot, stored, hosts, conditions)
         };
         all.push(snapshot.services.iter().zip(conditions).map(convert).collect());
     }
@@ -83,14 +84,16 @@ pub(super) async fn services_of_each(
 
 /// The conditions of a project's services that are not true, and each other type once.
 pub fn project_conditions(services: &[ServiceJson]) -> Vec<ConditionJson> {
-    let mut all: Vec<_> = services.iter().flat_map(|it| it.conditions.iter().cloned()).collect();
+    let mut all: Vec<_> = services.iter().flat_map(|service| service.conditions.iter().cloned()).collect();
     // A project with a stopped service still works.
-    if services.iter().any(|it| it.wanted > 0) {
-        all.retain(|it| Health::of(&it.health) != Some(Health::Inactive));
+    if services.iter().any(|service| service.wanted > 0) {
+        all.retain(|condition| Health::of(&condition.health) != Some(Health::Inactive));
     }
-    all.sort_by_key(|it| Reverse(Health::of(&it.health)));
+    all.sort_by_key(|condition| Reverse(Health::of(&condition.health)));
     let mut rules = BTreeSet::new();
-    all.retain(|it| rules.insert(it.rule.clone()) || Health::of(&it.health) != Some(Health::Healthy));
+    all.retain(|condition| {
+        rules.insert(condition.rule.clone()) || Health::of(&condition.health) != Some(Health::Healthy)
+    });
     all
 }
 
@@ -105,7 +108,7 @@ fn service(
     let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
     let displayed = current.or(desired.release);
     let replicas: Vec<ReplicaJson> =
-        snapshot.replicas_of(&service.id).map(|it| replica(snapshot, service, it, hosts)).collect();
+        snapshot.replicas_of(&service.id).map(|own| replica(snapshot, service, own, hosts)).collect();
     let availability = availability(snapshot, service, hosts, clock::now());
     let ready = availability.ready;
     let state = if is_updating(snapshot, service) { ServiceState::Updating } else { availability.state };
@@ -121,13 +124,19 @@ fn service(
         name: service.name.clone(),
         state: state.into(),
         conditions: context.status.json(&subject(snapshot, service), conditions),
-        image: displayed.map(|it| it.spec.container.image.short()).unwrap_or_default(),
-        release: current.map(|it| it.number),
+        image: displayed.map(|release| release.spec.container.image.short()).unwrap_or_default(),
+        release: current.map(|release| release.number),
         wanted: desired.count,
         ready,
         waits_for: if ready < desired.count { waiting_reason() } else { None },
-        ports: displayed.map(|it| it.spec.ports.iter().map(describe::port).collect()).unwrap_or_default(),
-        volumes: displayed.iter().flat_map(|it| it.spec.shared_data_volumes()).map(str::to_owned).collect(),
+        ports: displayed
+            .map(|release| release.spec.ports.iter().map(describe::port).collect())
+            .unwrap_or_default(),
+        volumes: displayed
+            .iter()
+            .flat_map(|release| release.spec.shared_data_volumes())
+            .map(str::to_owned)
+            .collect(),
         replicas,
     }
 }
@@ -137,8 +146,8 @@ fn replica(snapshot: &ProjectSnapshot, service: &Service, replica: &Replica, hos
     let host = hosts.get(&replica.host_id);
     let unknown_reason =
         host.map_or_else(|| Some("its host was removed".to_owned()), HostPresence::unknown_reason);
-    let reported = report.and_then(|it| {
-        it.last_error.clone().or_else(|| it.held_reason.clone()).or_else(|| it.warning.clone())
+    let reported = report.and_then(|report| {
+        report.last_error.clone().or_else(|| report.held_reason.clone()).or_else(|| report.warning.clone())
     });
     let reported = reported.or_else(|| scheduler::conditions::replica::oom_kills(snapshot, replica));
     ReplicaJson {
@@ -156,14 +165,14 @@ fn replica(snapshot: &ProjectSnapshot, service: &Service, replica: &Replica, hos
         phase: replica.phase.as_str().to_owned(),
         host: host_name(hosts, &replica.host_id),
         host_online: host.is_some_and(|host| host.presence == Presence::Online),
-        release: snapshot.release_of(replica).map_or(0, |it| it.number),
-        container: report.and_then(|it| it.container_id.clone()),
-        addresses: replica.addresses.iter().map(|it| it.ip.to_string()).collect(),
-        restarts: report.map_or(0, |it| it.restarts),
-        started_at: report.and_then(|it| it.started_at.clone()),
-        exit_code: report.and_then(|it| it.exit_code),
+        release: snapshot.release_of(replica).map_or(0, |release| release.number),
+        container: report.and_then(|report| report.container_id.clone()),
+        addresses: replica.addresses.iter().map(|address| address.ip.to_string()).collect(),
+        restarts: report.map_or(0, |report| report.restarts),
+        started_at: report.and_then(|report| report.started_at.clone()),
+        exit_code: report.and_then(|report| report.exit_code),
         reason: unknown_reason.or(reported),
-        last_lines: report.map(|it| it.last_log_lines.clone()).unwrap_or_default(),
+        last_lines: report.map(|report| report.last_log_lines.clone()).unwrap_or_default(),
     }
 }
 

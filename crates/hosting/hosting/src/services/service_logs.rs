@@ -82,12 +82,14 @@ pub(super) async fn show(
 
 /// The start of a stream: those of the most recent lines that are from removed containers, which cannot be followed.
 async fn backlog(context: &Context, selection: &Selection) -> Result<Vec<Bytes>, ApiError> {
-    let mut chunks: Vec<_> = selection.missing.iter().map(|it| note(it)).collect();
+    let mut chunks: Vec<_> = selection.missing.iter().map(|text| note(text)).collect();
     if selection.all.replicas != selection.existing {
         let mut lines = context.services.query_logs(&selection.all).await?.lines;
-        lines.retain(|line| selection.existing.values().flatten().all(|it| *it != line.replica_id));
+        lines.retain(|line| selection.existing.values().flatten().all(|id| *id != line.replica_id));
         chunks.extend(
-            lines.iter().map(|it| Bytes::from(format!("{}\n", json!(line_json(it, &selection.all.names))))),
+            lines
+                .iter()
+                .map(|line| Bytes::from(format!("{}\n", json!(line_json(line, &selection.all.names))))),
         );
     }
     Ok(chunks)
@@ -125,7 +127,7 @@ fn stream_logs(
             () = server_base::tasks::stopped(&mut stopping) => return None,
             () = async { tokio::select! { _ = ticks.tick() => {}, _ = access_reduced.changed() => {} } } => {
                 let access = Access::authenticate(&context.store, caller.presented(), clock::now()).await;
-                if !access.is_ok_and(|access| access.is_some_and(|it| it.scope() == caller.scope())) {
+                if !access.is_ok_and(|access| access.is_some_and(|current| current.scope() == caller.scope())) {
                     return None;
                 }
                 Bytes::from_static(b"\n")

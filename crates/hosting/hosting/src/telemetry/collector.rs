@@ -24,32 +24,35 @@ impl Context {
         validated: &mut ValidatedDeployment,
         is_scoped: bool,
     ) -> Result<(), DeployError> {
-        let is_source = |it: &compose::Service| it.spec.container.telemetry.is_some();
+        let is_source = |service: &compose::Service| service.spec.container.telemetry.is_some();
         if !validated.compose.services.iter().any(is_source) {
             return Ok(());
         }
         let settings = self.collector_settings(validated, is_scoped).await?;
         let project = &mut validated.compose;
-        let sources = project.services.iter().filter(|it| is_source(it));
-        let mut networks: Vec<_> = project.networks.iter().filter(|it| !it.external).cloned().collect();
-        networks.retain(|network| sources.clone().any(|it| it.spec.shared.network(&network.name).is_some()));
-        if networks.iter().all(|it| it.internal) {
+        let sources = project.services.iter().filter(|service| is_source(service));
+        let mut networks: Vec<_> =
+            project.networks.iter().filter(|network| !network.external).cloned().collect();
+        networks.retain(|network| {
+            sources.clone().any(|service| service.spec.shared.network(&network.name).is_some())
+        });
+        if networks.iter().all(|network| network.internal) {
             networks.push(NetworkSpec { name: NAME.to_owned(), ..NetworkSpec::default() });
             project.networks.extend(networks.last().cloned());
             project.networks.sort_by(|a, b| a.name.cmp(&b.name));
         }
-        for service in project.services.iter_mut().filter(|it| is_source(it)) {
-            if networks.iter().any(|it| service.spec.shared.network(&it.name).is_some()) {
+        for service in project.services.iter_mut().filter(|service| is_source(service)) {
+            if networks.iter().any(|network| service.spec.shared.network(&network.name).is_some()) {
                 set_endpoint(&mut service.spec.container);
             } else {
                 validated.warnings.push(PlanWarning::CollectorUnreachable { service: service.name.clone() });
             }
         }
-        if project.services.iter().any(|it| is_source(it) && !it.spec.domains.is_empty()) {
+        if project.services.iter().any(|service| is_source(service) && !service.spec.domains.is_empty()) {
             validated.warnings.extend(self.request_export_warnings().await?);
         }
         let opamp = url::Url::parse(&self.info.opamp_endpoint).ok();
-        let opamp_port = opamp.and_then(|it| it.port_or_known_default()).unwrap_or_default();
+        let opamp_port = opamp.and_then(|url| url.port_or_known_default()).unwrap_or_default();
         let added = ValidatedDeployment::parse(
             &project.name,
             &request(&settings, &networks, self.collector_files(&settings, &project.name)),
@@ -70,8 +73,11 @@ impl Context {
     ) -> Result<SetAppTelemetry, DeployError> {
         let refuse = |reason| DeployError::from(PlanRefusal::Telemetry(reason));
         let compose::Project { name, services, networks, secrets, .. } = &validated.compose;
-        let names = services.iter().map(|it| &it.name).chain(networks.iter().map(|it| &it.name));
-        if let Some(taken) = names.chain(secrets.iter().map(|it| &it.name)).find(|it| it.starts_with(NAME)) {
+        let names =
+            services.iter().map(|service| &service.name).chain(networks.iter().map(|network| &network.name));
+        if let Some(taken) =
+            names.chain(secrets.iter().map(|secret| &secret.name)).find(|name| name.starts_with(NAME))
+        {
             return Err(refuse(TelemetryRefusal::ReservedName { prefix: NAME, name: taken.clone() }));
         }
         if validated.adopt.is_some() {
@@ -92,7 +98,7 @@ impl Context {
             return Ok(vec![PlanWarning::AccessLogOff]);
         }
         let hosts = self.store.hosts().await?;
-        let outdated = scheduler::ingress::hosts(&hosts).into_iter().filter(|it| !it.facts.telemetry);
+        let outdated = scheduler::ingress::hosts(&hosts).into_iter().filter(|host| !host.facts.telemetry);
         Ok(outdated.map(|host| PlanWarning::RequestsNotExported { host: host.name.clone() }).collect())
     }
 
@@ -152,7 +158,7 @@ fn path(file: &str) -> String {
 
 /// Builds a deploy request for the Collector as a standalone project.
 fn request(settings: &SetAppTelemetry, networks: &[NetworkSpec], files: Vec<(&str, String)>) -> Deploy {
-    let networks: Value = networks.iter().map(|it| (&it.name, json!({}))).collect();
+    let networks: Value = networks.iter().map(|network| (&network.name, json!({}))).collect();
     let secrets = files.iter().map(|(name, _)| (format!("{NAME}-{name}"), json!({ "environment": name })));
     let service = json!({
         "image": settings.image,

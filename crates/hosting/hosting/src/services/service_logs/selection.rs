@@ -33,19 +33,22 @@ pub(super) async fn select(
     let mut replicas = existing(&snapshot, name);
     let past = context.store.past_replicas(snapshot.project.id.clone(), name.to_owned()).await?;
     let oldest = clock::now().before(LOG_ARCHIVE_PERIOD);
-    replicas.extend(past.into_iter().filter(|it| it.ended_at > oldest || snapshot.replica(&it.id).is_some()));
+    replicas.extend(
+        past.into_iter()
+            .filter(|replica| replica.ended_at > oldest || snapshot.replica(&replica.id).is_some()),
+    );
     if replicas.is_empty() && snapshot.service(name).is_none() {
         return Err(ApiError::not_found(format!("there is no service {project}/{name}")));
     }
     let number: Option<u32> = parameters.parse("replica", "a number", |text| text.parse().ok())?;
     let release: Option<u32> = parameters.parse("release", "a number", |text| text.parse().ok())?;
     let deployed = deployed(context, &snapshot, name, parameters).await?;
-    replicas.retain(|it| {
-        number.is_none_or(|number| it.number == number)
-            && release.is_none_or(|release| it.release_number == release)
-            && deployed
-                .as_ref()
-                .is_none_or(|(id, since)| id.as_ref() == Some(&it.release_id) && it.ended_at >= *since)
+    replicas.retain(|replica| {
+        number.is_none_or(|number| replica.number == number)
+            && release.is_none_or(|release| replica.release_number == release)
+            && deployed.as_ref().is_none_or(|(id, since)| {
+                id.as_ref() == Some(&replica.release_id) && replica.ended_at >= *since
+            })
     });
     let since = parameters.parse("since", "an RFC 3339 timestamp", clock::parse)?;
     let mut all = LogSelection {
@@ -90,13 +93,13 @@ pub(super) async fn select(
 
 /// A service's replicas, in the form of past ones that have not ended.
 fn existing(snapshot: &ProjectSnapshot, name: &str) -> Vec<PastReplica> {
-    let replicas = snapshot.service(name).into_iter().flat_map(|it| snapshot.replicas_of(&it.id));
-    let convert = |it: &Replica| PastReplica {
-        id: it.id.clone(),
-        host_id: it.host_id.clone(),
-        number: it.number,
-        release_id: it.release_id.clone(),
-        release_number: snapshot.release_of(it).map_or(0, |it| it.number),
+    let replicas = snapshot.service(name).into_iter().flat_map(|service| snapshot.replicas_of(&service.id));
+    let convert = |replica: &Replica| PastReplica {
+        id: replica.id.clone(),
+        host_id: replica.host_id.clone(),
+        number: replica.number,
+        release_id: replica.release_id.clone(),
+        release_number: snapshot.release_of(replica).map_or(0, |release| release.number),
         ended_at: RunningTime(i64::MAX),
     };
     replicas.map(convert).collect()
@@ -113,10 +116,13 @@ async fn deployed(
     else {
         return Ok(None);
     };
-    let found =
-        context.store.deployment(DeploymentId(id)).await?.filter(|it| it.project_id == snapshot.project.id);
+    let found = context
+        .store
+        .deployment(DeploymentId(id))
+        .await?
+        .filter(|deployment| deployment.project_id == snapshot.project.id);
     let missing = || ApiError::not_found(format!("{} has no deployment {id}", snapshot.project.name));
     let deployment = found.ok_or_else(missing)?;
-    let item = deployment.items.into_iter().find(|it| it.service_name == name);
-    Ok(Some((item.and_then(|it| it.to), deployment.created_at)))
+    let item = deployment.items.into_iter().find(|item| item.service_name == name);
+    Ok(Some((item.and_then(|item| item.to), deployment.created_at)))
 }
