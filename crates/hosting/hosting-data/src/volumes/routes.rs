@@ -307,5 +307,5 @@ fn deletion_plan(
     let destructive = vec![RiskKind::DeletedData.to(&[&name], loss)];
     let kept = context.trash_retention;
     let line = format!("= the trash keeps it {kept}; to bring it back: muster trash restore {}", volume.id);
-    Plan { project, ..Plan::new(summary, destructive, [line]) }
+    Plan { project, ..Plan::new(summary, destructive, []).with_restore_hint(line) }
 }
