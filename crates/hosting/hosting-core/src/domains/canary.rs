@@ -33,7 +33,7 @@ impl Ingress {
     pub fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> StageTraffic {
         let reports = lock(&self.reports);
         let mut traffic = StageTraffic { requests: Comparison::default(), is_complete: true };
-        for host in &snapshot.hosts {
+        for host in snapshot.hosts.iter() {
             let Some(report) = reports.get(&host.id) else {
                 // An unreachable host is not awaited.
                 if snapshot.is_reachable(&host.id) {
