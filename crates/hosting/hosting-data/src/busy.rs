@@ -15,8 +15,6 @@ pub(crate) async fn require_idle(context: &Context, snapshot: &ProjectSnapshot) 
             "{project} has a deployment or restore in progress; wait for it to end"
         )));
     }
-    if let Some(refusal) = context.store.move_refusal(project).await? {
-        return Err(ApiError::conflict(refusal));
-    }
+    context.services.require_no_move(project).await?;
     Ok(())
 }
