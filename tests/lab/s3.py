@@ -56,7 +56,7 @@ class Seaweed:
         wait_for("a first object", lambda: self.request(f"{BUCKET}/ready", "-X", "PUT", "--data", "x") == "", 120, pause=0.5)
 
 
-def serve(world: World, lab: Lab, handle: Callable[[http.server.BaseHTTPRequestHandler, bytes], None], namespace: str = "") -> str:
+def serve(world: World, lab: Lab, handle: Callable[[http.server.BaseHTTPRequestHandler, bytes], None], namespace: str = "", port: int = 0) -> str:
     """Starts an HTTP server that passes each request and its body to `handle`, and returns its URL."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -68,7 +68,7 @@ def serve(world: World, lab: Lab, handle: Callable[[http.server.BaseHTTPRequestH
         def log_message(self, format: str, *args: Any) -> None:
             pass
 
-    server = wire.inside(namespace or lab.wire.path, lambda: http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+    server = wire.inside(namespace or lab.wire.path, lambda: http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     world.later(server.server_close)
     world.later(server.shutdown)
@@ -127,10 +127,10 @@ class Unreliable:
 class Faulty:
     """Stores objects in memory. `fault` is `down`, `loses` (accepts and forgets), `corrupts` or None."""
 
-    def __init__(self, world: World, lab: Lab) -> None:
+    def __init__(self, world: World, lab: Lab, port: int = 0) -> None:
         self.fault: str | None = None
         self.objects: dict[str, bytes] = {}
-        self.endpoint = serve(world, lab, self.handle)
+        self.endpoint = serve(world, lab, self.handle, port=port)
 
     def handle(self, client: http.server.BaseHTTPRequestHandler, body: bytes) -> None:
         status, body = self.answer(client.command, client.path, body)

@@ -57,11 +57,13 @@ volumes: {data: {}}
 
 
 class Site(Cluster):
-    """A server with an off-site target and the host h1. The other machines are spare."""
+    """A server with an off-site target and the host h1, unless it is `empty`. The other machines are spare."""
 
-    def __init__(self, world, make_bucket, hosts=2):
+    def __init__(self, world, make_bucket, hosts=2, empty=False):
         super().__init__(world, hosts, flags=FLAGS, joined=False)
         self.bucket, self.printed = make_bucket(world, self.lab), ""
+        if empty:
+            return
         join(self.plane, self.hosts[0])
         if isinstance(self.bucket, s3.Seaweed):
             self.bucket.wait()

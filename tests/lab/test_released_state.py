@@ -1,4 +1,4 @@
-"""Everything that each release stored (tests/compat/*/state.tar.gz) works with the binary under test."""
+"""Everything that each release stored (tests/compat/*/*.tar.gz) works with the binary under test."""
 
 import contextlib
 import functools
@@ -14,14 +14,17 @@ import databases
 import high_availability
 import projects
 import released_data
+import released_recovery
 import released_sources as sources
 import released_stores as stores
 import surface
 import wire
+from continuous import Shop
 from grounds import lab
 from muster import binary
-from plane import Plane
+from plane import RECORDS, Plane
 from released_state import HOST_FILES, inventory, start_agent
+from test_recovery import Site
 from world import FULL, check, equal, wait_for
 
 # The oldest release had no blob store, volume backups, supervisor or PostgreSQL.
@@ -30,6 +33,8 @@ WITH_STORES = surface.RELEASES[1:]
 WITH_SOURCES = surface.RELEASES[2:]
 # The first three had no dump scripts, chunks, kept logs or samples.
 WITH_DATA = surface.RELEASES[3:]
+# The first four had no recovery file, continuous backups or project records.
+WITH_RECOVERY = surface.RELEASES[4:]
 
 
 def for_releases(releases):
@@ -43,9 +48,14 @@ def for_releases(releases):
     return decorate
 
 
-def unpack(world, release):
-    subprocess.run(["tar", "-xf", surface.FIXTURES / release / "state.tar.gz", "-C", world.folder], check=True)
+def unpack(world, release, archive="state.tar.gz"):
+    subprocess.run(["tar", "-xf", surface.FIXTURES / release / archive, "-C", world.folder], check=True)
     return json.loads((world.folder / "expected.json").read_text())
+
+
+def install_host_files(world, host):
+    for file in HOST_FILES:
+        host.run("install", "-Dm", "600", world.folder / "host" / pathlib.Path(file).name, file)
 
 
 def start_server(world, ground, expected, *flags):
@@ -197,8 +207,7 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     expected, ground = unpack(world, release), lab(world, 1, "20")
     ground.load()
     host = ground.host(1)
-    for file in HOST_FILES:
-        host.run("install", "-Dm", "600", world.folder / "host" / pathlib.Path(file).name, file)
+    install_host_files(world, host)
     if release in WITH_DATA:
         renew_kept_log(world, host)
 
@@ -301,3 +310,29 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
         check_sources(plane, expected)
     if release in WITH_DATA:
         check_sample(plane, expected)
+
+
+@for_releases(WITH_RECOVERY)
+def test_compat_released_recovery_file_bucket_continuous_backup_and_project_records(world, release):
+    site = Site(world, released_recovery.start_bucket, hosts=1, empty=True)
+    plane, host, bucket = site.plane, site.hosts[0], world.folder / "bucket"
+    site.lose_server()
+    expected = unpack(world, release, "recovery.tar.gz")
+    site.bucket.objects = {f"/{file.relative_to(bucket)}": file.read_bytes() for file in bucket.rglob("*") if file.is_file()}
+    database_images.load(site.lab, databases.POSTGRES.image)
+    site.recover()
+    plane.first = expected["credentials"]
+    site.start_as_printed()
+    equal([it["name"] for it in plane.table("projects", "list")], ["shop"], "the projects in the bucket")
+
+    install_host_files(world, host)
+    host.run("cp", "-r", world.folder / "host/records", RECORDS)
+    world.start("host", host.command(binary(), "agent", "run"))
+    wait_for("the project that only the host knows", lambda: plane.services("later") and not plane.host("h1")["adopting"], 240, pause=0.5)
+    check(released_recovery.LATER.strip() in plane.must("projects", "export", "later"), "its Compose file")
+    plane.must("holds", "release", "history:server", "--yes")
+
+    loaded = Shop(site, 15, name="loaded", backup=False)
+    loaded.deploy()
+    Shop(site, 15).restore(expected["between"], "--project", "loaded")
+    equal(loaded.sql("SELECT note FROM notes"), "early", "the rows at that time")
