@@ -27,7 +27,7 @@ const FORMAT: u32 = 1;
 struct Manifest {
     format: u32,
     /// Creation time, in Unix milliseconds.
-    made_at: i64,
+    made_at: model::WallTime,
     /// The Muster version that created it.
     build: String,
     /// The database schema version.

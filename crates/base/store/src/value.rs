@@ -2,7 +2,6 @@
 
 use model::{CredentialId, RunningTime, TokenHash, WallTime};
 
-use crate::error::StoreError;
 use crate::sql::{self, Row};
 
 /// Reinterprets the bits as signed, because SQL has no unsigned 64-bit type.

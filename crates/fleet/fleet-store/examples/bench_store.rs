@@ -14,8 +14,7 @@ use fleet_store::{
 };
 use model::{Attribute, CredentialId, RunningTime, Selector, SessionEpoch, TokenHash, WallTime};
 use opamp_proto::wire::{
-    AgentConfigFile, AgentConfigMap, AgentDescription, ComponentHealth, EffectiveConfig, KeyValue,
-    Message as _,
+    AgentConfigFile, AgentConfigMap, AgentDescription, ComponentHealth, EffectiveConfig, Message as _,
 };
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 use store::{AuditEntry, OpenOptions};

@@ -92,7 +92,7 @@ fn write_archive(
     }
     let manifest = Manifest {
         format: FORMAT,
-        made_at: clock::wall().0,
+        made_at: clock::wall(),
         build: build.to_owned(),
         schema: copy.schema(),
         key_id: copy.setting(KEY_ID)?,
@@ -140,7 +140,7 @@ fn append_blob(
     blobs: &Backend,
     entry: &Entry,
     archive: &mut Archive,
-    created_at: i64,
+    created_at: model::WallTime,
     partial_path: &Path,
 ) -> Result<(), ArchiveError> {
     let read_error = |error| blob_error(blobs, &entry.name, error);
@@ -189,10 +189,10 @@ fn finish(archive: Archive) -> io::Result<u64> {
     Ok(file.metadata()?.len())
 }
 
-fn header(size: u64, created_at: i64) -> tar::Header {
+fn header(size: u64, created_at: model::WallTime) -> tar::Header {
     let mut header = tar::Header::new_gnu();
     header.set_size(size);
     header.set_mode(0o600);
-    header.set_mtime(u64::try_from(created_at / 1000).unwrap_or(0));
+    header.set_mtime(u64::try_from(created_at.0 / 1000).unwrap_or(0));
     header
 }

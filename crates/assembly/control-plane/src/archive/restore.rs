@@ -8,7 +8,6 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
-use model::WallTime;
 use model::name::label;
 use server_base::blobs::files::DIRECTORY;
 use server_base::clock;
@@ -222,10 +221,10 @@ fn finish(manifest: &Manifest, staging: &Path, archive: &Path) -> Result<Restore
         return Err(ArchiveError::Corrupt { path: archive.to_owned(), reason });
     }
     let counts = copy.counts()?;
-    copy.mark_restored(clock::wall(), WallTime(manifest.made_at))?;
+    copy.mark_restored(clock::wall(), manifest.made_at)?;
     File::open(staging).and_then(|directory| directory.sync_all()).map_err(file_error("write", staging))?;
     Ok(Restored {
-        made_at: clock::rfc3339(WallTime(manifest.made_at)),
+        made_at: clock::rfc3339(manifest.made_at),
         build: manifest.build.clone(),
         counts,
         key_id: manifest.key_id.clone(),

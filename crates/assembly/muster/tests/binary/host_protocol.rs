@@ -12,7 +12,9 @@ fn a_host_agent_joins_over_tls_caches_its_desired_state_and_learns_of_its_remova
     let sandbox = Sandbox::new();
     let server = sandbox.server(&[]);
     let ca_file = server.ready.ca_file.as_ref().unwrap();
-    let login = sandbox.log_in(&server, &["--ca-file", ca_file.to_str().unwrap()]);
+    let refusal = text(&sandbox.log_in(&server, &[]).stderr);
+    let (_, fingerprint) = refusal.split_once("--fingerprint ").unwrap();
+    let login = sandbox.log_in(&server, &["--fingerprint", fingerprint.trim()]);
     assert!(login.status.success(), "{}", text(&login.stderr));
 
     std::fs::write(sandbox.path("machine-id"), "machine-1\n").unwrap();

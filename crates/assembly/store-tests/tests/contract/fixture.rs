@@ -5,7 +5,7 @@ use fleet_store::{AgentWrite, EnrolOutcome, Enrolment, NewCredential, SessionSta
 use model::{
     Attribute, AttributeValue, Attributes, CredentialId, RunningTime, SessionEpoch, TokenHash, WallTime,
 };
-use opamp_proto::wire::{AgentDescription, ComponentHealth, KeyValue, Message as _};
+use opamp_proto::wire::{AgentDescription, ComponentHealth, Message as _};
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 use store::{AuditEntry, OpenOptions};
 

@@ -42,12 +42,12 @@ pub struct LoginThrottle(Mutex<Budgets>);
 pub struct Attempt {
     address: IpAddr,
     account: String,
-    source: Source,
+    source: ChargedBucket,
 }
 
 /// The bucket that an attempt was charged to, besides the address's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum ChargedBucket {
     KnownAddress,
     Account,
     Network,
@@ -102,15 +102,15 @@ impl Budgets {
         address: IpAddr,
         account: &str,
         now: RunningTime,
-    ) -> Result<Source, Duration> {
+    ) -> Result<ChargedBucket, Duration> {
         let known = (host_prefix(address), account.to_owned());
         if self.known.get(&known).is_some_and(|until| *until > now) {
-            return Ok(Source::KnownAddress);
+            return Ok(ChargedBucket::KnownAddress);
         }
         let account = account.to_owned();
         if self.accounts.wait(&account, now).is_zero() {
             self.accounts.take(account, now);
-            return Ok(Source::Account);
+            return Ok(ChargedBucket::Account);
         }
         let key = (network(address), account);
         let wait = self.networks.wait(&key, now);
@@ -118,16 +118,16 @@ impl Budgets {
             return Err(wait.min(self.accounts.wait(&key.1, now)));
         }
         self.networks.take(key, now);
-        Ok(Source::Network)
+        Ok(ChargedBucket::Network)
     }
 
     fn succeeded(&mut self, attempt: Attempt, now: RunningTime) {
         let Attempt { address, account, source } = attempt;
         self.addresses.refund(&host_prefix(address));
         match source {
-            Source::KnownAddress => {}
-            Source::Account => self.accounts.refund(&account),
-            Source::Network => self.networks.refund(&(network(address), account.clone())),
+            ChargedBucket::KnownAddress => {}
+            ChargedBucket::Account => self.accounts.refund(&account),
+            ChargedBucket::Network => self.networks.refund(&(network(address), account.clone())),
         }
         let key = (host_prefix(address), account);
         if self.known.len() >= MAX_KEYS && !self.known.contains_key(&key) {
@@ -274,9 +274,9 @@ mod tests {
         assert!(throttle.take(HOME, "admin", after(3600)).is_err());
         // An address is known per account, and only for a limited time.
         attack(&throttle, "other");
-        assert_eq!(throttle.take(HOME, "other", after(3606)).unwrap().source, Source::Network);
+        assert_eq!(throttle.take(HOME, "other", after(3606)).unwrap().source, ChargedBucket::Network);
         let next_year = START.after(Duration::from_secs(365 * 86_400));
-        assert_eq!(throttle.take(HOME, "admin", next_year).unwrap().source, Source::Account);
+        assert_eq!(throttle.take(HOME, "admin", next_year).unwrap().source, ChargedBucket::Account);
     }
 
     #[test]
@@ -284,10 +284,10 @@ mod tests {
         let throttle = LoginThrottle::default();
         attack(&throttle, "admin");
         let attempt = throttle.take(HOME, "admin", after(3600)).unwrap();
-        assert_eq!(attempt.source, Source::Network);
+        assert_eq!(attempt.source, ChargedBucket::Network);
         throttle.succeeded(attempt, after(3600));
         let again = throttle.take(HOME, "admin", after(3601)).unwrap();
-        assert_eq!(again.source, Source::KnownAddress);
+        assert_eq!(again.source, ChargedBucket::KnownAddress);
     }
 
     #[test]

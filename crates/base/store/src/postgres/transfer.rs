@@ -48,7 +48,7 @@ pub fn import(
     let (report, reports) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
         let copier = scope.spawn(move || {
-            let source = Source::open(file)?;
+            let source = SqliteDatabase::open(file)?;
             copy_in(&source.conn, &target, |table, rows| drop(report.send((table.to_owned(), rows))))
         });
         let counts =
@@ -62,7 +62,7 @@ pub fn import(
 }
 
 /// A SQLite database at this build's schema that no server has open.
-struct Source {
+struct SqliteDatabase {
     conn: rusqlite::Connection,
     _upgraded: Option<TempFile>,
     _lock: Option<std::fs::File>,
@@ -76,7 +76,7 @@ impl Drop for TempFile {
     }
 }
 
-impl Source {
+impl SqliteDatabase {
     fn open(file: &Path) -> Result<Self, StoreError> {
         // A file that no server ever used has no lock file, and needs none.
         let lock = file.with_added_extension("lock").exists().then(|| crate::open::lock(file)).transpose()?;

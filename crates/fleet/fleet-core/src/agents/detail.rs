@@ -61,7 +61,7 @@ fn decode_part<M: Message + Default>(parts: &AgentParts, part: Part) -> Option<M
 }
 
 pub fn description(wire: wire::AgentDescription) -> Description {
-    let Attributes { identifying, non_identifying } = wire.into();
+    let Attributes { identifying, non_identifying } = fleet_model::attribute::from_description(wire);
     Description { identifying: attributes(identifying), non_identifying: attributes(non_identifying) }
 }
 

@@ -2,18 +2,18 @@
 
 use model::RunningTime;
 use opamp_proto::InstanceUid;
+use store::audit;
 use store::audit::AuditEntry;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Rows};
 use store::writer::Durability;
-use store::{audit, value};
 
 use super::pending::Pending;
 use super::row::FROM;
 use super::{attributes, labels};
 use crate::Store;
-use crate::value::unsigned;
+use crate::value::{self, unsigned};
 use crate::writer::Db;
 
 /// The result of a request to forget an agent.

@@ -25,4 +25,4 @@ mod reports;
 mod schema_stability;
 mod server_offers;
 mod websocket_message_format;
-mod websocket_message_sizes;
+mod websocket_message_size_limits;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_base::users::AcceptInvite;
 use axum::extract::State;
 use axum::http::StatusCode;
-use model::User;
+use model::{User, WallTime};
 use store::{AuditEntry, Expected, UserChange};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
@@ -24,19 +24,19 @@ const LIFETIME: Duration = Duration::from_hours(7 * 24);
 
 /// The code is in the fragment, which reaches no log.
 pub(super) fn link(context: &Context, user: &User) -> String {
-    let code = code_for(&context.sealer, &user.password_hash, clock::wall().after(LIFETIME).0);
+    let code = code_for(&context.sealer, &user.password_hash, clock::wall().after(LIFETIME));
     format!("{}/login#user={}&invite={code}", context.console_url(), user.name)
 }
 
-fn code_for(sealer: &Sealer, password_hash: &str, expires_ms: i64) -> String {
+fn code_for(sealer: &Sealer, password_hash: &str, WallTime(expires_ms): WallTime) -> String {
     let proof = sealer.fingerprint(&format!("invite/{expires_ms}"), password_hash.as_bytes());
     format!("{expires_ms}-{}", hex::encode(proof))
 }
 
-fn is_valid(sealer: &Sealer, password_hash: &str, code: &str, now_ms: i64) -> bool {
-    let expires_ms = code.split_once('-').and_then(|(time, _)| time.parse::<i64>().ok());
-    expires_ms.is_some_and(|at| {
-        now_ms < at && bool::from(code_for(sealer, password_hash, at).as_bytes().ct_eq(code.as_bytes()))
+fn is_valid(sealer: &Sealer, password_hash: &str, code: &str, now: WallTime) -> bool {
+    let expires_at = code.split_once('-').and_then(|(time, _)| time.parse().ok()).map(WallTime);
+    expires_at.is_some_and(|at| {
+        now < at && bool::from(code_for(sealer, password_hash, at).as_bytes().ct_eq(code.as_bytes()))
     })
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn accept(
     };
     let user = user
         .filter(|user| user.is_local() && user.disabled_at.is_none())
-        .filter(|user| is_valid(&context.sealer, &user.password_hash, &code, clock::wall().0))
+        .filter(|user| is_valid(&context.sealer, &user.password_hash, &code, clock::wall()))
         .ok_or_else(|| {
             let detail = "this link is incomplete, used or expired; ask an admin for a new one";
             ApiError::unauthorized("sign-in-failed", detail)
@@ -78,12 +78,12 @@ mod tests {
     #[test]
     fn a_link_ends_with_its_time_or_its_password() {
         let sealer = Sealer::new(&MasterKey::generate().unwrap());
-        let code = code_for(&sealer, "first", 1000);
-        assert!(is_valid(&sealer, "first", &code, 999));
-        assert!(!is_valid(&sealer, "first", &code, 1000));
-        assert!(!is_valid(&sealer, "second", &code, 999));
+        let code = code_for(&sealer, "first", WallTime(1000));
+        assert!(is_valid(&sealer, "first", &code, WallTime(999)));
+        assert!(!is_valid(&sealer, "first", &code, WallTime(1000)));
+        assert!(!is_valid(&sealer, "second", &code, WallTime(999)));
         for changed in [&format!("9{code}"), &code[..code.len() - 1], "1000-", ""] {
-            assert!(!is_valid(&sealer, "first", changed, 999), "{changed}");
+            assert!(!is_valid(&sealer, "first", changed, WallTime(999)), "{changed}");
         }
     }
 }
