@@ -64,6 +64,8 @@ impl Services {
             let files = self.store_files(project, request, author, entry).await?;
             let snapshot = self.project_or_empty(project).await?;
             plan = self.plan_with_files(snapshot, request, &files).await?;
+            // The project or its hosts may have changed while the files were stored.
+            plan.require_no_refusals()?;
         }
         if let Some(risk) = plan.destructive.iter().find(|risk| !confirms(risk)) {
             return Err(PlanRefusal::NeedsApproval(risk.clone()).into());
