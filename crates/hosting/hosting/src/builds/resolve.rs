@@ -157,13 +157,15 @@ async fn read_once(
         .build
         .clone()
         .unwrap_or_else(|| BuildInputs { never: true, ..BuildInputs::default() });
-    let (mut required, mut images): (Vec<RequiredImage>, _) = (Vec::new(), BTreeMap::new());
+    let mut required: Vec<RequiredImage> = Vec::new();
+    let mut images = BTreeMap::new();
     if compose.services.iter().all(|service| service.build.is_none()) {
         return Ok((deployment, required));
     }
     let mut fleet = fleet(services, project, compose.builder.host.clone()).await?;
     fleet.hosts.retain(|(host, _)| scope.is_none_or(|scope| scope.allows_placement(&host.labels)));
-    let (all_services, registry) = (compose.services.clone(), compose.builder.registry.as_deref());
+    let all_services = compose.services.clone();
+    let registry = compose.builder.registry.as_deref();
     for service in &mut compose.services {
         let Some(build) = service.build.take() else { continue };
         let files = inputs.services.get(&service.name);
@@ -172,7 +174,8 @@ async fn read_once(
             compose.warnings.push(build_ignored_warning(service));
             continue;
         }
-        let (recipe, name) = (recipe(&service.name, &build, files)?, &service.spec.container.image);
+        let recipe = recipe(&service.name, &build, files)?;
+        let name = &service.spec.container.image;
         let uses_image = |other: &&compose::Service| {
             other.name == service.name || (other.build.is_none() && other.spec.container.image == *name)
         };
@@ -186,25 +189,18 @@ async fn read_once(
                 Some(_) => None,
                 None => find_reusable_build(services, project, &fingerprint, &recipe, &inputs).await?,
             };
-            if !is_required && stored_image.is_none() && task.as_ref().and_then(Task::image).is_none() {
-                continue;
+            let image = RequiredImage {
+                service: service.name.clone(),
+                repository: repository(registry, project, &service.name),
+                build: build.clone(),
+                fingerprint,
+                recipe,
+                task,
+                stored_image,
+            };
+            if is_required || image.image().is_some() {
+                built.insert(platform, add_once(&mut required, image)?);
             }
-            let index =
-                required.iter().position(|image| image.fingerprint == fingerprint).unwrap_or_else(|| {
-                    let repository = repository(registry, project, &service.name);
-                    let (service, build) = (service.name.clone(), build.clone());
-                    required.push(RequiredImage {
-                        service,
-                        fingerprint,
-                        repository,
-                        recipe,
-                        build,
-                        task,
-                        stored_image,
-                    });
-                    required.len() - 1
-                });
-            built.insert(platform, required[index].reference()?);
         }
         let name = name.to_string();
         apply_built_images(&mut service.spec.container, &built);
@@ -219,6 +215,16 @@ async fn read_once(
     deployment.intent.images =
         required.iter().filter_map(|image| Some((image.fingerprint.clone(), image.image()?))).collect();
     Ok((deployment, required))
+}
+
+/// Returns the image to run. Services with the same build inputs share the first one's.
+fn add_once(required: &mut Vec<RequiredImage>, image: RequiredImage) -> Result<ImageRef, DeployError> {
+    if let Some(first) = required.iter().find(|other| other.fingerprint == image.fingerprint) {
+        return first.reference();
+    }
+    let reference = image.reference()?;
+    required.push(image);
+    Ok(reference)
 }
 
 async fn fleet(services: &Services, project: &str, builder: Option<String>) -> Result<Fleet, DeployError> {
