@@ -71,7 +71,17 @@ const RESTRICTED_PATHS: &[RestrictedPath] = &[
         allowed: may_bypass_the_simulation,
         reason: "the server uses server_base::random",
     },
+    RestrictedPath { name: ".await", allowed: not_planning, reason: "planning is pure; load in deploy/io" },
+    RestrictedPath {
+        name: "clock::",
+        allowed: not_planning,
+        reason: "planning is told the time by deploy/io",
+    },
 ];
+
+fn not_planning(file: &SourceFile) -> bool {
+    !file.path.contains("/services/deploy/") || file.path.contains("/services/deploy/io")
+}
 
 /// The server must be able to run on a simulated clock with seeded randomness.
 fn may_bypass_the_simulation(file: &SourceFile) -> bool {
@@ -147,6 +157,14 @@ mod tests {
                 "crates/base/model/src/lib.rs:4: `Instant::now` is used here; pure crates are told the time as a Moment",
             ]
         );
+    }
+
+    #[test]
+    fn only_the_io_module_of_deployment_planning_awaits_or_reads_the_clock() {
+        let text = "//! A.\nload(clock::now()).await;\n";
+        let count = |path| check(&Tree::from_files(&[(path, text)])).len();
+        assert_eq!(count("crates/hosting/hosting-core/src/services/deploy/review.rs"), 2);
+        assert_eq!(count("crates/hosting/hosting-core/src/services/deploy/io/review.rs"), 0);
     }
 
     #[test]
