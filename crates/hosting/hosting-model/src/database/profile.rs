@@ -1,4 +1,5 @@
-//! The facts that each engine's module states about it.
+//! The facts that each engine's module states about it. Companion words, server programs, options and replica set
+//! membership are looked for in the containers of every engine, so they must be specific to their own.
 
 use super::{AppDatabase, Series};
 use crate::ContainerSpec;
