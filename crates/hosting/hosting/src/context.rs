@@ -62,6 +62,23 @@ pub async fn find_host(context: &Context, name: &str) -> Result<Host, ApiError> 
     host.ok_or_else(|| ApiError::not_found(format!("there is no host {name}")))
 }
 
+/// Releasing a new machine before its lost volumes are marked would start their services empty.
+pub(crate) async fn require_checked_machine(context: &Context, host: &Host) -> Result<(), ApiError> {
+    if !context.store.recovery_progress().await?.unchecked.contains_key(&host.id) {
+        return Ok(());
+    }
+    let has_reported = context.services.live.has_reported(&host.id);
+    let view = context.services.volume_hosts(Some(vec![host.id.clone()])).await?.pop();
+    // Only a person can check a machine whose agent lists no volumes.
+    if has_reported && view.is_some_and(|view| view.inventory.is_none()) {
+        return Ok(());
+    }
+    Err(ApiError::conflict(format!(
+        "{} has a new machine, and is released once its volumes are checked; see muster status",
+        host.name
+    )))
+}
+
 impl Context {
     /// Runs a workflow, which every change of a task or a data operation wakes.
     pub async fn run_workflow(&self, workflow: impl Workflow) {

@@ -90,7 +90,8 @@ impl Machine<'_> {
         let services = &self.context.services;
         // A replica that was not held back may have just created the volume.
         let Some(hold) = &self.hold else { return Ok(false) };
-        if users(snapshot, volume).any(|replica| !hold.replicas.contains(&replica.id)) {
+        let is_held = |replica: &Replica| hold.replicas.contains(&replica.id);
+        if !hold.is_new_machine && !users(snapshot, volume).all(is_held) {
             return Ok(false);
         }
         let name = engine_volume_name(snapshot, volume);
@@ -100,9 +101,8 @@ impl Machine<'_> {
         if is_for_directory(volume) {
             // The hold lets through only the replicas whose containers the machine has reported.
             let withheld = services.withheld_replicas(hold, std::slice::from_ref(snapshot));
-            return Ok(
-                users(snapshot, volume).any(|replica| replica.is_active() && !withheld.contains(&replica.id))
-            );
+            return Ok(users(snapshot, volume)
+                .any(|replica| replica.is_active() && is_held(replica) && !withheld.contains(&replica.id)));
         }
         let may_be_unlisted = self.inventory.truncated || is_anonymous(&volume.spec.name.base);
         if !may_be_unlisted || services.live.has_feature(&volume.host_id, sync::FEATURE) == Some(false) {

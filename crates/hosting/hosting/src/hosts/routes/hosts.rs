@@ -86,7 +86,7 @@ pub(super) async fn change(
         crate::context::scope::check_host_labels(&context.store, scope, &host, labels).await?;
     }
     if change.adopting == Some(false) {
-        require_checked_machine(&context, &host).await?;
+        crate::context::require_checked_machine(&context, &host).await?;
     }
     if dry_run {
         let projects = context.store.projects_on(host.id.clone()).await?;
@@ -97,23 +97,6 @@ pub(super) async fn change(
     let host = context.store.change_host(host.id, change, expected, entry).await?;
     context.notify_host_changed(&host.id).await?;
     Ok(WithEtag(host.version, Json(host_json(&context, &caller, host).await?)).into_response())
-}
-
-/// Releasing a new machine before its lost volumes are marked would start their services empty.
-async fn require_checked_machine(context: &Context, host: &Host) -> Result<(), ApiError> {
-    if !context.store.recovery_progress().await?.unchecked.contains_key(&host.id) {
-        return Ok(());
-    }
-    let has_reported = context.services.live.has_reported(&host.id);
-    let view = context.services.volume_hosts(Some(vec![host.id.clone()])).await?.pop();
-    // Only a person can check a machine whose agent lists no volumes.
-    if has_reported && view.is_some_and(|view| view.inventory.is_none()) {
-        return Ok(());
-    }
-    Err(ApiError::conflict(format!(
-        "{} has a new machine, and is released once its volumes are checked; see muster status",
-        host.name
-    )))
 }
 
 fn validate_change(body: ChangeHost) -> Result<HostChange, ApiError> {
