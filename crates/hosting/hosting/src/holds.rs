@@ -18,7 +18,7 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected};
 
-use crate::context::{Context, find_host};
+use crate::context::{Context, find_host, require_checked_machine};
 
 #[derive(Debug)]
 pub struct HostingHolds {
@@ -98,13 +98,10 @@ async fn decide_host(
 
 /// Lets a host follow the database again.
 pub async fn release_host(context: &Context, host: &Host, entry: AuditEntry) -> Result<(), ApiError> {
+    require_checked_machine(context, host).await?;
     let change = HostChange { adopting: Some(false), ..HostChange::default() };
     context.store.change_host(host.id.clone(), change, Expected::Any, entry).await?;
-    context.services.live.state_changed(&host.id);
-    context.services.retry_unplaced();
-    context.services.enqueue_projects_on(&host.id).await?;
-    context.hub.hosts_changed([host.id.to_string()]);
-    Ok(())
+    Ok(context.notify_host_changed(&host.id).await?)
 }
 
 fn project_hold(held: &Held) -> Hold {

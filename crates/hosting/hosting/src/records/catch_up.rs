@@ -197,6 +197,10 @@ impl Replicator {
         if !records.is_held || records.versions().next().is_none() {
             return Ok(false);
         }
+        // Recovery releases a new machine, once it has checked its volumes.
+        if self.context.store.recovery_progress().await?.unchecked.contains_key(&host.id) {
+            return Ok(false);
+        }
         let recorded: BTreeSet<_> =
             self.by_host.values().flat_map(HostRecords::projects).map(|(id, _)| id).collect();
         for snapshot in self.context.store.projects_on(host.id.clone()).await? {
