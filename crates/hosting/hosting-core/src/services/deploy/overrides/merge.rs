@@ -92,9 +92,9 @@ fn service_fields(field: Field<'_, ServiceSpec>) -> Outcome {
             host_access: replace,
             image_pins: by_key,
             jobs: |jobs| entries(jobs, |entry| optional(entry, job)),
-            canary: |section| optional(section, canary),
+            canary: |section| policy(section, canary),
             image_updates: image_updates,
-            backup: |section| optional(section, backup_policy),
+            backup: |section| policy(section, backup_policy),
             rehearse: replace,
         }
     )
@@ -261,7 +261,7 @@ fn health(field: Field<'_, Health>) -> Outcome {
 
 fn probe(field: Field<'_, Check>) -> Outcome {
     // A command is a list.
-    if matches!((field.old, field.new), (Check::Exec { .. }, Check::Exec { .. })) {
+    if matches!((&*field.running, field.new), (Check::Exec { .. }, Check::Exec { .. })) {
         return Outcome::Clean;
     }
     let versions = [&*field.running, field.old, field.new, field.planned].map(HttpProbe::of);
@@ -383,15 +383,25 @@ fn variant<T: Clone>(field: Field<'_, T>) -> Outcome {
 }
 
 /// For a section that may be absent, such as a health check.
-fn optional<T: Clone>(field: Field<'_, Option<T>>, rule: Rule<T>) -> Outcome {
+fn optional<T: Clone + PartialEq>(field: Field<'_, Option<T>>, rule: Rule<T>) -> Outcome {
+    if *field.running == *field.new {
+        return replace(field);
+    }
     match field {
         Field { running: Some(running), old: Some(old), new: Some(new), planned: Some(planned) } => {
             rule(Field { running, old, new, planned })
         }
-        Field { old: None, .. } => replace(field),
-        // The settings change a section that the release lacks, or remove one that it has its own version of.
+        // The settings change a section that the release lacks, or add or remove one that it has its own version of.
         _ => Outcome::Conflict,
     }
+}
+
+/// For an optional section that no container depends on: a release without it still takes its other settings.
+fn policy<T: Clone + PartialEq>(field: Field<'_, Option<T>>, rule: Rule<T>) -> Outcome {
+    if field.running.is_none() && field.new.is_some() {
+        return Outcome::Clean;
+    }
+    optional(field, rule)
 }
 
 /// For a map of single values, such as the environment.
