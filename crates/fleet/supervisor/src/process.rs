@@ -124,7 +124,7 @@ async fn supervise(
     status
 }
 
-/// How a process ended, other than with code 0.
+/// How a process ended that should have succeeded, or kept running.
 pub(crate) enum ExitError {
     Code(i32),
     Killed(Signal),

@@ -212,7 +212,7 @@ pub(crate) struct AssignmentsSetRevision {
 pub(crate) struct AssignmentsRollback {
     #[command(flatten)]
     pub(crate) rollout: RolloutArgs,
-    /// Target revision [default: the last earlier revision that the assignment ran]
+    /// Target revision [default: the last earlier revision that was fully rolled out and ran]
     pub(crate) revision: Option<u32>,
 }
 
