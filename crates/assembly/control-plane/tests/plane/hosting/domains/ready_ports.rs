@@ -16,7 +16,7 @@ async fn join(server: &TestServer, api: &Api<'_>) -> IngressHost {
             .lock()
             .unwrap()
             .image_behaviors
-            .insert(image.to_owned(), ImageBehavior::ListensOn(port));
+            .insert(format!("docker.io/library/{image}"), ImageBehavior::ListensOn(port));
     }
     let status = IngressStatus { access_rules: true, ..IngressStatus::default() };
     host.outbox.send(ToServer::IngressStatus(status)).unwrap();
