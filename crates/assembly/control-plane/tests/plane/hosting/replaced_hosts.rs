@@ -24,11 +24,22 @@ async fn join_as_h1(server: &TestServer, api: &Api<'_>) -> JoinResponse {
     joined.unwrap_or_else(|response| panic!("{}", response.text()))
 }
 
-/// Runs the new machine with these volumes. Each of its jobs succeeds.
-async fn connect(server: &TestServer, joined: &JoinResponse, disk: Inventory) -> Arc<Mutex<SimHostState>> {
+/// Connects the new machine, which reports nothing yet.
+async fn say_hello(server: &TestServer, joined: &JoinResponse) -> SimHost {
     let options = HelloOptions { features: [JOBS.to_owned()].into(), ..HelloOptions::default() };
     let mut host =
         SimHost::connect(server.console, joined.host_token.expose(), &Machine::named("new"), options).await;
+    let ack = host.next().await.unwrap();
+    host.handle(ack).await;
+    host
+}
+
+async fn connect(server: &TestServer, joined: &JoinResponse, disk: Inventory) -> Arc<Mutex<SimHostState>> {
+    run(say_hello(server, joined).await, disk)
+}
+
+/// Runs the new machine with these volumes. Each of its jobs succeeds.
+fn run(mut host: SimHost, disk: Inventory) -> Arc<Mutex<SimHostState>> {
     let state = host.state.clone();
     state.lock().unwrap().inventory = disk;
     tokio::spawn(async move {
@@ -142,14 +153,15 @@ async fn an_unchecked_machine_is_neither_released_by_hand_nor_sent_a_later_deplo
     let api = Api::admin(&server).await;
     let _old = api.live_host("h1").await;
     deploy_ok(&api, DATABASE).await;
-    let joined = join_as_h1(&server, &api).await;
+    let host = say_hello(&server, &join_as_h1(&server, &api).await).await;
     let (status, problem) = api.call("PATCH", "/hosts/h1", Some(json!({ "adopting": false }))).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
     assert!(items(&api, "/holds").await.is_empty());
-    refused_backup(&api).await;
-    let (status, deployment) = api.deploy(&DATABASE.replace("image: db", "image: 'db:2'")).await;
+    assert!(refused_backup(&api).await.contains("has a new machine"));
+    let with_reader = DATABASE.replace("db: {", "reader: {image: reader, volumes: ['data:/data:ro']}, db: {");
+    let (status, deployment) = api.deploy(&with_reader).await;
     assert_eq!(status, StatusCode::CREATED, "{deployment}");
-    let machine = connect(&server, &joined, Inventory::default()).await;
+    let machine = run(host, Inventory::default());
     until_lost(&api).await;
     assert_ne!(api.outcome(&deployment["id"]).await.state, "done");
     assert!(mounted(&machine).is_empty());
