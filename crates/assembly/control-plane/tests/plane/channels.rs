@@ -10,7 +10,7 @@ use server_base::clock;
 use testkit::{ImageBehavior, Operator, until_some};
 
 use crate::agreement::{views_agree, views_recover};
-use crate::fixture::TestServer;
+use crate::fixture::{TestServer, simulate};
 use crate::fleet::configs::{GOOD, assign, config};
 use crate::fleet::first_admin;
 use crate::fleet::rollout_gates::{apply, poller, set_health};
@@ -39,8 +39,9 @@ async fn until_channel(operator: &Operator, description: &str, predicate: impl F
     operator.poll_until(description, CHANNELS, |list| predicate(&list["items"][0])).await["items"][0].take()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn an_alert_that_was_refused_five_times_is_sent_once_the_key_is_corrected() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let operator = first_admin(&server).await;
@@ -78,8 +79,9 @@ async fn an_alert_that_was_refused_five_times_is_sent_once_the_key_is_corrected(
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_refused_message_blocks_no_other_and_a_new_destination_gets_what_fires() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let operator = first_admin(&server).await;
@@ -106,8 +108,9 @@ async fn a_refused_message_blocks_no_other_and_a_new_destination_gets_what_fires
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn retry_after_holds_every_message_until_a_test_succeeds() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let operator = first_admin(&server).await;
@@ -140,8 +143,9 @@ async fn retry_after_holds_every_message_until_a_test_succeeds() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn chat_hears_of_a_rolled_back_deployment_within_its_route() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let (api, operator) = (Api::admin(&server).await, first_admin(&server).await);
@@ -175,8 +179,9 @@ async fn chat_hears_of_a_rolled_back_deployment_within_its_route() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn chat_hears_of_an_approval_request_and_a_rolled_back_rollout() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let operator = first_admin(&server).await;

@@ -7,9 +7,10 @@ use host_proto::message::DockerFacts;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 pub(crate) use testkit::git::{Repository, TOKEN};
+use testkit::raw::Connection;
 use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
 
-use crate::fixture::{TestServer, stored_text};
+use crate::fixture::{TestServer, simulate, stored_text};
 use crate::hosting::hosts::{Api, start_host_with};
 
 pub(crate) const LFS_POINTER: &str = "version https://git-lfs.github.com/spec/v1\n\
@@ -46,12 +47,19 @@ pub(crate) async fn deployments(api: &Api<'_>) -> Vec<Value> {
     api.call("GET", "/deployments", None).await.1["items"].as_array().unwrap().clone()
 }
 
+async fn call_hook(server: &TestServer, header: &str, proof: &str) -> StatusCode {
+    let mut connection = Connection::to(server.console).await;
+    let response = connection.request("POST /api/v1/sources/shop/hook", &[(header, proof)], b"{}").await;
+    StatusCode::from_u16(response.status).unwrap()
+}
+
 fn compose(image: &str, extra_keys: &str) -> String {
     format!("services:\n  web: {{image: '{image}', {extra_keys}}}\n")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_nothing() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
@@ -70,10 +78,7 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
         ("x-gitea-signature", signature),
         ("x-gitlab-token", secret.clone()),
     ];
-    let hook = async |header: &str, proof: &str| {
-        let request = reqwest::Client::new().post(format!("{}/api/v1/sources/shop/hook", server.url()));
-        request.header(header, proof).body("{}").send().await.unwrap().status()
-    };
+    let hook = async |header: &str, proof: &str| call_hook(&server, header, proof).await;
     for (tag, (header, proof)) in (1..).zip(proofs) {
         let commit = repository.commit(&[("app/.env", &format!("TAG={tag}"))]);
         assert_eq!(hook(header, &proof[1..]).await, StatusCode::NOT_FOUND);
@@ -107,8 +112,9 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
     assert!(!stored.contains(TOKEN) && !stored.contains(&secret));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
@@ -126,8 +132,7 @@ async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() 
     // A hook causes a poll, and the next poll starts only after it has ended.
     let poll = async || {
         let before = source().await["checked_at"].clone();
-        let request = reqwest::Client::new().post(format!("{}/api/v1/sources/shop/hook", server.url()));
-        request.header("x-gitlab-token", &secret).body("{}").send().await.unwrap();
+        call_hook(&server, "x-gitlab-token", &secret).await;
         let polled = poll_until_some(async || (source().await["checked_at"] != before).then_some(()));
         within(TIMEOUT, "a poll", polled).await;
     };
@@ -150,8 +155,9 @@ async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() 
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
@@ -184,8 +190,9 @@ async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn configurations_are_validated_together_and_outlive_their_files() {
+    simulate();
     const PIPELINE: &str = "{receivers: {nop: }, exporters: {nop: }, service: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}}";
     let manifest = |stages: &str| {
         format!(
@@ -232,8 +239,9 @@ async fn configurations_are_validated_together_and_outlive_their_files() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn an_lfs_file_or_a_submodule_fails_a_commit_only_if_it_is_deployed() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;

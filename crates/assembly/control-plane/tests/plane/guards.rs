@@ -7,9 +7,13 @@ use host_proto::{ToAgent, ToServer};
 use reqwest::{Client, StatusCode};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use testkit::raw::Connection;
 use testkit::{HelloOptions, Machine, SimHost, until, until_some};
 
-use crate::fixture::{TestServer, attribute, config, full_report, uid, wait_for_agent};
+use crate::fixture::{
+    PASSWORD, TestServer, attribute, bearer, config, full_report, simulate, uid, wait_for_agent,
+};
+use crate::fleet::first_admin;
 use crate::hosting::hosts::{Api, RunningHost, deploy_ok, start_host};
 
 /// The API, called with a session or an API token.
@@ -21,14 +25,26 @@ struct User<'a> {
 impl<'a> User<'a> {
     /// A user named after its role.
     async fn new(server: &'a TestServer, role: &str) -> Self {
-        Self { server, token: server.user(&server.admin().await, &format!("an-{role}"), role).await }
+        let name = format!("an-{role}");
+        let new = json!({ "name": name, "role": role, "password": PASSWORD });
+        first_admin(server).await.call_ok("POST", "/users", new).await;
+        Self { server, token: server.session(&name, PASSWORD).await }
     }
 
     async fn call(&self, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
-        let url = format!("{}/api/v1{path}", self.server.url());
-        let request = Client::new().request(method.parse().unwrap(), url).bearer_auth(&self.token);
-        let response = if body.is_null() { request } else { request.json(&body) }.send().await.unwrap();
-        (response.status(), response.json().await.unwrap_or(Value::Null))
+        let authorization = bearer(&self.token);
+        let mut headers = vec![("authorization", authorization.as_str())];
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        if !body.is_empty() {
+            headers.push(("content-type", "application/json"));
+        }
+        let mut connection = Connection::to(self.server.console).await;
+        let response =
+            connection.request(&format!("{method} /api/v1{path}"), &headers, body.as_bytes()).await;
+        (
+            StatusCode::from_u16(response.status).unwrap(),
+            serde_json::from_slice(&response.body).unwrap_or(Value::Null),
+        )
     }
 
     async fn ok(&self, method: &str, path: &str, body: Value) -> Value {
@@ -85,8 +101,9 @@ async fn start_build(api: &Api<'_>, host: &mut SimHost, options: &str) -> Build 
     *build
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn capabilities_that_reach_the_host_need_host_access() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
@@ -114,8 +131,9 @@ async fn capabilities_that_reach_the_host_need_host_access() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn viewer_cannot_read_job_or_build_output() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let (api, viewer) = (Api::admin(&server).await, User::new(&server, "viewer").await);
@@ -275,8 +293,9 @@ async fn until_credential(host: &RunningHost, expected: bool) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
@@ -322,8 +341,9 @@ async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_builder_gets_only_the_registry_credentials_that_it_is_granted() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;

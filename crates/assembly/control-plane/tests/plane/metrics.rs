@@ -7,17 +7,16 @@ use opamp_proto::wire::AgentToServer;
 use testkit::raw::Connection;
 use testkit::{ImageBehavior, Machine, until_async};
 
-use crate::fixture::{TestServer, full_report, heartbeat, is_on_postgres, settings, wait_for_agent};
+use crate::fixture::{
+    TestServer, bearer, full_report, heartbeat, is_on_postgres, settings, simulate, wait_for_agent,
+};
 use crate::hosting::hosts::{Api, deploy_ok};
 
 async fn page(server: &TestServer, token: Option<&str>) -> (u16, String) {
-    let request = reqwest::Client::new().get(format!("{}/metrics", server.url()));
-    let request = match token {
-        Some(token) => request.bearer_auth(token),
-        None => request,
-    };
-    let response = request.send().await.unwrap();
-    (response.status().as_u16(), response.text().await.unwrap())
+    let authorization = token.map(bearer);
+    let headers = Vec::from_iter(authorization.as_deref().map(|value| ("authorization", value)));
+    let response = Connection::to(server.console).await.request("GET /metrics", &headers, b"").await;
+    (response.status, response.text())
 }
 
 /// Returns the value of a series in the scraped page.
@@ -77,8 +76,9 @@ async fn metrics_reflect_agent_and_login_activity() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn metrics_track_hosts_services_and_deployments() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start_with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
     let api = Api::admin(&server).await;

@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 use testkit::{ImageBehavior, SimAgent, until};
 
-use crate::fixture::{PASSWORD, TestServer};
+use crate::fixture::{PASSWORD, TestServer, simulate};
 use crate::fleet::configs::fleet;
 use crate::fleet::first_admin;
 use crate::git_sources::{Repository, TOKEN, assert_outcome, deployments, set_source, sync};
@@ -55,8 +55,9 @@ async fn answer_hold(api: &Api<'_>, decision: &str) {
     ok(api, "POST", &format!("/holds/source:shop/{decision}"), answer).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn an_operators_decision_lasts_until_a_commit_changes_that_service() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     let _host = api.live_host("h1").await;
@@ -85,8 +86,9 @@ async fn an_operators_decision_lasts_until_a_commit_changes_that_service() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_rolled_back_deployment_is_retried_only_by_a_commit_that_changes_a_service() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
@@ -104,8 +106,9 @@ async fn a_rolled_back_deployment_is_retried_only_by_a_commit_that_changes_a_ser
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_source_reaches_only_what_its_team_can() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     let mut hosts = Vec::new();
@@ -148,8 +151,9 @@ async fn a_source_reaches_only_what_its_team_can() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn without_teams_a_shared_name_is_a_hold_that_can_be_discarded_or_released() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     let _host = api.live_host("h1").await;
@@ -198,8 +202,9 @@ async fn until_offered(agent: &SimAgent, is_expected: impl Fn(&str) -> bool) {
     until("the offer", || agent.offers().last().is_some_and(|it| is_expected(it))).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_rolled_back_configuration_is_offered_again_only_when_its_files_change() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let (api, agent) = (Api::admin(&server).await, start_agent(&server).await);
     let first = repository.commit(&[("app/muster.yaml", &manifest(&[])), ("app/base.yaml", BASE)]);
@@ -234,8 +239,9 @@ async fn a_rolled_back_configuration_is_offered_again_only_when_its_files_change
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_commit_is_judged_as_merged_and_a_lost_exporter_waits_for_a_person() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let (api, agent) = (Api::admin(&server).await, start_agent(&server).await);
     let files =
@@ -267,8 +273,9 @@ async fn a_commit_is_judged_as_merged_and_a_lost_exporter_waits_for_a_person() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_scoped_source_changes_only_its_configurations_and_agents() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     let first = repository.commit(&[("app/muster.yaml", &manifest(&[])), ("app/base.yaml", BASE)]);
@@ -284,8 +291,9 @@ async fn a_scoped_source_changes_only_its_configurations_and_agents() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn files_in_git_work_or_fail_with_their_cause() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     repository.commit(&[("app/values/muster-variables.yaml", "variables: {region: eu}")]);
@@ -338,8 +346,9 @@ async fn an_unusable_ssh_key_is_refused_at_once_with_the_fix() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_source_applies_no_commit_while_its_owner_has_no_authority() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     ok(&api, "POST", "/users", json!({ "name": "ann", "role": "admin", "password": PASSWORD })).await;
@@ -366,8 +375,9 @@ async fn a_source_applies_no_commit_while_its_owner_has_no_authority() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn after_a_restore_a_commit_waits_until_history_is_released() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(&dir.path().join("data")).await;
     let api = Api::admin(&server).await;
@@ -389,8 +399,9 @@ async fn after_a_restore_a_commit_waits_until_history_is_released() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_base_and_its_variables_reach_an_agent_that_arrives_later() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     let listed = manifest(&["muster-variables"]).replace("100", "50");
@@ -405,8 +416,9 @@ async fn a_base_and_its_variables_reach_an_agent_that_arrives_later() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_restarted_service_still_gets_a_new_variable_with_the_next_commit() {
+    simulate();
     let (_dir, repository, server) = start().await;
     let api = Api::admin(&server).await;
     let _host = api.live_host("h1").await;

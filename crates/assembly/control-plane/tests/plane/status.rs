@@ -71,8 +71,9 @@ async fn a_task_that_keeps_panicking_degrades_the_server_until_it_ends() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_source_with_a_broken_commit_is_not_synced_until_the_next_one() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let (api, admin) = (Api::admin(&server).await, first_admin(&server).await);

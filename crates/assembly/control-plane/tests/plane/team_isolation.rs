@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use testkit::{Operator, until_some};
 
 use crate::access::scopes::{Teams, assert_refused, compose, scope};
+use crate::fixture::simulate;
 use crate::fleet::configs::{GOOD, file};
 use crate::fleet::offers::Poller;
 
@@ -61,8 +62,9 @@ async fn a_scope_cannot_choose_the_ingress_hosts_or_builders() {
     assert_refused(ant, ANT_HOST, labels, (403, "into or out of a scope")).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_scopes_host_label_attracts_only_its_own_projects() {
+    simulate();
     let teams = Teams::start().await;
     let (admin, selecting) = (&teams.admin, web("placement: {selector: pci=true}"));
     let labels = |team| json!({ "labels": { "team": team, "pci": "true" } });
@@ -97,8 +99,9 @@ async fn a_scopes_agent_label_attracts_no_configuration_from_outside() {
     ant.call_ok("POST", "/labels", json!({ "selector": "", "set": { "role": "web", "env": "prod" } })).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_scopes_access_rules_never_govern_another_teams_domain() {
+    simulate();
     let teams = Teams::start().await;
     let (ant, admin) = (&teams.ant.user, &teams.admin);
     teams.ant.deploy(&serving("ant.example.test")).await;
@@ -150,8 +153,9 @@ async fn a_scope_limits_new_domains_wherever_they_are_claimed() {
     assert_refused(ant, ("POST", "/services/ant-shop/web/rollback"), json!({}), refusal).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_new_network_volume_needs_host_access() {
+    simulate();
     let teams = Teams::start().await;
     let (ant, admin) = (&teams.ant.user, &teams.admin);
     let nfs = "{type: nfs, o: addr=192.0.2.1, device: ':/a'}";
@@ -173,8 +177,9 @@ async fn a_new_network_volume_needs_host_access() {
         .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn one_teams_alerts_leave_room_for_anothers_first() {
+    simulate();
     let teams = Teams::start().await;
     let admin = &teams.admin;
     let report_unhealthy = async |number: u8, team: &str| {

@@ -19,7 +19,7 @@ use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until_some, with_de
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fixture::{TestServer, settings, uid};
+use crate::fixture::{TestServer, settings, simulate, uid};
 use crate::fleet::offers::Poller;
 use crate::hosting::hosts::Api;
 
@@ -166,8 +166,9 @@ async fn a_failed_deployment_is_signed_and_retried_across_a_restart() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_failed_certificate_and_an_offline_host_are_reported() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server =
         TestServer::start_with(RawConfig { host_offline_after: "5s".to_owned(), ..settings(dir.path()) })
@@ -252,8 +253,9 @@ async fn webhook_test_follows_no_redirect_and_the_url_stays_secret() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agent_holds() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let (api, operator) = (Api::admin(&server).await, crate::fleet::first_admin(&server).await);

@@ -66,8 +66,9 @@ async fn a_drop_leads_the_plan_and_only_its_own_rollout_expects_it() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_commit_that_drops_data_waits_for_approval() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let (operator, api, sample) = (first_admin(&server).await, Api::admin(&server).await, logs(&["a"]));

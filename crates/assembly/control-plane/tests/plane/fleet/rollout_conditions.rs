@@ -218,8 +218,9 @@ async fn a_scope_sees_the_conditions_of_its_own_assignments_only() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_git_source_is_synced_only_if_its_rollout_succeeds_and_warns_if_it_left_agents_out() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let (operator, api) = (first_admin(&server).await, Api::admin(&server).await);

@@ -51,8 +51,9 @@ async fn an_image_gets_a_database_whose_password_is_generated_once_and_the_proje
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_source_keeps_its_database_and_a_commit_that_loses_the_compose_file_waits() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;

@@ -231,8 +231,9 @@ async fn a_failed_first_deployment_is_done_again_once_it_stays_up() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_rollback_names_the_pre_deploy_job_whose_changes_remain() {
+    simulate();
     let receiver = Receiver::start(200).await;
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
@@ -261,8 +262,9 @@ async fn a_rollback_names_the_pre_deploy_job_whose_changes_remain() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_git_source_fails_with_a_late_rollback_and_does_not_deploy_that_release_again() {
+    simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;

@@ -3,10 +3,12 @@
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use testkit::raw::Connection;
 use testkit::{ImageBehavior, Operator};
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::fixture::{PASSWORD, TestServer, simulate, stored_text};
+use crate::fixture::{PASSWORD, TestServer, bearer, simulate, stored_text};
+use crate::fleet::first_admin;
 
 const SHOP: &str = "# comment-in-the-file
 services:
@@ -23,7 +25,11 @@ secrets: {token: {environment: TOKEN}}
 /// Deploys [`SHOP`] with one upload, and returns the request and the deployment's number.
 async fn deploy_shop(server: &TestServer, api: &Api<'_>) -> (Value, String) {
     let blob = hex::encode(Sha256::digest(b"archive"));
-    server.admin().await.put_blob(&blob, b"archive".to_vec()).await.unwrap();
+    let authorization = bearer(first_admin(server).await.token());
+    let headers = [("authorization", authorization.as_str()), ("content-type", "application/octet-stream")];
+    let mut connection = Connection::to(server.console).await;
+    let stored = connection.request(&format!("PUT /api/v1/blobs/{blob}"), &headers, b"archive").await;
+    assert!((200..300).contains(&stored.status), "{}", stored.text());
     let request = json!({
         "files": [{ "name": "compose.yaml", "text": SHOP }],
         "variables": { "TAG": "1", "KEY": "key-value", "TOKEN": "token-value" },
@@ -46,8 +52,9 @@ fn level_values(host: &RunningHost) -> Vec<String> {
     observed.last().replicas.iter().filter_map(|it| Some(it.env.get("LEVEL")?.expose().to_owned())).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
@@ -82,7 +89,8 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
     let (status, _) = api.call("GET", "/projects/shop/source?deployment=99", None).await;
     assert_eq!(status, StatusCode::NOT_FOUND);
 
-    server.user(&server.admin().await, "vera", "viewer").await;
+    let vera = json!({ "name": "vera", "role": "viewer", "password": PASSWORD });
+    assert!(api.call("POST", "/users", Some(vera)).await.0.is_success());
     let viewer = Operator::log_in(server.console, "vera", PASSWORD).await;
     let listed = viewer.call_ok("GET", "/projects/shop/variables", Value::Null).await;
     assert_eq!((&listed["items"][0]["name"], &listed["items"][0]["value"]), (&json!("LEVEL"), &Value::Null));
@@ -100,8 +108,9 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_redeployment_skips_files_that_were_rolled_back_and_gets_no_new_host_access() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;

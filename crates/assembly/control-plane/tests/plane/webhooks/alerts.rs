@@ -11,7 +11,7 @@ use testkit::raw::Connection;
 use testkit::{Operator, until_some};
 
 use super::{Receiver, Request};
-use crate::fixture::{TestServer, bearer, full_report, settings, uid};
+use crate::fixture::{TestServer, bearer, full_report, settings, simulate, uid};
 use crate::fleet::first_admin;
 use crate::hosting::hosts::{Api, deploy_ok, start_host};
 
@@ -219,8 +219,9 @@ fn check_payload(kind: &str, request: &Request) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn each_service_gets_its_format_and_an_outage_keeps_messages_in_order() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let operator = first_admin(&server).await;

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Teams, assert_refused, compose};
+use crate::fixture::simulate;
 
 const DEPLOY: (&str, &str) = ("POST", "/projects/ant-shop/deployments");
 
@@ -85,8 +86,9 @@ async fn the_registry_serves_a_scope_only_its_own_repositories() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn hosts_stay_in_their_scope_and_a_shared_one_is_read_only() {
+    simulate();
     let teams = Teams::start().await;
     let (ant, admin, host) = (&teams.ant.user, &teams.admin, ("PATCH", "/hosts/ant-host"));
     assert_refused(ant, host, json!({ "labels": { "team": "zebra" } }), (403, "out of a scope")).await;

@@ -93,8 +93,9 @@ async fn a_published_port_that_bypasses_a_password_is_named_by_the_rules_and_by_
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
@@ -116,8 +117,9 @@ async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn bad_rules_are_refused_and_add_no_domain() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
