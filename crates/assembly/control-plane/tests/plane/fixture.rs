@@ -125,6 +125,13 @@ fn serve_in_memory(app: App, stopped: impl Future<Output = ()> + Send + 'static)
     )
 }
 
+/// Without it, a server hashes the test binary for its first join command, which can take longer than the test.
+fn offer_empty_agent_binary(data_dir: &Path) {
+    let directory = data_dir.join("agents");
+    std::fs::create_dir_all(&directory).unwrap();
+    std::fs::write(directory.join(format!("muster-{}", std::env::consts::ARCH)), "").unwrap();
+}
+
 impl TestServer {
     /// Starts a server in a directory.
     pub(crate) async fn start(dir: &Path) -> Self {
@@ -136,9 +143,11 @@ impl TestServer {
         // reqwest needs a default crypto provider.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let scheme = if raw.insecure_http { "http" } else { "https" };
+        let data_dir = raw.data_dir.clone();
         let config = validated_config(raw);
         let listeners = Simulation::current().is_none().then(|| Listeners::open(&config, 2).unwrap());
         let app = App::build(config).await.unwrap();
+        offer_empty_agent_binary(&data_dir);
         let (first_start, ca_fingerprint, supervisor) =
             (app.first_start().clone(), app.ca_fingerprint(), app.supervisor().clone());
         let store = app.store();

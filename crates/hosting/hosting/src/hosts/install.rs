@@ -7,8 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use aws_lc_rs::digest;
 use hosting_model::hosting::Subnet;
-use sha2::{Digest, Sha256};
 
 /// The install script template.
 const SCRIPT: &str = include_str!("install.sh");
@@ -79,7 +79,7 @@ impl AgentBinaries {
     /// Returns the join command to run on a machine. Over HTTPS it skips certificate verification, because the machine
     /// does not trust the server's CA yet; the script's hash protects it instead.
     pub fn command(&self, url: &str, ca_pem: Option<&str>, token: &str) -> String {
-        let hash = hex::encode(Sha256::digest(self.script(url, ca_pem).as_bytes()));
+        let hash = hex::encode(digest::digest(&digest::SHA256, self.script(url, ca_pem).as_bytes()));
         let insecure = if url.starts_with("https://") { "k" } else { "" };
         format!(
             "curl -fsS{insecure} {url}{INSTALL_PATH} -o muster-join.sh && \
@@ -93,7 +93,8 @@ pub(crate) const INSTALL_PATH: &str = "/api/agent/v1/install.sh";
 
 fn read(path: &Path) -> io::Result<AgentBinary> {
     let mut file = std::fs::File::open(path)?;
-    let mut hasher = Sha256::new();
+    // AWS-LC is faster than `sha2` on CPUs without SHA extensions, and the first join command waits for this.
+    let mut hasher = digest::Context::new(&digest::SHA256);
     let mut buffer = vec![0; 1 << 20];
     let mut size = 0;
     loop {
@@ -104,7 +105,7 @@ fn read(path: &Path) -> io::Result<AgentBinary> {
         size += u64::try_from(count).unwrap_or(0);
         hasher.update(&buffer[..count]);
     }
-    Ok(AgentBinary { path: path.to_owned(), sha256: hex::encode(hasher.finalize()), size })
+    Ok(AgentBinary { path: path.to_owned(), sha256: hex::encode(hasher.finish()), size })
 }
 
 #[cfg(test)]
