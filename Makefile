@@ -25,7 +25,7 @@ LINTS := fmt ruff mypy shell go clippy deny tidy
 .PHONY: help run check test e2e test-full dist bench lint console pictures interop lab fmt fuzz sim clean
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: ## Build and start a local server with a demo fleet
 	@tools/bootstrap run
