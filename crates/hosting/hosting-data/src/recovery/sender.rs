@@ -34,9 +34,7 @@ const SERIES: &str = "server_backups";
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_hours(1);
 /// After copying the database, the server rests for this many times as long.
-const REST_FACTOR: u32 = 20;
-/// A backup waits for deployments and restores to end, if the last one is younger than this.
-const MAX_WAIT: Duration = Duration::from_mins(10);
+const REST_FACTOR: u32 = 10;
 const KEPT_LAST: usize = 5;
 const KEPT_DAYS: usize = 14;
 
@@ -53,6 +51,8 @@ pub(super) struct Series {
     rests_until: RunningTime,
     /// The last audit entry in the latest backup.
     last_change: i64,
+    /// Whether the latest backup has an unfinished deployment or restore.
+    was_busy: bool,
     /// The blobs that are no longer in use, each with the first backup that does without it.
     unused: BTreeMap<String, String>,
 }
@@ -104,22 +104,38 @@ pub(super) async fn series(context: &Context, target: &TargetRecord) -> Result<S
     Ok(Series { location: target.location.clone(), lost_at, ..Series::default() })
 }
 
-async fn is_due(context: &Context, series: &Series, last_change: i64) -> Result<bool, StoreError> {
-    if series.taken_at.is_none() {
-        // A recovery that is only a drill must not take the place of the real server's latest backup.
-        let may_be_a_drill =
-            context.history.frozen_since().is_some() && context.services.live.connected().is_empty();
-        return Ok(!may_be_a_drill);
+/// The database, as far as it decides whether a backup is due.
+#[derive(Clone, Copy)]
+struct DatabaseState {
+    last_change: i64,
+    is_still_busy: bool,
+}
+
+impl Series {
+    /// A backup does not wait for deployments to end, because the next one may have begun by then.
+    fn is_outdated(&self, database: DatabaseState, now: RunningTime) -> bool {
+        if now < self.rests_until {
+            return false;
+        }
+        if database.last_change != self.last_change {
+            return true;
+        }
+        // A recovery from the latest backup would have to end that work first.
+        if self.was_busy && !database.is_still_busy {
+            return true;
+        }
+        now.since(self.sent_at) >= INTERVAL
     }
-    let now = clock::now();
-    if now < series.rests_until {
-        return Ok(false);
+}
+
+fn is_due(context: &Context, series: &Series, database: DatabaseState) -> bool {
+    if series.taken_at.is_some() {
+        return series.is_outdated(database, clock::now());
     }
-    let age = now.since(series.sent_at);
-    if last_change == series.last_change && age < INTERVAL {
-        return Ok(false);
-    }
-    Ok(!is_busy(context).await? || age >= MAX_WAIT)
+    // A recovery that is only a drill must not take the place of the real server's latest backup.
+    let may_be_a_drill =
+        context.history.frozen_since().is_some() && context.services.live.connected().is_empty();
+    !may_be_a_drill
 }
 
 async fn is_busy(context: &Context) -> Result<bool, StoreError> {
@@ -134,9 +150,12 @@ async fn send_if_due(context: &Context, target: &TargetRecord, attempts: &Attemp
     let newest = context.store.audit(AuditQuery::default(), AuditOrder::NewestBefore(i64::MAX), 1).await;
     let last_change = newest.map_err(describe)?.first().map_or(0, |entry| entry.id);
     let is_asked = attempts.asked > attempts.answered;
-    if !is_asked && !is_due(context, &series, last_change).await.map_err(describe)? {
+    // An idle server does not load its projects for this.
+    let is_still_busy = series.was_busy && is_busy(context).await.map_err(describe)?;
+    if !is_asked && !is_due(context, &series, DatabaseState { last_change, is_still_busy }) {
         return Ok(());
     }
+    series.was_busy = is_busy(context).await.map_err(describe)?;
     if series.name.is_empty() {
         series.name = hex::encode(server_base::random::bytes::<6>().map_err(describe)?);
         save(context, SERIES, &series).await.map_err(describe)?;
@@ -307,6 +326,27 @@ fn is_indexed(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_is_sent_at_the_next_poll_while_deployments_follow_each_other() {
+        let next_poll = RunningTime(0).after(POLL_INTERVAL);
+        let rests_until = RunningTime(0).after(Duration::from_secs(3) * REST_FACTOR);
+        let series = Series { last_change: 1, was_busy: true, rests_until, ..Series::default() };
+        let changed = DatabaseState { last_change: 2, is_still_busy: true };
+        assert!(POLL_INTERVAL < Duration::from_mins(1) && series.is_outdated(changed, next_poll));
+        assert!(!series.is_outdated(changed, RunningTime(1)));
+    }
+
+    #[test]
+    fn an_unchanged_database_is_sent_when_its_deployments_end_and_hourly() {
+        let next_poll = RunningTime(0).after(POLL_INTERVAL);
+        let at_rest = DatabaseState { last_change: 0, is_still_busy: false };
+        let during = Series { was_busy: true, ..Series::default() };
+        assert!(!during.is_outdated(DatabaseState { is_still_busy: true, ..at_rest }, next_poll));
+        assert!(during.is_outdated(at_rest, next_poll));
+        assert!(!Series::default().is_outdated(at_rest, next_poll));
+        assert!(Series::default().is_outdated(at_rest, RunningTime(0).after(INTERVAL)));
+    }
 
     #[test]
     fn every_kept_backup_keeps_its_blobs() {
