@@ -97,15 +97,15 @@ class Site(Cluster):
         wait_for("the server", lambda: subprocess.run(self.lab.client("curl", "-ks", "--noproxy", "*", self.plane.console.geturl()),
                                                       capture_output=True).returncode == 0, 120, pause=0.3)
 
-    def replace_host(self, machine):
+    def replace_host(self, machine, printed=None):
         machine.run("cp", binary(), "/usr/local/bin/muster")
-        join_with(machine, re.search(r"^  (curl .*)", self.printed, re.M)[1])
+        join_with(machine, re.search(r"^  (curl .*)", printed or self.printed, re.M)[1])
 
 
 @starts_first
 def test_journey_an_app_returns_after_its_server_and_host_are_destroyed(world):
     follow(
-        world, Site(world, s3.Seaweed),
+        world, Site(world, s3.Seaweed, hosts=3),
         an_app_is_built_from_git,
         backups_go_off_site,
         everything_is_destroyed,
@@ -113,6 +113,7 @@ def test_journey_an_app_returns_after_its_server_and_host_are_destroyed(world):
         three_commands_bring_it_back,
         users_and_collectors_are_known,
         the_next_commit_is_deployed_and_backed_up,
+        a_dead_host_is_replaced_while_the_server_survives,
     )
 
 
@@ -192,6 +193,16 @@ def the_next_commit_is_deployed_and_backed_up(site):
         return True
 
     wait_for("a clean status", is_clean, PATIENCE, pause=1)
+
+
+def a_dead_host_is_replaced_while_the_server_survives(site):
+    _, dead, new = site.hosts
+    Client(dead, "shop", "db", POSTGRES).run("write 4")
+    test_backups.back_up(site.plane, "shop/data")
+    dead.kill()
+    site.replace_host(new, site.plane.must("hosts", "add", "--replace", "h1"))
+    equal(visitor(site, new, "next").ask("/uploads/cat"), "picture", "the upload")
+    equal(Client(new, "shop", "db", POSTGRES).count(), 4, "the rows of the latest backup")
 
 
 def site_with_a_note(world, hosts=1):
