@@ -13,3 +13,4 @@ pub mod output;
 pub mod progress;
 pub mod runtime;
 pub mod terminal;
+pub mod time_flag;

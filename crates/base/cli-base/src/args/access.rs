@@ -257,7 +257,7 @@ pub struct AuditArgs {
     /// Filter by object (config/otel) or resource type (config)
     #[arg(long)]
     pub(crate) object: Option<String>,
-    /// Show entries since a relative time (30m, 2h, 7d) or timestamp (2026-11-30T03:04:05Z)
+    /// Show entries since a relative time (30m, 2h, 7d), local time ('yesterday 14:00') or timestamp (2026-11-30T03:04:05Z)
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Show entries before this time; same format as --since

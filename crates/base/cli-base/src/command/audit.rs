@@ -16,6 +16,7 @@ use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, sanitize};
 use crate::runtime::runtime;
+use crate::time_flag;
 
 /// Number of entries per request.
 const PAGE_SIZE: u32 = 500;
@@ -48,7 +49,7 @@ pub fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
     })
 }
 
-/// Converts a timestamp or a relative duration to an RFC 3339 timestamp.
+/// Converts a duration before now, or any time of [`time_flag`], to an RFC 3339 timestamp.
 pub fn parse_time(flag: &str, text: &str, now: SystemTime) -> Result<String, Failure> {
     if let Some(ago) = model::duration::parse_duration(text) {
         let then = OffsetDateTime::from(now).checked_sub(ago.try_into().unwrap_or(time::Duration::ZERO));
@@ -56,10 +57,13 @@ pub fn parse_time(flag: &str, text: &str, now: SystemTime) -> Result<String, Fai
             then.and_then(|then| then.replace_nanosecond(0).ok()).and_then(|then| then.format(&Rfc3339).ok());
         return then.ok_or_else(|| Failure::usage(format!("--{flag}: {text} is too far in the past")));
     }
-    match OffsetDateTime::parse(text, &Rfc3339) {
-        Ok(_) => Ok(text.to_owned()),
-        Err(_) => Err(Failure::usage(format!("--{flag}: invalid time {text:?}"))
-            .hint("Use a duration (30m, 2h, 7d) or a timestamp such as 2026-11-30T03:04:05Z.")),
+    if OffsetDateTime::parse(text, &Rfc3339).is_ok() {
+        return Ok(text.to_owned());
+    }
+    match time_flag::resolve(text, now) {
+        Some(resolved) => Ok(resolved.utc),
+        None => Err(Failure::usage(format!("--{flag}: invalid time {text:?}"))
+            .hint(format!("Use a duration (30m, 2h, 7d) or a time such as {}.", time_flag::EXAMPLES))),
     }
 }
 
@@ -196,6 +200,7 @@ mod tests {
         assert_eq!(read("2h").as_deref(), Ok("1970-01-10T22:00:00Z"));
         assert_eq!(read("7d").as_deref(), Ok("1970-01-04T00:00:00Z"));
         assert_eq!(read("2026-11-30T03:04:05+01:00").as_deref(), Ok("2026-11-30T03:04:05+01:00"));
+        assert_eq!(read("yesterday 14:00 UTC").as_deref(), Ok("1970-01-10T14:00:00Z"));
         assert_eq!(read("yesterday"), Err("--since: invalid time \"yesterday\"".to_owned()));
     }
 }

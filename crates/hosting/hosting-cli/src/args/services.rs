@@ -176,7 +176,7 @@ pub struct LogsArgs {
     /// Number of most recent lines to show per service [default: 100, or all with --since]
     #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     pub(crate) tail: Option<u32>,
-    /// Show logs since a relative time (10m, 2h, 7d) or timestamp (2026-11-30T03:04:05Z)
+    /// Show logs since a relative time (10m, 2h, 7d), local time ('yesterday 14:00') or timestamp (2026-11-30T03:04:05Z)
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
     /// Filter by replica number

@@ -146,7 +146,7 @@ pub(crate) struct VolumesRestore {
     /// Backup IDs, or PROJECT/VOLUME for that volume's latest backup
     #[arg(required = true, value_name = "BACKUP")]
     pub(crate) backups: Vec<String>,
-    /// Time to return to, with `backup: continuous`: '10 minutes ago', '2027-01-31 14:05:00+01' or '2027-01-31 14:05 Europe/Berlin'
+    /// Time to return to, with `backup: continuous`: '10 minutes ago', 'yesterday 14:00' or '2027-01-31 14:05'; local unless a zone follows
     #[arg(long, value_name = "TIME")]
     pub(crate) at: Option<String>,
     /// Host to restore on [default: the volume's host if it is online, else any eligible host]

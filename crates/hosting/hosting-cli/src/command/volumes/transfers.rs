@@ -1,7 +1,7 @@
 //! `muster volumes backup` and `muster volumes restore`, which wait for completion.
 
 use std::io::IsTerminal;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use api_base::ClientError;
 use cli_base::args::Format;
@@ -10,10 +10,10 @@ use cli_base::input::duration;
 use cli_base::output;
 use cli_base::output::{bytes, sanitize};
 use cli_base::progress::ProgressDisplay;
+use cli_base::time_flag::{self, ResolvedTime};
 use hosting_api::Client;
 use hosting_api::client::plans::Change;
 use hosting_api::volumes::{Backup, BackupMode, BackupOptions, NewBackup, NewRestore, Restore};
-use hosting_model::wal;
 
 use super::{EXPORT_KEY, split};
 use crate::args::volumes::{VolumesRestore, Wait};
@@ -135,12 +135,14 @@ async fn find(client: &Client, name: &str) -> Result<Backup, Failure> {
 }
 
 /// Resolves `--at` once, so that the restore goes to the time that its plan showed.
-fn absolute_time(text: &str) -> Result<String, Failure> {
-    let now = model::WallTime(0).after(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
-    wal::parse_time(text, now).map(wal::format_time).ok_or_else(|| {
-Failure::usage(format!("--at: invalid or ambiguous time {text:?}")).hint(
-"Write '10 minutes ago', or a time with its zone: '2027-01-31 14:05:00+01', '2027-01-31 14:05 Europe/Berlin'.")
-})
+fn absolute_time(text: &str) -> Result<ResolvedTime, Failure> {
+    time_flag::resolve(text, SystemTime::now()).ok_or_else(|| {
+        Failure::usage(format!("--at: invalid or ambiguous time {text:?}")).hint(format!(
+            "Write {}. If the clocks changed at that time, or this machine has no time zone, add the offset: \
+             '2027-01-31 14:05+01'.",
+            time_flag::EXAMPLES
+        ))
+    })
 }
 
 pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(), Failure> {
@@ -156,7 +158,8 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
         output,
         ..
     } = args;
-    let at = at.as_deref().map(absolute_time).transpose()?;
+    let target = at.as_deref().map(absolute_time).transpose()?;
+    let at = target.as_ref().map(|target| target.utc.clone());
     let mut request =
         NewRestore { backups: Vec::new(), at, host, project, empty_volumes, restore_command, dry_run: true };
     let limit = limit(&wait)?;
@@ -165,7 +168,10 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
     }
     let planned: Restore = client.apply(&Change::restore(&request)).await?;
     let change = Change::restore(&NewRestore { host: Some(planned.host.clone()), dry_run: false, ..request });
-    let plan = plans::fetch(client, &change).await?;
+    let mut plan = plans::fetch(client, &change).await?;
+    if let Some(ResolvedTime { utc, local: Some(local) }) = target {
+        plan.text.push(format!("{utc} is {local} on this machine."));
+    }
     if !plans::confirm(confirmation, output.format, &planned, &plans::text(&plan))? {
         return Ok(());
     }
