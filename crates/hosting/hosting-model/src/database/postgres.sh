@@ -86,6 +86,12 @@ adapt_statements() {
     s/^CREATE EXTENSION IF NOT EXISTS .* WITH SCHEMA .*;\$/& $path/"
 }
 
+# An image such as PostGIS creates a template, which cannot be dropped. The dump marks it again.
+unmark_template() {
+  # shellcheck disable=SC2016
+  printf 'DO $drop$BEGIN ALTER DATABASE %s IS_TEMPLATE false; EXCEPTION WHEN invalid_catalog_name THEN NULL; END$drop$;\n' "${1%;}"
+}
+
 # Copies a dump up to its first database, and adds the statements for passwords and settings.
 adapt_globals() {
   [ "$is_superuser" = on ] || return 0
@@ -96,6 +102,7 @@ adapt_globals() {
       '\connect '* | '-- PostgreSQL database dump') apply_globals && break ;;
       "$own") ;;
       '-- credentials: '*) echo 'INSERT INTO own_passwords SELECT rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL;' ;;
+      'DROP DATABASE IF EXISTS '*) unmark_template "${line#* EXISTS }" && printf '%s\n' "$line" ;;
       '-- setting: '*) printf 'INSERT INTO settings VALUES (%s);\n' "${line#*: }" ;;
       *) printf '%s\n' "$line" ;;
     esac
