@@ -2,17 +2,27 @@
 # PostgreSQL: every database and role, and the settings of ALTER SYSTEM. A user who is no superuser, as in Bitnami's
 # image, can dump only its own database.
 
+# These override the settings of the server, the database and the role. A restore has no standby to wait for.
+session='-c statement_timeout=0 -c lock_timeout=0 -c default_transaction_read_only=off -c synchronous_commit=local'
+session="$session -c standard_conforming_strings=on -c client_min_messages=warning"
+
 sql() { psql -X -w -qAt -v ON_ERROR_STOP=1 "$@"; }
 
 login() {
-  export PGUSER="$1" PGPASSWORD="$2"
-  answer=$(sql -c 'SHOW is_superuser' 2>&1) && is_superuser=${answer##*[!a-z]}
+  export PGUSER="$1" PGPASSWORD="$2" PGOPTIONS="$session"
+  answer=$(sql -c 'SHOW is_superuser' 2>&1) || return
+  is_superuser=${answer##*[!a-z]}
+  # A server refuses a connection with a parameter that its version lacks, or that the user may not set.
+  limits=$(sql -c "SELECT string_agg(format(' -c %s=%s', name, boot_val), '') FROM pg_settings
+    WHERE name IN ('idle_in_transaction_session_timeout', 'idle_session_timeout', 'transaction_timeout', 'temp_file_limit')
+    AND (context = 'user' OR current_setting('is_superuser')::bool)") || return
+  PGOPTIONS=$session$limits
 }
 
 connect() {
   tool psql >/dev/null
   # The container's own variables may point to another server.
-  unset PGHOSTADDR PGSERVICE PGOPTIONS PGSSLMODE
+  unset PGHOSTADDR PGSERVICE PGSSLMODE PGCLIENTENCODING
   export PGHOST=127.0.0.1 PGDATABASE=postgres PGCONNECT_TIMEOUT=10
   for socket in /tmp/.s.PGSQL.* /var/run/postgresql/.s.PGSQL.*; do
     if [ -S "$socket" ]; then export PGHOST="${socket%/*}" PGPORT="${socket##*.}"; fi
@@ -140,7 +150,7 @@ admit_md5_roles() {
 # Fails if the service's password is refused at the address $1.
 admits() {
   [ -n "$password" ] || return 0
-  answer=$(PGHOST=$1 PGUSER=${user:-postgres} PGPASSWORD=$password psql -X -w -c 'SELECT 1' 2>&1) && return
+  answer=$(PGOPTIONS=$session PGHOST=$1 PGUSER=${user:-postgres} PGPASSWORD=$password psql -X -w -c 'SELECT 1' 2>&1) && return
   case $answer in *'authentication failed'* | *'not permitted to log in'*) return 1 ;; esac
 }
 

@@ -5,7 +5,7 @@
 # Sets $system, which names the cluster and its timeline, and the other facts that the functions below need.
 identify() {
   [ "${is_superuser:-}" = on ] || fail "continuous backups need a superuser, and $PGUSER is none"
-  export PGAPPNAME=muster-backup PGOPTIONS='-c synchronous_commit=local -c default_transaction_read_only=off -c log_min_messages=fatal'
+  export PGAPPNAME=muster-backup PGOPTIONS="$PGOPTIONS -c log_min_messages=fatal"
   facts=$(sql -F ' ' -c "SELECT system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8), pg_current_wal_flush_lsn() - '0/0',
     pg_size_bytes(current_setting('wal_segment_size')), current_setting('server_version_num')::int / 10000 FROM pg_control_system()") || exit
   # shellcheck disable=SC2086
