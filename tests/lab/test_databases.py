@@ -14,6 +14,17 @@ unready = database_images.unready
 WRITER = """until prepare >/dev/null 2>&1; do sleep 0.3; done
 n=0; while sleep 0.1; do n=$((n + 1)); write $n 2>>/tmp/errors || echo "failed $n" >>/tmp/errors; echo $n >>/tmp/written; done"""
 
+# Settings that an app can live with, and that Muster's own connections must not depend on.
+TUNED_MARIADB = dataclasses.replace(MARIADB, settings=MARIADB.settings | {"command": [
+    "--character-set-server=utf8mb4", "--collation-server=utf8mb4_unicode_ci", "--skip-character-set-client-handshake", "--sql-mode=ANSI",
+]})
+# PostGIS's image creates such a template.
+TUNED_POSTGRES = dataclasses.replace(POSTGRES, image="postgres:18", data="/var/lib/postgresql", init={"tune.sql": """
+    CREATE DATABASE template_gis IS_TEMPLATE true;
+    ALTER DATABASE template_gis SET statement_timeout = 1;
+    ALTER DATABASE template_gis SET transaction_timeout = 1;
+    ALTER DATABASE postgres SET default_transaction_read_only = on;"""})
+
 
 class Shop:
     """A database with `backup: daily`, and a service that writes to it all the time."""
@@ -80,14 +91,14 @@ def round_trip(world, database):
 
 
 def test_mariadb_is_dumped_under_a_writer_and_restored_and_a_truncated_dump_fails(world):
-    shop, _ = round_trip(world, MARIADB)
+    shop, _ = round_trip(world, TUNED_MARIADB)
     err = shop.truncated_dump_fails("mariadb-dump")
     check("truncated" in err, err)
 
 
 @full_only
 def test_postgresql_18_is_backed_up_and_tested_unattended_and_a_truncated_dump_of_a_users_command_fails(world):
-    shop = Shop(world, dataclasses.replace(POSTGRES, image="postgres:18", data="/var/lib/postgresql"))
+    shop = Shop(world, TUNED_POSTGRES)
     wait_for("the first restore test", lambda: (shop.volume()["last_restore_test"] or {}).get("finished_at"), 180, pause=1)
     equal(shop.volume()["last_restore_test"]["state"], "passed", str(shop.volume()))
     rows = shop.back_up_and_test()

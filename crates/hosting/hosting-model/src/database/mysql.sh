@@ -10,7 +10,15 @@ run() {
   "$program" --host=localhost --protocol=socket --user="$user" --max-allowed-packet=1G --default-character-set=utf8mb4 "$@"
 }
 
-sql() { run "$client" --batch --raw --skip-column-names "$@"; }
+# Overrides the server's defaults, which may include ignoring the client's character set.
+all_rows=18446744073709551615
+session="/*!50605 SET SESSION TRANSACTION READ WRITE */; SET NAMES utf8mb4, autocommit = 1, sql_select_limit = $all_rows,
+  sql_big_selects = 1, sql_quote_show_create = 1, wait_timeout = 86400, net_read_timeout = 86400, net_write_timeout = 86400
+  /*M!100101 , max_statement_time = 0 */ /*!50708 , max_execution_time = 0 */ /*!80017 , print_identified_with_as_hex = 1 */"
+
+batch() { run "$client" --batch --raw --skip-column-names "$@"; }
+
+sql() { batch --init-command="$session, sql_mode = ''" "$@"; }
 
 login() {
   user=$1
@@ -38,7 +46,7 @@ connect() {
 # Runs `SHOW $1` for each account that matches $2, and prints the result as statements.
 accounts() {
   sql -e "SELECT CONCAT('SHOW $1 ', QUOTE(user), IF($is_role, '', CONCAT('@', QUOTE(host))), ';') FROM mysql.user WHERE $own AND $2" |
-    sql --init-command='DO 0; /*!80017 SET print_identified_with_as_hex = 1 */' | sed 's/^CREATE USER /&IF NOT EXISTS /; s/$/;/'
+    sql | sed 's/^CREATE USER /&IF NOT EXISTS /; s/$/;/'
 }
 
 # The server hides other users' databases, but each has a directory.
@@ -57,6 +65,12 @@ require_every_database() {
     fail "$user can dump only $visible of these databases: $*; put root's password in MYSQL_ROOT_PASSWORD, or set mode: stop"
 }
 
+# A dump tool that cannot lift this limit would leave out rows, and succeed.
+require_all_rows() {
+  limit=$(batch -e 'SELECT @@sql_select_limit LIMIT 1') || exit
+  [ "$limit" = "$all_rows" ] || fail "sql_select_limit would cut each table to $limit rows; remove it, or set mode: stop"
+}
+
 own_credentials() { credentials MARIADB_PASSWORD MYSQL_PASSWORD MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD; }
 
 dump() {
@@ -65,8 +79,13 @@ dump() {
   own="user NOT IN ('root', 'healthcheck', 'mysql', 'mariadb.sys', 'PUBLIC') AND user NOT LIKE 'mysql.%'"
   set -- --single-transaction --routines --events --hex-blob --no-tablespaces --add-drop-database --comments
   case $answer in
-    *MariaDB*) is_role="is_role = 'Y'" is_first=FALSE ;;
+    # The column has the collation with which its view was created, which need not be the connection's.
+    *MariaDB*) is_role="BINARY is_role = 'Y'" is_first=FALSE ;;
     *) is_role=FALSE is_first="account_locked = 'Y'" && set -- "$@" --set-gtid-purged=OFF ;;
+  esac
+  case $("$dumper" --help 2>&1) in
+    *--init-command=*) set -- "$@" --init-command="SET sql_select_limit = $all_rows, sql_big_selects = 1 /*!50708 , max_execution_time = 0 */" ;;
+    *) require_all_rows ;;
   esac
   databases=$(sql -e "SELECT schema_name FROM information_schema.schemata
     WHERE schema_name NOT IN ($system) AND schema_name NOT LIKE '#mysql50#%'") || exit
@@ -114,14 +133,18 @@ admits() {
   case $answer in *'Access denied'*) return 1 ;; esac
 }
 
+# It keeps the server's sql_mode, by which the grants in older dumps are quoted.
 import() {
+  # A BLOB doubles its size in a dump. The setting ends with this container.
+  if $is_root; then sql -e 'SET GLOBAL max_allowed_packet = 1073741824' </dev/null >/dev/null 2>&1; fi
   # The client prints a failed statement, which has rows in it, before its error.
-  { whole_dump strictly | adapt | sql --binary-mode >/dev/null; } 2>&1 | sed -n '/^ERROR/p; /^the dump is truncated$/p' >&2
+  { whole_dump strictly | adapt | batch --init-command="$session" --binary-mode >/dev/null; } 2>&1 |
+    sed -n '/^ERROR/p; /^the dump is truncated$/p' >&2
 }
 
 check() {
   # shellcheck disable=SC2016
   sql -e 'SELECT CONCAT("SELECT COUNT(*) FROM `", REPLACE(table_schema, "`", "``"), "`.`", REPLACE(table_name, "`", "``"), "`;")
-    FROM information_schema.tables WHERE table_type = "BASE TABLE" AND table_schema NOT IN ('"$system)" --init-command="SET sql_mode = ''" |
+    FROM information_schema.tables WHERE table_type = "BASE TABLE" AND table_schema NOT IN ('"$system)" |
     sql | summary
 }
