@@ -8,16 +8,23 @@ own="lower(database) NOT IN ('system', 'information_schema')"
 
 sql() {
   [ -z "$password" ] || set -- --password="$password" "$@"
+  for limit in ${lifted:-}; do set -- "--$limit=0" "$@"; done
   clickhouse-client --host=127.0.0.1 --port="${port:-9000}" --user="${user:-default}" --format=TabSeparatedRaw "$@"
 }
 
 query() { sql --query="$1" </dev/null; }
 
+# Overrides the limits in the user's profile that would end a check or shorten a list of tables, unless it forbids that.
+lift_limits() {
+  lifted='max_execution_time max_rows_to_read max_bytes_to_read max_result_rows max_result_bytes force_primary_key force_index_by_date'
+  query 'SELECT 1' >/dev/null 2>&1 || lifted=''
+}
+
 connect() {
   tool clickhouse-client >/dev/null
   port=$(clickhouse extract-from-config --config-file="${CLICKHOUSE_CONFIG:-/etc/clickhouse-server/config.xml}" --key=tcp_port 2>/dev/null)
   user=$(variable CLICKHOUSE_USER) password=$(variable CLICKHOUSE_PASSWORD)
-  answer=$(query 'SELECT 1' 2>&1) && return
+  answer=$(query 'SELECT 1' 2>&1) && lift_limits && return
   case $answer in *'Code: 516'* | *'Code: 19'[2-5]*) refused 'CLICKHOUSE_USER and CLICKHOUSE_PASSWORD' ;; esac
   return 1
 }
