@@ -43,7 +43,7 @@ pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<Back
     } else if is_continuous(&cursor) {
         spec.max_log_mib = Some(DEFAULT_MAX_LOG_MIB);
     } else {
-        spec.cron = schedule(&cursor, "daily", BACKUP_HOUR, problems)?;
+        spec.cron = schedule(&cursor, ScheduleOf::Backup, problems)?;
     }
     Some(BackupPolicy::Scheduled(Box::new(spec)))
 }
@@ -57,8 +57,11 @@ fn options(cursor: &Cursor, spec: &mut BackupSpec, problems: &mut Problems<'_>) 
     cursor.check_keys(&KEYS, problems);
     let get = |key| option(cursor, key);
     spec.max_log_mib = max_log_mib(cursor, problems);
-    let cron = get(if spec.max_log_mib.is_some() { "base_schedule" } else { "schedule" });
-    if let Some(cron) = cron.and_then(|value| schedule(&value, "daily", BACKUP_HOUR, problems)) {
+    let cron = match spec.max_log_mib {
+        Some(_) => get("base_schedule").and_then(|value| schedule(&value, ScheduleOf::Base, problems)),
+        None => get("schedule").and_then(|value| schedule(&value, ScheduleOf::Backup, problems)),
+    };
+    if let Some(cron) = cron {
         spec.cron = cron;
     }
     if let Some(value) = get("timezone") {
@@ -112,14 +115,27 @@ fn max_log_mib(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<u32> {
     Some(chosen.unwrap_or(DEFAULT_MAX_LOG_MIB))
 }
 
-/// A cron expression from one, from a word such as `daily`, or from `true`, which stands for `default`.
-fn schedule(cursor: &Cursor, default: &str, hour: u8, problems: &mut Problems<'_>) -> Option<String> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ScheduleOf {
+    Backup,
+    /// The base of a continuous backup.
+    Base,
+    RestoreTest,
+}
+
+/// A cron expression from one, from a word such as `daily`, or from `true`, which stands for the default.
+fn schedule(cursor: &Cursor, kind: ScheduleOf, problems: &mut Problems<'_>) -> Option<String> {
+    let (default, hour) = match kind {
+        ScheduleOf::Backup | ScheduleOf::Base => ("daily", BACKUP_HOUR),
+        ScheduleOf::RestoreTest => ("weekly", TEST_HOUR),
+    };
     let text = cursor.text(problems)?;
     let cron =
         expand_schedule(if super::values::boolean(&text) == Some(true) { default } else { &text }, hour);
     if Schedule::parse(&cron, None).is_err() {
+        let continuous = if kind == ScheduleOf::Backup { "continuous, " } else { "" };
         let choices = "hourly, daily, weekly, monthly or a cron expression such as \"30 3 * * *\"";
-        problems.error(cursor, format!("invalid schedule {}; use {choices}", quoted(&text)));
+        problems.error(cursor, format!("invalid schedule {}; use {continuous}{choices}", quoted(&text)));
         return None;
     }
     Some(cron)
@@ -145,11 +161,12 @@ fn retention(cursor: &Cursor, problems: &mut Problems<'_>) -> Retention {
 fn restore_test(cursor: &Cursor, problems: &mut Problems<'_>) -> RestoreTestSpec {
     if !cursor.is_map() {
         let off = cursor.is_off();
-        let cron = if off { None } else { schedule(cursor, "weekly", TEST_HOUR, problems) };
+        let cron = if off { None } else { schedule(cursor, ScheduleOf::RestoreTest, problems) };
         return RestoreTestSpec { off, cron, check: None };
     }
     cursor.check_keys(&["schedule", "check"], problems);
-    let cron = option(cursor, "schedule").and_then(|value| schedule(&value, "weekly", TEST_HOUR, problems));
+    let cron =
+        option(cursor, "schedule").and_then(|value| schedule(&value, ScheduleOf::RestoreTest, problems));
     RestoreTestSpec {
         off: false,
         cron: cron.or_else(|| Some(expand_schedule("weekly", TEST_HOUR))),
