@@ -3,8 +3,7 @@
 
 use std::fmt;
 
-use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, ZonedDateTime};
+use jiff::Timestamp;
 use model::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -170,29 +169,6 @@ impl Period {
     }
 }
 
-/// Reads `now`, `10 minutes ago`, or a date and time with an offset or a zone's name. A local time that a zone skips or
-/// repeats is refused.
-pub fn parse_time(text: &str, now: WallTime) -> Option<WallTime> {
-    let text = text.trim();
-    let now = Timestamp::from_millisecond(now.0).ok()?;
-    let relative = || {
-        let span = text.to_lowercase().parse::<Span>().ok().filter(Span::is_negative)?;
-        Some(now.to_zoned_datetime(TimeZone::UTC).checked_add(span).ok()?.timestamp())
-    };
-    let with_zone = || {
-        let (local, zone) = text.rsplit_once(' ').filter(|(local, _)| local.contains(':'))?;
-        if zone.starts_with(['+', '-']) {
-            return format!("{local}{zone}").parse().ok();
-        }
-        let parser =
-            jiff::fmt::temporal::DateTimeParser::new().disambiguation(jiff::tz::Disambiguation::Reject);
-        parser.parse_zoned_datetime(format!("{local}[{zone}]")).ok().as_ref().map(ZonedDateTime::timestamp)
-    };
-    let found =
-        (text == "now").then_some(now).or_else(|| text.parse().ok()).or_else(relative).or_else(with_zone);
-    found.map(|timestamp| WallTime(timestamp.as_millisecond()))
-}
-
 /// A time in RFC 3339.
 pub fn format_time(at: WallTime) -> String {
     Timestamp::from_millisecond(at.0).unwrap_or_default().to_string()
@@ -238,36 +214,5 @@ mod tests {
             Period::merge([(8, 9), (1, 5), (2, 3), (5, 7)].map(period).into()),
             [(1, 7), (8, 9)].map(period)
         );
-    }
-
-    #[test]
-    fn times_are_read_as_people_and_psql_write_them_and_never_guessed() {
-        let now = parse_time("2027-01-01T12:10:00Z", WallTime(0)).unwrap();
-        let read = |text| parse_time(text, now).map(format_time);
-        for text in [
-            "10 minutes ago",
-            "10m ago",
-            " 600 Seconds ago\n",
-            "2027-01-01T12:00:00Z",
-            "2027-01-01 12:00:00+00",
-            "2027-01-01 13:00+01:00",
-            "2027-01-01 07:00:00 -0500",
-            "2027-01-01 12:00:00.000 UTC",
-            "2027-01-01 13:00 Europe/Berlin",
-        ] {
-            assert_eq!(read(text).as_deref(), Some("2027-01-01T12:00:00Z"), "{text}");
-        }
-        assert_eq!(read("1 day 10 minutes ago").as_deref(), Some("2026-12-31T12:00:00Z"));
-        assert_eq!(parse_time("now", now), Some(now));
-        for text in [
-            "",
-            "10m",
-            "2027-01-01 12:00",
-            "2027-01-01 UTC",
-            "2026-10-25 02:30 Europe/Berlin",
-            "99999 years ago",
-        ] {
-            assert_eq!(read(text), None, "{text}");
-        }
     }
 }
