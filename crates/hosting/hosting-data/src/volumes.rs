@@ -24,6 +24,7 @@ mod routes;
 pub(crate) mod scan;
 mod schedule;
 pub(crate) mod target;
+mod target_checks;
 pub(crate) mod tested;
 pub(crate) mod transfer;
 

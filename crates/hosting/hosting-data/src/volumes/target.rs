@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use axum::http::Uri;
-use futures_util::TryStreamExt;
 use hosting_api::volumes::{BackupTarget, SetBackupTarget};
 use hosting_store::backups::{Record, Table};
+use model::RunningTime;
 use object_store::aws::AmazonS3Builder;
-use object_store::{Certificate, ObjectStoreExt, RetryConfig};
+use object_store::{Certificate, RetryConfig};
 use serde::{Deserialize, Serialize};
 use server_base::blobs::s3::{Object, client_options, describe};
+use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{SealedSecret, StoreError};
 
@@ -22,21 +23,23 @@ const VIRTUAL_HOST: &str = "://{bucket}.";
 pub(crate) const OFFSITE: &str = "offsite_target";
 /// The setting that is `true` once someone has fetched the recovery file for that target's current settings.
 pub(crate) const FILE_SAVED: &str = "recovery_file_saved";
-const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A stored target.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TargetRecord {
     pub(crate) name: String,
     pub(crate) location: String,
-    endpoint: Option<String>,
+    pub(super) endpoint: Option<String>,
     region: String,
     access_key_id: String,
     ca_pem: Option<String>,
     /// The sealed secret key: the master key's ID, and the ciphertext in hexadecimal.
     secret: (String, String),
     #[serde(default)]
-    keeps_versions: bool,
+    pub(super) keeps_versions: bool,
+    /// When its settings were last set.
+    #[serde(default)]
+    pub(crate) set_at: RunningTime,
 }
 
 impl Record for TargetRecord {
@@ -66,7 +69,17 @@ impl TargetRecord {
         let SetBackupTarget { location, endpoint, region, access_key_id, ca_pem, .. } = request;
         let region = region.unwrap_or_default();
         let secret = (sealed.key_id, hex::encode(sealed.ciphertext));
-        Ok(Self { name, location, endpoint, region, access_key_id, ca_pem, secret, keeps_versions: false })
+        Ok(Self {
+            name,
+            location,
+            endpoint,
+            region,
+            access_key_id,
+            ca_pem,
+            secret,
+            keeps_versions: false,
+            set_at: clock::now(),
+        })
     }
 
     pub(crate) fn view(&self) -> BackupTarget {
@@ -104,24 +117,6 @@ impl TargetRecord {
     pub(crate) fn object(&self, context: &Context, key: &str) -> Result<Object, String> {
         object(&self.settings(context)?, key)
     }
-
-    /// Writes, reads and deletes a test object, and notes whether it had a version.
-    pub(crate) async fn probe(&mut self, context: &Context) -> Result<(), String> {
-        let name = format!("muster-test-{}", server_base::random::number(u64::MAX));
-        let object = self.object(context, &name)?;
-        let (builder, path) = client(&self.settings(context)?, &name)?;
-        let probe = async {
-            object.put(name.clone().into()).await.map_err(describe)?;
-            let read = object.read(None).await.map_err(describe)?.try_next().await.map_err(describe)?;
-            let head = builder.build().map_err(describe)?.head(&path.into()).await;
-            let version = head.ok().and_then(|metadata| metadata.version).unwrap_or_default();
-            // S3 names the version "null" in a bucket without versioning.
-            self.keeps_versions = !version.is_empty() && version != "null";
-            object.delete().await.map_err(describe)?;
-            read.map(drop).ok_or_else(|| "the test object came back empty".to_owned())
-        };
-        tokio::time::timeout(PROBE_TIMEOUT, probe).await.map_err(|_| "no response within 30 s")?
-    }
 }
 
 /// Validates a target's settings, and fills in their defaults.
@@ -135,7 +130,7 @@ pub(crate) fn checked(mut request: SetBackupTarget) -> Result<SetBackupTarget, A
             "invalid location; use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, - _ and .";
         return Err(invalid("location", detail));
     }
-    let bucket = location.split('/').nth(2).unwrap_or_default();
+    let bucket = bucket_of(&location);
     if request.endpoint.as_deref().is_some_and(|endpoint| !is_valid_endpoint(endpoint, bucket)) {
         return Err(invalid("endpoint", "invalid endpoint; use a URL such as https://s3.example.com"));
     }
@@ -157,6 +152,10 @@ pub(crate) fn checked(mut request: SetBackupTarget) -> Result<SetBackupTarget, A
         return Err(invalid("ca_pem", "the endpoint's CA is not a PEM certificate"));
     }
     Ok(SetBackupTarget { location, region: Some(region), ..request })
+}
+
+pub(super) fn bucket_of(location: &str) -> &str {
+    location.split('/').nth(2).unwrap_or_default()
 }
 
 fn is_valid_location(location: &str) -> bool {
@@ -183,7 +182,7 @@ pub(crate) fn object(target: &SetBackupTarget, key: &str) -> Result<Object, Stri
     Object::new(builder, &path).map_err(describe)
 }
 
-fn client(target: &SetBackupTarget, key: &str) -> Result<(AmazonS3Builder, String), String> {
+pub(super) fn client(target: &SetBackupTarget, key: &str) -> Result<(AmazonS3Builder, String), String> {
     let path = format!("{}/{key}", target.location.trim_start_matches("s3://"));
     let (bucket, path) = path.split_once('/').unwrap_or_default();
     let mut options = client_options()

@@ -18,6 +18,7 @@ use super::find;
 use crate::Context;
 use crate::volumes::records::{BackupRecord, BackupState, ScheduleRecord};
 use crate::volumes::target::{FILE_SAVED, OFFSITE, TargetRecord, is_safe_name, offsite_name};
+use crate::volumes::target_checks::{change, probe};
 use crate::volumes::{self, backup, identity, invalid};
 
 /// Lists backup targets.
@@ -64,20 +65,31 @@ pub(super) async fn set(
     }
     let wanted = request.offsite;
     let mut target = TargetRecord::new(&context, name.clone(), request)?;
-    target
-        .probe(&context)
-        .await
-        .map_err(|error| invalid("location", format!("cannot use {}: {error}", target.location)))?;
+    let settings = target.settings(&context).map_err(ApiError::conflict)?;
+    match probe::run(&settings).await {
+        Ok(facts) => target.keeps_versions = facts.keeps_versions,
+        Err(error) => return Err(invalid("location", format!("cannot use {}: {error}", target.location))),
+    }
     let changes = context.backups.changes.lock().await;
     let before = context.store.record::<TargetRecord>(&name).await?;
-    if before.as_ref().is_some_and(|old| old.location != target.location) {
-        require_no_backups(&context, &name).await?;
+    if let Some(old) = &before {
+        if old.location != target.location && !change::corrects_endpoint(old, &target) {
+            require_no_backups(&context, &name).await?;
+        }
+        change::require_same_backups(&context, old, &target).await?;
     }
     let is_unchanged = before.as_ref().is_some_and(|old| old.settings(&context) == target.settings(&context));
     let entry = caller.entry("backup-target.set", format!("backup-target/{name}"));
-    let entry =
-        entry.with(before.map(|old| serde_json::json!(old.view())), Some(serde_json::json!(target.view())));
+    let entry = entry.with(
+        before.as_ref().map(|old| serde_json::json!(old.view())),
+        Some(serde_json::json!(target.view())),
+    );
     context.store.put_record(target.clone(), Vec::new(), Some(entry), clock::now()).await?;
+    if let Some(old) = &before
+        && change::corrects_endpoint(old, &target)
+    {
+        correct_locations(&context, old, &target).await?;
+    }
     retry_transfers(&context, &name).await?;
     drop(changes);
     let current = offsite_name(&context).await?;
@@ -92,6 +104,26 @@ pub(super) async fn set(
     }
     volumes::scan::scan_or_warn(&context, &name).await;
     Ok(Json(BackupTarget { offsite, ..target.view() }))
+}
+
+/// A backup shows its location for a download by hand.
+async fn correct_locations(
+    context: &Context,
+    old: &TargetRecord,
+    new: &TargetRecord,
+) -> Result<(), ApiError> {
+    for backup in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
+        if backup.target != new.name {
+            continue;
+        }
+        let location = backup.location.replacen(&old.location, &new.location, 1);
+        let correct = move |stored: &mut BackupRecord| {
+            stored.location.clone_from(&location);
+            true
+        };
+        context.store.change_record(&backup.id, None, correct).await?;
+    }
+    Ok(())
 }
 
 /// Once a target works again, its transfers need not wait out their backoff.
