@@ -156,10 +156,11 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
             Some(BackupLocation::Loader { replica_id, command }) if let Some(replay) = &item.replay => {
                 replay::prepare(task, replica_id, item, replay).await?;
                 let check = command::run(task, replica_id, command, tokio::io::empty(), tokio::io::sink());
-                loader::run(task, replica_id, check).await?;
+                loader::run(task, replica_id, loader::Purpose::ReplayLog, check).await?;
             }
             Some(BackupLocation::Loader { replica_id, command }) => {
-                loader::run(task, replica_id, load(task, item, replica_id, command)).await?;
+                let loading = load(task, item, replica_id, command);
+                loader::run(task, replica_id, loader::Purpose::LoadDump, loading).await?;
             }
             Some(BackupLocation::Directory(_)) => {
                 return Err("a directory is restored through a volume".to_owned());

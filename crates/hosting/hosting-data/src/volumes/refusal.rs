@@ -97,7 +97,7 @@ pub(crate) enum RestoreRefusal {
     NoCommand { backup: String },
     #[error("dump {backup} names no service, so exactly one must mount {volume}")]
     AmbiguousService { backup: String, volume: String },
-    #[error("{project} has no service {service} to load the dump")]
+    #[error("{project} has no service {service} to load the backup")]
     UnknownService { project: String, service: String },
     #[error("volume {volume} has been deleted, or is on several hosts")]
     NoPrimaryCopy { volume: String },

@@ -1,4 +1,5 @@
-//! Runs the container that loads a dump beside its service. The reconciler creates and removes it, like any job's.
+//! Runs the container that loads a dump or replays a log beside its service. The reconciler creates and removes it,
+//! like any job's.
 
 use std::time::Duration;
 
@@ -19,14 +20,40 @@ const ERROR_GRACE: Duration = Duration::from_secs(20);
 const STOP_GRACE_MS: u64 = 120_000;
 const OUTPUT_TAIL: usize = 400;
 
+/// What the container does, which its errors name.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    LoadDump,
+    ReplayLog,
+}
+
+impl Purpose {
+    const fn action(self) -> &'static str {
+        match self {
+            Self::LoadDump => "load the dump",
+            Self::ReplayLog => "replay the log",
+        }
+    }
+
+    const fn failure(self) -> &'static str {
+        match self {
+            Self::LoadDump => "the dump did not load",
+            // The cause may be the start, the replay or the check of its result.
+            Self::ReplayLog => "the point-in-time restore failed",
+        }
+    }
+}
+
 /// Starts the container, runs `load`, and stops it.
 pub(super) async fn run(
     task: &Task,
     replica: &ReplicaId,
+    purpose: Purpose,
     load: impl Future<Output = Result<(), String>>,
 ) -> Result<(), String> {
+    let action = purpose.action();
     let container =
-        created(task, replica).await.map_err(|it| format!("no container can load the dump: {it}"))?;
+        created(task, replica).await.map_err(|error| format!("no container can {action}: {error}"))?;
     give_volume_to_user(task, replica).await?;
     apply(task, Action::Start { container: container.clone() }).await.map_err(|it| it.text)?;
     let mut loaded = load.await;
@@ -34,7 +61,7 @@ pub(super) async fn run(
         // If the database has ended the command by exiting, the engine reports that a moment later.
         sleep(Duration::from_secs(1)).await;
     }
-    let state = find(task, replica).await.ok_or("the container that loads the dump was removed")?;
+    let state = find(task, replica).await.ok_or_else(|| format!("the container to {action} was removed"))?;
     if let Some(code) = state.exit_code {
         loaded = Err(format!("the database exited with {code}: {}", last_output(task, &container).await));
     }
@@ -43,7 +70,7 @@ pub(super) async fn run(
     for name in state.anonymous_volumes {
         tokio::spawn(delete_when_unused(task.engine().await, name));
     }
-    loaded.map_err(|it| format!("the dump did not load: {it}")).and(stopped.map_err(|it| it.text))
+    loaded.map_err(|error| format!("{}: {error}", purpose.failure())).and(stopped.map_err(|it| it.text))
 }
 
 pub(super) async fn created(task: &Task, replica: &ReplicaId) -> Result<String, String> {

@@ -25,7 +25,7 @@ pub(super) enum RestoreFailure {
     Load(String),
     #[error("{0}")]
     Switch(SwitchRefusal),
-    #[error("the dump's service no longer mounts volume {volume}")]
+    #[error("the backup's service no longer mounts volume {volume}")]
     NoLoader { volume: String },
     #[error("no service writes to {directory}")]
     NoWriter { directory: String },
