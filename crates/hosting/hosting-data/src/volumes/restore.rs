@@ -72,7 +72,12 @@ pub(crate) async fn start(
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
         risks.push(plan::earlier_data(item, backup.created_at));
     }
-    let plan = plan::describe(&snapshot, &items, &switch, &host.name, risks);
+    let mut plan = plan::describe(&snapshot, &items, &switch, &host.name, risks);
+    for item in &items {
+        if let Some(gap) = replay::LogGap::of(context, &snapshot.project.name, &item.volume).await? {
+            plan.warnings.push(gap.to_string());
+        }
+    }
     let restore = RestoreRecord {
         services: switch.services.into_iter().collect(),
         empty_volumes: request.empty_volumes,

@@ -38,6 +38,35 @@ pub(crate) async fn store_latest(context: &Context, request: &NewRestore) -> Res
     Ok(())
 }
 
+/// The times that become unrestorable when a restore replaces a volume whose log is being stored. The log can be
+/// fetched only while the old database runs, and the new one needs a base first.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "volume {volume} will not be restorable to the times between the end of its stored log (now {:.19}Z; {}) and the base backup \
+     that follows the restore; writes between that end and the restart stay only on the old volume",
+    clock::rfc3339(*.stored_until),
+    if *.is_growing { "it advances about every 30 s until the restart" } else { "it is not advancing" }
+)]
+pub(crate) struct LogGap {
+    volume: String,
+    stored_until: WallTime,
+    is_growing: bool,
+}
+
+impl LogGap {
+    /// `None` if none of a volume's backups has an open log.
+    fn among(backups: &[BackupRecord]) -> Option<Self> {
+        let base = backups.iter().filter(|base| log::is_open(base)).max_by_key(|base| base.restores_to())?;
+        let is_growing = base.log.as_ref()?.error.is_none();
+        Some(Self { volume: base.volume.clone(), stored_until: base.restores_to(), is_growing })
+    }
+
+    /// The gap that any restore into this volume leaves, whichever backup it reads.
+    pub(crate) async fn of(context: &Context, project: &str, volume: &str) -> Result<Option<Self>, ApiError> {
+        Ok(Self::among(&backups_of(context, project, volume).await?))
+    }
+}
+
 /// What a restore reads.
 pub(crate) struct Resolved {
     /// The backup that has the file.
@@ -153,4 +182,36 @@ pub(crate) async fn read_log(
         std::future::ready(Ok((!frame.is_empty()).then_some(frame)))
     };
     Ok(folder.read(pieces, identities(context).await?).try_filter_map(skip).boxed())
+}
+
+#[cfg(test)]
+mod tests {
+    use hosting_model::wal::Period;
+
+    use super::*;
+    use crate::volumes::continuous::log::{End, Log};
+    use crate::volumes::records::BackupState;
+
+    fn base(until_second: i64, log: Log) -> BackupRecord {
+        let period = Some(Period { from: WallTime(0), until: WallTime(until_second * 1000) });
+        BackupRecord {
+            state: BackupState::Succeeded,
+            log: Some(Log { period, ..log }),
+            ..BackupRecord::default()
+        }
+    }
+
+    #[test]
+    fn a_restore_plan_says_where_the_restorable_times_end() {
+        let gap = LogGap::among(&[base(5, Log::default()), base(42, Log::default())]).unwrap().to_string();
+        assert!(gap.contains("now 1970-01-01T00:00:42Z; it advances"), "{gap}");
+
+        let failing = Log { error: Some("the bucket is away".to_owned()), ..Log::default() };
+        let gap = LogGap::among(&[base(7, failing)]).unwrap().to_string();
+        assert!(gap.contains("now 1970-01-01T00:00:07Z; it is not advancing"), "{gap}");
+
+        let ended = base(9, Log { end: Some(End::TurnedOff), ..Log::default() });
+        let dump = BackupRecord { state: BackupState::Succeeded, ..BackupRecord::default() };
+        assert!(LogGap::among(&[ended, dump]).is_none());
+    }
 }
