@@ -78,7 +78,8 @@ def a_dropped_table_returns_and_a_second_restore_goes_further_back(shop):
     first_rows, second_rows = rows(shop, first), rows(shop, second)
     shop.sql("DROP TABLE orders")
     says(refused(shop, "restore", "shop/data", "--at", "1 day ago", "--yes"), "outside", shop.until_covered()[0]["from"])
-    shop.restore(second)
+    code, _, err = shop.cluster.plane.tool("volumes", "restore", "shop/data", "--at", second, "--yes", seconds=PATIENCE)
+    check(code == 0 and "will not be restorable" in err, err)
     equal(rows(shop), second_rows, "the rows")
     equal(shop.sql("SELECT count(*), (SELECT count(*) FROM bulk) FROM orders"), "101|40000", "orders and bulk rows")
     says(shop.must("trash", "list"), "replaced by restore")
@@ -189,7 +190,7 @@ def recover_has_what_the_log_had(shop):
 
 def restores(world, major):
     follow(
-        world, open_shop(world, major, options=("-c", "track_commit_timestamp=on")),
+        world, open_shop(world, major, options=("-c", "track_commit_timestamp=on", "-c", "max_connections=200")),
         a_dropped_table_returns_and_a_second_restore_goes_further_back,
         the_guide_restores_without_muster,
         a_deployment_marks_a_point_that_an_undo_returns_to,
