@@ -35,6 +35,7 @@ stored_states! {
         ServerDiskFilling = "server_disk_filling",
         ServerDegraded = "server_degraded",
         RestoreTestFailed = "restore_test_failed",
+        BackupLagging = "backup_lagging",
     }
 }
 
@@ -87,6 +88,9 @@ impl Rule {
                 "A volume is gone from its host"),
             Self::BackupOverdue => (Volume, "BackedUp", Warning, 60, 1,
                 "A scheduled backup has not succeeded, or does not cover the data in use"),
+            // A volume has one `BackedUp` condition. This rule takes it over where an hour would be too long.
+            Self::BackupLagging => (Volume, "BackedUp", Warning, 2, 1,
+                "A continuous backup is not storing its log"),
             Self::RestoreTestFailed => (Volume, "Restorable", Warning, 0, 1,
                 "The latest restore test of a backup failed, or one is overdue"),
             Self::HostOffline => (Host, "Connected", Critical, 2, 1,

@@ -13,12 +13,12 @@ use hosting_model::hosting::{Host, HostMode, ProjectSnapshot, Replica, VolumePla
 use hosting_model::service::bind;
 use model::RunningTime;
 use model::alert::{Owner, Rule};
-use model::condition::{Condition, Subject};
+use model::condition::{Condition, Status, Subject};
 
 use super::directories::with_directories;
 use super::restore_tests::TestedBackups;
 use super::writers::{self, Conflict};
-use super::{copies_of, primary_copy};
+use super::{copies_of, database_in, primary_copy};
 use crate::Presence;
 use crate::desired::engine_volume_name;
 use crate::restore::{services_using, users};
@@ -102,7 +102,9 @@ pub fn conditions(
             conditions.extend(single_writer(snapshot, volume, host, &conflicts));
         }
         let subject = if goes_by_name(snapshot, volume) {
-            conditions.extend(backed_up.remove(name));
+            if let Some(condition) = backed_up.remove(name) {
+                conditions.push(with_cause(snapshot, name, host, condition));
+            }
             conditions.extend(tested(name).condition(&format!("{project}/{name}"), now));
             subject(project, name, conditions)
         } else {
@@ -115,6 +117,26 @@ pub fn conditions(
     }
     volumes.extend(contested_directories(snapshot, &conflicts));
     volumes
+}
+
+/// A log stands still while its host or its database is down, and their alerts already say so.
+fn with_cause(
+    snapshot: &ProjectSnapshot,
+    volume: &str,
+    host: &VolumeHost,
+    backed_up: Condition,
+) -> Condition {
+    if backed_up.rule != Rule::BackupLagging || backed_up.status != Status::False {
+        return backed_up;
+    }
+    if host.presence == Presence::Offline || host.engine_down {
+        return backed_up.caused_by(Rule::HostOffline, &host.host.name);
+    }
+    let Some(database) = database_in(snapshot, volume) else { return backed_up };
+    if snapshot.replicas_of(&database.service.id).any(Replica::is_ready) {
+        return backed_up;
+    }
+    backed_up.caused_by(Rule::ServiceDown, format!("{}/{}", snapshot.project.name, database.service.name))
 }
 
 fn subject(project: &str, name: &str, conditions: Vec<Condition>) -> Subject {

@@ -96,7 +96,7 @@ pub enum Flow {
 impl LogStatus {
     /// `BackedUp` of a volume whose database should run. Even a true one says what would be lost.
     pub fn condition(&self, name: &str, now: RunningTime) -> Condition {
-        let rule = Rule::BackupOverdue;
+        let rule = Rule::BackupLagging;
         let lag = now.since(self.saved_at);
         let loss =
             format!("Losing its host now would lose the writes since {:.19}Z.", format_time(self.until));

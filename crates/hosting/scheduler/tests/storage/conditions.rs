@@ -1,6 +1,9 @@
 //! The conditions of volumes that depend on their services.
 
 use hosting_model::schedule::Schedule;
+use model::alert::machine::{self, Evaluation};
+use model::alert::{Owner, Rules};
+use model::condition::Subject;
 use model::{RunningTime, WallTime};
 use scheduler::storage::continuous::{Flow, LogStatus};
 use scheduler::storage::restore_tests::TestedBackups;
@@ -26,4 +29,24 @@ fn a_log_is_behind_only_while_its_database_should_run() {
             conditions(&snapshot, &[], &schedules, |_| TestedBackups::default(), RunningTime(600_000));
         assert_eq!(found[0].subject.conditions[0].reason, reason, "{service}");
     }
+}
+
+#[test]
+fn a_log_that_stands_still_alerts_within_five_minutes() {
+    let log = LogStatus { flow: Flow::Open, until: WallTime(0), saved_at: RunningTime(0), error: None };
+    let rules = Rules::default();
+    let mut alerts = Vec::new();
+    // A server evaluates its conditions at least every 30 s.
+    for seconds in (0..=270).step_by(30) {
+        let now = RunningTime(seconds * 1000);
+        let volume = Subject::new("shop/data", Owner::Server, "", vec![log.condition("shop/data", now)]);
+        let problems: Vec<_> = volume.problems().collect();
+        let evaluation =
+            Evaluation { conditions: &problems, rules: &rules, watched_since: RunningTime(0), now };
+        let changes = machine::step(&alerts, evaluation);
+        if !changes.put.is_empty() {
+            alerts = changes.put;
+        }
+    }
+    assert_eq!(alerts[0].fired_at, Some(RunningTime(240_000)));
 }
