@@ -233,6 +233,21 @@ def test_an_idle_database_in_a_directory_is_recovered_from_a_real_bucket(world):
     recover_has_what_the_log_had(shop)
 
 
+@full_only
+def test_a_database_that_allows_no_base_is_dumped_until_it_does(world):
+    site = Site(world, s3.Faulty, 1)
+    wire.run("mount", "-o", "remount,size=6g", str(site.hosts[0].folder / "disk"))
+    database_images.load(site.lab, "postgres:15")
+    shop = Shop(site, 15, options=("-c", "wal_level=minimal", "-c", "max_wal_senders=0"))
+    shop.deploy()
+    says(str(shop.until("a dump", lambda it: it["last_success_at"])["conditions"]), "base_failed")
+    says(shop.must("volumes", "test-restore", "shop/data"), "passed")
+    shop.options = ()
+    shop.deploy()
+    shop.until_covered()
+    check("base_failed" not in str(shop.volume()["conditions"]), "the volume still falls back to dumps")
+
+
 def restarts_and_moves_continue_the_log(shop):
     join(shop.cluster.plane, shop.cluster.hosts[1])
     shop.must("services", "restart", "shop/db", "--yes")

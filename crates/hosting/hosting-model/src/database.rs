@@ -67,6 +67,11 @@ impl Engine {
         self.profile().continuous_since
     }
 
+    /// A setting in a container's command or environment that rules out continuous backups.
+    pub fn continuous_obstacle(self, container: &crate::ContainerSpec) -> Option<&'static str> {
+        (self.profile().continuous_obstacle)(container)
+    }
+
     /// A command that loads a dump from standard input.
     pub fn load_command(self) -> Option<String> {
         (!self.dumps_archive()).then(|| self.script("", LOAD))

@@ -42,8 +42,16 @@ pub(crate) enum Trigger {
     Request,
     /// A schedule, whose retention applies to it.
     Schedule,
+    /// A continuous schedule whose bases fail. Its retention applies too.
+    Fallback,
     /// An isolated copy, with which it is deleted.
     IsolatedCopy,
+}
+
+impl Trigger {
+    fn is_scheduled(self) -> bool {
+        matches!(self, Self::Schedule | Self::Fallback)
+    }
 }
 
 /// Whether a backup's target is a bucket, and not the server's disk.
@@ -83,7 +91,8 @@ pub(crate) fn record(
         mode: request.options.mode.unwrap_or_default(),
         restore_command: request.options.restore_command.clone(),
         target: request.options.target.clone().unwrap_or_default(),
-        scheduled: trigger == Trigger::Schedule,
+        scheduled: trigger.is_scheduled(),
+        is_fallback: trigger == Trigger::Fallback,
         temporary: trigger == Trigger::IsolatedCopy,
         lost_at: context.history.lost_at(),
         created_by: entry.actor.name.clone(),
@@ -102,7 +111,7 @@ pub(crate) async fn start(
     let _changes = context.backups.changes.lock().await;
     let snapshot = with_directories(&super::project(context, &request.project).await?);
     let volume = find_volume(&snapshot, &request.volume)?;
-    let is_scheduled = trigger == Trigger::Schedule;
+    let is_scheduled = trigger.is_scheduled();
     let is_mode_chosen = !is_scheduled && request.options.mode.is_some();
     let options = resolve(request.options, scheduled_options(context, &snapshot, volume).await?)?;
     request.options = method::for_stopped_database(&snapshot, volume, options);
@@ -112,7 +121,7 @@ pub(crate) async fn start(
         request.options.mode = Some(BackupMode::Stop);
     }
     let mut backup = record(context, &request, &entry, trigger)?;
-    if is_scheduled && backup.mode == BackupMode::Dump {
+    if trigger == Trigger::Schedule && backup.mode == BackupMode::Dump {
         backup.log = continuous::new_log(context, &snapshot, volume).await?;
     }
     backup.may_stop = !is_mode_chosen && stops_if_needed(context, &snapshot, volume).await?;

@@ -13,6 +13,7 @@ use scheduler::storage::{BackupRun, ScheduledBackups, VolumeConditions, VolumeHo
 use server_base::clock;
 use store::StoreError;
 
+use super::continuous::fallback::Attempts;
 use super::continuous::log;
 use super::declared;
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
@@ -168,6 +169,7 @@ impl Protection {
             set_at: record.set_at,
             is_live: record.options.mode == Some(BackupMode::Live),
             covered: record.covered.clone(),
+            falls_back: Attempts::of(record, &self.backups).falls_back(),
             log: if is_continuous { log::status(self.verified(&record.volume)) } else { None },
             runs,
         })

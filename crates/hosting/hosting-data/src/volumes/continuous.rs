@@ -1,9 +1,10 @@
 //! Continuous backups of PostgreSQL. A base is an ordinary backup that owns the log after it, so the trash, retention
 //! and recovery treat both as one. The server fetches that log from the database's container, and hosts keep no state.
 //!
-//! Reading order: [`log`], [`ship`], [`exec`], [`folder`], [`replay`].
+//! Reading order: [`log`], [`ship`], [`exec`], [`folder`], [`replay`], [`fallback`].
 
 mod exec;
+pub(super) mod fallback;
 pub(crate) mod folder;
 pub(crate) mod log;
 pub(crate) mod replay;
@@ -146,22 +147,31 @@ pub(super) async fn new_log(
     Ok(Some(Log { max_mib, ..Log::default() }))
 }
 
-/// Whether a schedule is continuous, has no log to extend, and can take a base now.
-pub(super) async fn needs_base(context: &Context, schedule: &ScheduleRecord) -> Result<bool, StoreError> {
+/// The backup that a continuous schedule needs between its occurrences: a base if it has no log to extend, or a dump if
+/// its bases fail.
+pub(super) async fn needed_backup(
+    context: &Context,
+    schedule: &ScheduleRecord,
+) -> Result<Option<backup::Trigger>, StoreError> {
     if schedule.max_log_mib.is_none() {
-        return Ok(false);
+        return Ok(None);
     }
     let backups = backups_of(context, &schedule.project, &schedule.volume).await?;
-    if log::has_base(&backups, schedule.options.target.as_deref()) {
-        return Ok(false);
+    let needs_dump = fallback::Attempts::of(schedule, &backups).needs_dump(schedule, clock::now());
+    if !needs_dump && log::has_base(&backups, schedule.options.target.as_deref()) {
+        return Ok(None);
     }
     let Some(replica) = running_database(context, &schedule.project, &schedule.volume).await? else {
-        return Ok(false);
+        return Ok(None);
     };
     if !context.services.live.supports(&replica.host_id, JOBS) {
-        return Ok(false);
+        return Ok(None);
     }
-    Ok(log::next_attempt(&backups, replica.created_at) <= clock::now())
+    if needs_dump {
+        return Ok(Some(backup::Trigger::Fallback));
+    }
+    let is_base_due = log::next_attempt(&backups, replica.created_at) <= clock::now();
+    Ok(is_base_due.then_some(backup::Trigger::Schedule))
 }
 
 /// Marks the present in a volume's log, and records that as a backup. `None` if it has no log that reaches its target.

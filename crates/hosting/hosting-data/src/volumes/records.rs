@@ -55,6 +55,9 @@ pub(crate) struct BackupRecord {
     pub(crate) failures: u32,
     pub(crate) retry_at: RunningTime,
     pub(crate) scheduled: bool,
+    /// Whether it is a dump that a continuous schedule took in place of a base.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_fallback: bool,
     /// `History::lost_at` when it began.
     pub(crate) lost_at: Option<RunningTime>,
     pub(crate) created_by: String,

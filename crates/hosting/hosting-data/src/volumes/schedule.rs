@@ -167,21 +167,26 @@ struct Due {
     since: RunningTime,
     /// Whether it is only the early first backup, which any other backup can stand in for.
     is_only_first: bool,
+    trigger: Trigger,
 }
 
 async fn due(context: &Context, record: &ScheduleRecord, now: RunningTime) -> Result<Option<Due>, ApiError> {
     let Some(schedule) = record.schedule() else { return Ok(None) };
-    let needs_base = continuous::needs_base(context, record).await?;
+    let needed = continuous::needed_backup(context, record).await?;
     if let Some(occurrence) = schedule.next(record.checked_at)
         && occurrence <= now
     {
-        return Ok(Some(Due { since: occurrence, is_only_first: false }));
+        return Ok(Some(Due { since: occurrence, is_only_first: false, trigger: Trigger::Schedule }));
     }
     let first_at = record.set_at.after(FIRST_DELAY);
     if record.starts_early && first_at <= now {
-        return Ok(Some(Due { since: first_at, is_only_first: !needs_base }));
+        return Ok(Some(Due {
+            since: first_at,
+            is_only_first: needed.is_none(),
+            trigger: Trigger::Schedule,
+        }));
     }
-    Ok(needs_base.then_some(Due { since: now, is_only_first: false }))
+    Ok(needed.map(|trigger| Due { since: now, is_only_first: false, trigger }))
 }
 
 async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), ApiError> {
@@ -212,11 +217,11 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
         options: record.options.clone(),
     };
     let started = match check_owner(context, record).await {
-        Ok(()) => backup::start(context, request.clone(), entry.clone(), Trigger::Schedule).await,
+        Ok(()) => backup::start(context, request.clone(), entry.clone(), due.trigger).await,
         Err(error) => Err(error),
     };
     if let Err(error) = started {
-        record_failed_start(context, &request, &entry, error).await?;
+        record_failed_start(context, &request, &entry, due.trigger, error).await?;
     }
     let is_declared = record.declared_by.is_some();
     let covered = if is_declared { MountPoints::new() } else { mount_points(&snapshot, &record.volume) };
@@ -227,13 +232,14 @@ async fn record_failed_start(
     context: &Context,
     request: &NewBackup,
     entry: &AuditEntry,
+    trigger: Trigger,
     error: ApiError,
 ) -> Result<(), ApiError> {
     let failed = BackupRecord {
         state: BackupState::Failed,
         failure: Some(BackupFailure::NotStarted(Box::new(error))),
         finished_at: Some(entry.at),
-        ..backup::record(context, request, entry, Trigger::Schedule)?
+        ..backup::record(context, request, entry, trigger)?
     };
     context.store.put_record(failed.clone(), Vec::new(), None, entry.at).await?;
     backup::report_failure(context, &failed).await?;

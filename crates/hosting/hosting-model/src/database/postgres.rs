@@ -3,7 +3,8 @@
 pub mod wal;
 
 use super::profile::{Profile, Upgrades};
-use super::{AppDatabase, Engine};
+use super::{AppDatabase, Engine, options};
+use crate::ContainerSpec;
 
 pub(super) const PROFILE: Profile = Profile {
     images: &["pgautoupgrade", "pgvecto", "pgvector", "postgis", "postgres", "postgresql", "timescaledb"],
@@ -20,6 +21,7 @@ pub(super) const PROFILE: Profile = Profile {
     ],
     images_without_reload: &["timescaledb"],
     continuous_since: Some(13),
+    continuous_obstacle,
     upgrades: Some(Upgrades {
         has_minor_series: |major| major < 10,
         is_in_place: |_, _, new| new.image.repository().contains("pgautoupgrade"),
@@ -50,6 +52,30 @@ fn image_volume(major: Option<u32>) -> &'static str {
         Some(18..) => "/var/lib/postgresql",
         _ => "/var/lib/postgresql/data",
     }
+}
+
+fn continuous_obstacle(container: &ContainerSpec) -> Option<&'static str> {
+    // Bitnami's image takes the level from a variable.
+    let wal_level = setting(container, "wal_level")
+        .or_else(|| container.env.get("POSTGRESQL_WAL_LEVEL").map(String::as_str));
+    if wal_level.is_some_and(|level| level.eq_ignore_ascii_case("minimal")) {
+        return Some("wal_level=minimal");
+    }
+    (setting(container, "max_wal_senders") == Some("0")).then_some("max_wal_senders=0")
+}
+
+/// The last value that a command gives a parameter, as in `-c wal_level=x`, `-cwal_level=x` or `--wal-level=x`.
+fn setting<'a>(container: &'a ContainerSpec, parameter: &str) -> Option<&'a str> {
+    const QUOTES: [char; 2] = ['"', '\''];
+    let mut last = None;
+    for word in options::arguments(container).flat_map(str::split_whitespace) {
+        let Some((option, value)) = word.split_once('=') else { continue };
+        let name = option.trim_start_matches(QUOTES).trim_start_matches("--").trim_start_matches("-c");
+        if name.replace('-', "_").eq_ignore_ascii_case(parameter) {
+            last = Some(value.trim_matches(QUOTES));
+        }
+    }
+    last
 }
 
 /// Reads tags such as `17.2-alpine`, `17-3.5` and `0.8.0-pg17`.

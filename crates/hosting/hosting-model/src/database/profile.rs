@@ -44,6 +44,7 @@ pub(super) struct Profile {
     /// Images that hold a part of its state.
     pub(super) coordinator_images: Names,
     pub(super) continuous_since: Option<u32>,
+    pub(super) continuous_obstacle: fn(&ContainerSpec) -> Option<&'static str>,
 
     /// `None` if every version reads the files of earlier ones.
     pub(super) upgrades: Option<Upgrades>,
@@ -91,6 +92,7 @@ impl Profile {
             is_replica_set_member: |_| false,
             coordinator_images: &[],
             continuous_since: None,
+            continuous_obstacle: |_| None,
             upgrades: None,
             app: None,
         }

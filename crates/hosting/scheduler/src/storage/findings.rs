@@ -59,6 +59,11 @@ pub enum StorageWarning {
     NotCoveredByDump { service: String, volume: String },
     #[error("{service}: x-muster.backup.exclude has `{entry}`, which is no writable mount")]
     UnknownExclusion { service: String, entry: String },
+    #[error(
+        "{service}: continuous backups cannot work with {setting}, so Muster takes dumps instead; remove \
+         that setting, or use backup: daily"
+    )]
+    ContinuousBackupOff { service: String, setting: &'static str },
 }
 
 /// Why a backup stops the services of its volume.

@@ -21,6 +21,7 @@ fn a_log_is_behind_only_while_its_database_should_run() {
         is_live: false,
         covered: MountPoints::new(),
         runs: Vec::new(),
+        falls_back: false,
         log: Some(LogStatus { flow: Flow::Open, until: WallTime(0), saved_at: RunningTime(0), error: None }),
     }];
     for (service, reason) in [("db data:/d", "log_behind"), ("db data:/d replicas=0", "awaiting_backup")] {

@@ -236,6 +236,43 @@ async fn a_continuous_backup_is_refused_or_fails_loudly_where_it_cannot_work() {
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_continuous_backup_that_cannot_work_is_named_in_the_plan_and_falls_back_to_dumps() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+    // Its agent is too old for a base.
+    host(&server, &api).await;
+    let continuous =
+        stack("db", "data", "{schedule: continuous, base_schedule: '0 3 17 7 *', restore_test: false}");
+    for (keys, is_named) in [
+        ("command: 'postgres -c wal_level=minimal'", true),
+        ("command: [postgres, '--wal-level=MINIMAL']", true),
+        (r#"command: [sh, '-c', "exec postgres -c 'max_wal_senders=0'"]"#, true),
+        ("environment: {POSTGRESQL_WAL_LEVEL: minimal}", true),
+        ("command: 'postgres -c wal_level=minimal -cwal_level=logical -c max_wal_senders=10'", false),
+    ] {
+        let file = continuous.replace("x-muster", &format!("{keys}, x-muster"));
+        let warnings = plan(&api, request(&file)).await["warnings"].to_string();
+        assert_eq!(warnings.contains("takes dumps instead"), is_named, "{keys}: {warnings}");
+    }
+
+    deploy_ok(&api, &continuous).await;
+    let dumped = until_volume(&operator, "a dump", |it| it["last_success_at"].is_string()).await;
+    until_volume(&operator, "the next base", |it| it["last_backup"]["state"] == "failed").await;
+    let item = views_agree(&server, &operator, Rule::BackupLagging, "shop/data", &["/volumes"]).await;
+    assert_eq!([&item["condition"]["type"], &item["condition"]["reason"]], ["BackedUp", "base_failed"]);
+    let status = operator.call_ok("GET", "/status", Value::Null).await;
+    let items = status["items"].as_array().unwrap();
+    assert_eq!(items.iter().filter(|it| it["kind"] == "volume").count(), 1, "{status}");
+    assert_eq!(volume(&operator, "data").await["last_success_at"], dumped["last_success_at"]);
+
+    deploy_ok(&api, &stack("db", "data", "daily")).await;
+    views_recover(&server, &operator, Rule::BackupLagging, "shop/data", &["/volumes"]).await;
+    server.stop().await;
+}
+
 /// Lets four more backups be due, and returns the IDs of those that remain, newest first.
 async fn rotate(api: &Api<'_>) -> Vec<Value> {
     let next_minute = 60 - server_base::clock::now().0.unsigned_abs() / 1_000 % 60;

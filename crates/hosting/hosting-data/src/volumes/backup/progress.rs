@@ -15,8 +15,9 @@ use server_base::http::problem::ApiError;
 use super::deletion::delete_files;
 use super::goes_to_bucket;
 use crate::Context;
+use crate::volumes::continuous::fallback::Attempts;
 use crate::volumes::continuous::log::Log;
-use crate::volumes::records::{BackupFailure, BackupRecord, BackupState};
+use crate::volumes::records::{BackupFailure, BackupRecord, BackupState, ScheduleRecord};
 use crate::volumes::target::{TargetRecord, remote};
 use crate::volumes::{self, notify_changed, scan, schedule, transfer};
 
@@ -137,7 +138,9 @@ pub(crate) async fn report_failure(context: &Context, backup: &BackupRecord) -> 
     }
     let BackupRecord { project, volume, id, .. } = backup;
     let others: Vec<BackupRecord> = context.store.records(Filter::Project(Some(project.clone()))).await?;
-    if backup.is_still_empty(&others) {
+    let record = context.store.record::<ScheduleRecord>(&format!("{project}/{volume}")).await?;
+    let is_repeat = record.is_some_and(|record| Attempts::of(&record, &others).repeats_failure(backup));
+    if is_repeat || backup.is_still_empty(&others) {
         return schedule::apply_retention(context, backup).await;
     }
     let reason = backup.error().unwrap_or_default();

@@ -162,7 +162,8 @@ pub(super) fn has_base(backups: &[BackupRecord], target: Option<&str>) -> bool {
 
 /// When a volume without an open log may take its next base. A new container, created at `since`, may have the fix.
 pub(super) fn next_attempt(backups: &[BackupRecord], since: RunningTime) -> RunningTime {
-    let attempts = backups.iter().filter(|backup| backup.scheduled && backup.started_at() >= since);
+    let bases = backups.iter().filter(|backup| backup.scheduled && !backup.is_fallback);
+    let attempts = bases.filter(|base| base.started_at() >= since);
     let Some(last) = attempts.clone().map(BackupRecord::started_at).max() else { return since };
     let recent = attempts.filter(|attempt| last.since(attempt.started_at()) < RECENT);
     let setbacks = recent.filter(|attempt| is_setback(attempt)).count();

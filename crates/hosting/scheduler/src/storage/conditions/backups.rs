@@ -35,6 +35,8 @@ pub struct ScheduledBackups {
     pub runs: Vec<BackupRun>,
     /// Set once a continuous schedule has a base.
     pub log: Option<LogStatus>,
+    /// Whether a continuous schedule takes dumps, because its bases keep failing.
+    pub falls_back: bool,
 }
 
 /// One backup.
@@ -121,6 +123,13 @@ fn backed_up(
     // A database that is stopped writes no log.
     let should_run =
         services_of(snapshot, &backups.volume).iter().any(|user| snapshot.desired(user.service).count > 0);
+    // A dump that succeeds must not hide that the volume has less protection than it asked for.
+    if should_run && backups.falls_back {
+        let message =
+            format!("The continuous backup of volume {name} cannot take a base, and falls back to dumps.");
+        return Condition::unmet(Rule::BackupLagging, "base_failed", message)
+            .next_step(format!("muster volumes backups {name}"));
+    }
     if should_run && let Some(log) = &backups.log {
         let log = log.condition(&name, now);
         // On a tie the log's condition wins, because it says what would be lost.
@@ -260,6 +269,7 @@ mod tests {
             let run = |at, (state, has_error)| BackupRun { state, has_error, created_at: minute(at) };
             let backups = ScheduledBackups {
                 log: None,
+                falls_back: false,
                 volume: "data".to_owned(),
                 cron: String::new(),
                 schedule: Schedule::parse("0 3 * * *", None).unwrap(),

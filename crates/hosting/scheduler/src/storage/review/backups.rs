@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use host_proto::id::HostId;
-use hosting_model::database::{embeds_database, is_database};
+use hosting_model::database::{Database, embeds_database, is_database};
 use hosting_model::hosting::{ProjectSnapshot, Replica, Risk, RiskKind};
 use hosting_model::service::ServiceSpec;
 use hosting_model::service::backup::{BackupSpec, Mode};
@@ -111,11 +111,19 @@ pub fn review_declarations(
         {
             findings.refusals.push(StorageRefusal::ContinuousBackup { service: service.clone(), cause });
         }
+        findings.warnings.extend(change.continuous_warning());
         findings.warnings.extend(coverage_warnings(&after, service, spec, scheduled));
     }
 }
 
 impl Proposed<'_> {
+    fn continuous_warning(&self) -> Option<StorageWarning> {
+        self.backup_schedule()?.max_log_mib?;
+        let container = &self.release?.spec.container;
+        let setting = Database::of(container)?.engine.continuous_obstacle(container)?;
+        Some(StorageWarning::ContinuousBackupOff { service: self.service.name.clone(), setting })
+    }
+
     fn backup_schedule(&self) -> Option<&BackupSpec> {
         self.release?.spec.backup_schedule()
     }
