@@ -17,6 +17,7 @@ use super::continuous::fallback::Attempts;
 use super::continuous::log;
 use super::declared;
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
+use super::target::TargetRecord;
 use super::tested::TestRecord;
 use crate::Context;
 
@@ -38,6 +39,7 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
     let mut backups = by_project::<BackupRecord>(&context).await?;
     let mut tests = by_project::<TestRecord>(&context).await?;
     let schedules = by_project::<ScheduleRecord>(&context).await?;
+    let targets: Vec<TargetRecord> = context.store.records(Filter::Project(None)).await?;
     let offsite = super::target::offsite_name(&context).await?;
 
     let mut subjects = Vec::new();
@@ -53,6 +55,7 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
             ),
             backups: backups.remove(name).into_iter().flatten().filter(is_lasting).collect(),
             tests: tests.remove(name).unwrap_or_default(),
+            targets: targets.clone(),
         };
         for schedule in &protection.schedules {
             if protection.is_only_on_server(&schedule.volume) {
@@ -107,6 +110,7 @@ pub(crate) struct Protection {
     pub(crate) schedules: Vec<ScheduleRecord>,
     pub(crate) backups: Vec<BackupRecord>,
     pub(crate) tests: Vec<TestRecord>,
+    targets: Vec<TargetRecord>,
 }
 
 impl Protection {
@@ -115,7 +119,8 @@ impl Protection {
         let mut backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
         backups.retain(is_lasting);
         let tests = context.store.records(filter).await?;
-        Ok(Self { schedules: declared::schedules(context, snapshot).await?, backups, tests })
+        let targets = context.store.records(Filter::Project(None)).await?;
+        Ok(Self { schedules: declared::schedules(context, snapshot).await?, backups, tests, targets })
     }
 
     /// A volume's backups that are verified at their target.
@@ -123,6 +128,11 @@ impl Protection {
         self.backups
             .iter()
             .filter(move |backup| backup.volume == volume && backup.state == BackupState::Succeeded)
+    }
+
+    fn latest_target(&self, volume: &str) -> Option<&TargetRecord> {
+        let latest = self.verified(volume).next()?;
+        self.targets.iter().find(|target| target.name == latest.target)
     }
 
     fn is_only_on_server(&self, volume: &str) -> bool {
@@ -144,6 +154,7 @@ impl Protection {
             has_backup: self.verified(volume).any(|backup| backup.id == test.backup),
         };
         TestedBackups {
+            target_set_at: self.latest_target(volume).map(|target| target.set_at),
             schedule,
             backups: self.verified(volume).map(BackupRecord::started_at).collect(),
             runs: self.tests.iter().filter(|test| test.volume == volume).map(run).collect(),
@@ -220,6 +231,7 @@ mod tests {
             schedules: Vec::new(),
             backups: vec![BackupRecord { id, volume, state: BackupState::Succeeded, ..Default::default() }],
             tests: vec![test("kept"), test("deleted")],
+            targets: Vec::new(),
         };
         let found: Vec<_> = protection.tested("data").runs.iter().map(|it| it.has_backup).collect();
         assert_eq!(found, [true, false]);

@@ -30,6 +30,8 @@ pub struct TestedBackups {
     /// When each of its verified backups began.
     pub backups: Vec<RunningTime>,
     pub runs: Vec<TestRun>,
+    /// When the target of its latest backup was last set.
+    pub target_set_at: Option<RunningTime>,
 }
 
 impl TestedBackups {
@@ -52,6 +54,13 @@ impl TestedBackups {
     }
 
     fn retry_at(&self, run: &TestRun) -> Option<RunningTime> {
+        // The target may have been the cause.
+        if run.state == CopyState::Failed
+            && let Some(set_at) = self.target_set_at
+            && set_at > run.created_at
+        {
+            return Some(set_at);
+        }
         let is_retried = match run.state {
             CopyState::Cancelled => true,
             CopyState::Failed => self.backups.iter().any(|began_at| *began_at > run.created_at),
@@ -103,6 +112,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_failed_test_is_repeated_once_after_its_target_was_set() {
+        for (state, set_at, is_due) in [(Failed, 20, true), (Failed, 5, false), (Passed, 20, false)] {
+            let tested = TestedBackups {
+                schedule: Some((Schedule::parse("0 4 * * *", None).unwrap(), RunningTime(0))),
+                backups: vec![RunningTime(1)],
+                runs: vec![TestRun { state, created_at: RunningTime(10), has_backup: true }],
+                target_set_at: Some(RunningTime(set_at)),
+            };
+            assert_eq!(tested.is_due(RunningTime(20)), is_due, "{state:?}, set at {set_at}");
+        }
+    }
+
+    #[test]
     fn tests_follow_the_first_backup_the_schedule_and_each_backup_after_a_failure() {
         let hour = |number: i64| RunningTime(number * 3_600_000);
         // The hours of the backups, the test at hour 5, the time, whether one is due, and the condition's reason.
@@ -120,6 +142,7 @@ mod tests {
         ];
         for (backups, state, now, is_due, reason) in cases {
             let tested = TestedBackups {
+                target_set_at: None,
                 schedule: Some((Schedule::parse("0 4 * * *", None).unwrap(), hour(0))),
                 backups: backups.iter().copied().map(hour).collect(),
                 runs: Vec::from_iter(state.map(|state| TestRun {

@@ -203,6 +203,8 @@ async fn one_line_dumps_a_database_and_tests_the_dump_and_a_failed_test_alerts()
     assert!(failed["last_restore_test"]["error"].to_string().contains("no table"), "{failed}");
     assert_eq!(failed["last_restored_at"], tested["last_restored_at"]);
     views_agree(&server, &operator, Rule::RestoreTestFailed, "shop/data", &["/volumes"]).await;
+    let status = operator.call_ok("GET", "/status", Value::Null).await.to_string();
+    assert_eq!(status.matches("The last restore test").count(), 1, "{status}");
     test("true").await;
     views_recover(&server, &operator, Rule::RestoreTestFailed, "shop/data", &["/volumes"]).await;
     server.stop().await;
