@@ -1,6 +1,7 @@
 //! Dumps for a continuous schedule whose bases fail. A base needs more of the database than a dump does, such as a
 //! replication connection, and only an attempt shows whether it gets that. Pure.
 
+use hosting_store::backups::Record;
 use model::RunningTime;
 
 use super::log::is_open;
@@ -38,8 +39,11 @@ impl<'a> Attempts<'a> {
     /// One dump is due for each occurrence of the schedule.
     pub(super) fn needs_dump(&self, schedule: &ScheduleRecord, now: RunningTime) -> bool {
         // A dump directly follows a failed base, so one that fails is retried with the backoff of the bases.
+        // Backups sort by wall time, which can step back.
+        let last =
+            self.0.iter().max_by_key(|backup| (backup.is_active(), backup.finished_at, backup.is_fallback));
         let follows_failed_base =
-            self.0.first().is_some_and(|last| !last.is_fallback && last.state == BackupState::Failed);
+            last.is_some_and(|last| !last.is_fallback && last.state == BackupState::Failed);
         if !follows_failed_base || !self.falls_back() {
             return false;
         }
