@@ -28,7 +28,7 @@ fuzz_target!(|text: &str| {
         assert!(pattern.matches(text));
     }
     model::duration::parse(text);
-    hosting_model::wal::parse_time(text, model::WallTime(1_800_000_000_000));
+    let _ = cli_base::time_flag::resolve(text, std::time::UNIX_EPOCH);
     assert!(hosting_model::wal::Piece::parse(text).is_none_or(|it| it.to_string() == text));
     let _ = VolumeDrop::parse_entry(text);
     hosting_model::dump::with_pipefail(text);
