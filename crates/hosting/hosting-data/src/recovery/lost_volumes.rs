@@ -181,7 +181,7 @@ async fn write_marks(
 ) -> Result<(), StoreError> {
     let mut replaced: Vec<&Replica> = snapshot.replicas.iter().collect();
     replaced.retain(|replica| replica.host_id == *host && must_be_replaced(snapshot, replica, &lost));
-    let mut writes: Vec<_> = restore::replace(replaced.into_iter()).collect();
+    let mut writes: Vec<_> = restore::replace(replaced).collect();
     // The host would start these jobs before their data is back.
     for job in snapshot.jobs.iter().filter(|job| job.replica.host_id == *host) {
         writes.push(ProjectWrite::Phase(job.replica.id.clone(), Phase::Removing));

@@ -89,7 +89,7 @@ pub(super) async fn advance(
         }
         Next::Enter(data) => {
             if data.stage == DataStage::Dumping {
-                writes.extend(restore::replace(stopped_by_switch(snapshot, deployment).into_iter()));
+                writes.extend(restore::replace(stopped_by_switch(snapshot, deployment)));
             }
             writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
         }
