@@ -132,7 +132,7 @@ fn staged_engine_name(project: &str, name: &str, id: &VolumeId) -> String {
     }
     if bind::is_directory(name) {
         let name = name.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
-        return volume_name(project, &format!("{name:.100}"), id);
+        return volume_name(project, format!("{name:.100}"), id);
     }
     volume_name(project, name, id)
 }
