@@ -27,7 +27,7 @@ impl TrashedVolume<'_> {
         let VolumePlacement { spec, id, .. } = self.placement;
         match &spec.engine_name {
             Some((_, name)) => name.clone(),
-            None => volume_name(self.project, &spec.name.to_string(), id),
+            None => volume_name(self.project, &spec.name, id),
         }
     }
 
