@@ -119,17 +119,16 @@ fn view(world: &ProjectSnapshot, checks: &[Check]) -> Json<ImageUpdateList> {
     let mut list = ImageUpdateList::default();
     for (service, image) in tracked(world, checks) {
         let spec = &image.release.spec;
-        let mut out = ImageUpdate::default();
-        out.service = service.name.clone();
-        out.image = spec.container.image.short();
-        out.action = spec.image_updates.action.into();
-        out.state = image.state().into();
-        out.running = image.running().cloned();
-        out.available = image.available().cloned();
-
-        out.error = image.check.and_then(|check| check.result.clone().err());
-        out.checked_at = image.check.map(|check| rfc3339(check.at));
-        list.items.push(out);
+        list.items.push(ImageUpdate {
+            service: service.name.clone(),
+            image: spec.container.image.short(),
+            action: spec.image_updates.action.into(),
+            state: image.state().into(),
+            running: image.running().cloned(),
+            available: image.available().cloned(),
+            error: image.check.and_then(|check| check.result.clone().err()),
+            checked_at: image.check.map(|check| rfc3339(check.at)),
+        });
     }
     Json(list)
 }
