@@ -69,7 +69,7 @@ pub enum Change {
     RecordVolume {
         host_id: HostId,
         /// The volume's project and engine names.
-        spec: VolumeSpec,
+        spec: Box<VolumeSpec>,
     },
     /// Ends an adoption.
     EndAdoption {
@@ -239,6 +239,7 @@ fn observations(snapshot: &ProjectSnapshot) -> Vec<Change> {
     for service in &snapshot.services {
         for replica in snapshot.replicas_of(&service.id) {
             for spec in anonymous::unrecorded(snapshot, service, replica) {
+                let spec = Box::new(spec);
                 push_once(&mut changes, Change::RecordVolume { host_id: replica.host_id.clone(), spec });
             }
             if let Some(pin) = image_pin(snapshot, replica) {

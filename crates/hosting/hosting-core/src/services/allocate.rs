@@ -144,7 +144,7 @@ impl Allocator<'_> {
                 Some(ProjectWrite::PinImage(release_id, scope, digest))
             }
             Change::RecordVolume { host_id, spec } => {
-                Some(ProjectWrite::PutVolume(new_volume_placement(self.snapshot, host_id, spec, self.now)?))
+                Some(ProjectWrite::PutVolume(new_volume_placement(self.snapshot, host_id, *spec, self.now)?))
             }
             Change::EndAdoption { succeeded: true } => {
                 let finished =
