@@ -1,4 +1,4 @@
-//! ClickHouse.
+//! How to recognise, dump and restore ClickHouse.
 
 use super::Profile;
 

@@ -1,4 +1,4 @@
-//! MongoDB.
+//! How to recognise, dump and restore MongoDB.
 
 use super::profile::{Profile, Upgrades};
 use super::{Series, options};

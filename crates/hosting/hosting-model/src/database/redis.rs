@@ -1,4 +1,4 @@
-//! Redis.
+//! How to recognise, dump and restore Redis.
 
 use super::Profile;
 
