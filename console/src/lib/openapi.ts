@@ -106,6 +106,8 @@ export interface components {
             assignment: string | null;
             /** @description Name of the configuration. */
             config: string | null;
+            /** @description The layers that caused the failure, separated by commas; absent if the base may have. */
+            failed_layers?: string | null;
             /** @description Whether the agent is pinned to the revision. */
             override: boolean;
             /** @description Why it failed or cannot be configured. */
@@ -483,7 +485,7 @@ export interface components {
             items: components["schemas"]["AlertRule"][];
         };
         /** @enum {string} */
-        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed";
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed" | "backup_lagging";
         /** @enum {string} */
         AlertSeverity: "warning" | "critical";
         /** @enum {string} */
@@ -653,6 +655,11 @@ export interface components {
              * @description The target revision during a rollout, otherwise the settled revision.
              */
             revision: number;
+            /**
+             * Format: int32
+             * @description Where a rollback goes: the last earlier revision that its agents ran; `null` if none is on record.
+             */
+            rollback_revision: number | null;
             /**
              * Format: int32
              * @description The batch size of the current or last rollout; `batch_percent` is the default for the next one.
@@ -3696,6 +3703,8 @@ export interface components {
             project: string;
             /** @description Reasons the deployment would be rejected; empty if it can start. */
             refusals: string[];
+            /** @description For a deletion, the index of the line in `text` that says how to restore from the trash. */
+            restore_hint_line?: number | null;
             /** @description The same with their kinds, for programs. */
             risks?: components["schemas"]["PlannedRisk"][];
             /** @description Each service, by name. */
