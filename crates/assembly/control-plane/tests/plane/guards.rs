@@ -416,7 +416,7 @@ async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
         "{visible}"
     );
     for selector in ["api.token=hunter2", "api.token!=wrong", "url=\"pg://me:hunter2@db\""] {
-        let query = format!("/agents?selector={selector}");
+        let query = format!("/agents?selector={}", selector.replace('"', "%22"));
         assert_eq!(viewer.call("GET", &query, Value::Null).await.0, StatusCode::FORBIDDEN, "{selector}");
         let preview = viewer
             .call("POST", "/assignments/preview", json!({ "config": "edge", "selector": selector }))
