@@ -100,7 +100,7 @@ fn pgsslmode_and_pgsslrootcert_apply_when_the_url_has_neither() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, root.pem()).unwrap();
         let output = Command::new(std::env::current_exe().unwrap())
-            .arg("pgsslmode_and_pgsslrootcert")
+            .args(["--ignored", "pgsslmode_and_pgsslrootcert"])
             .envs([("INSPECT_URL", postgres.url().as_str()), ("PGSSLMODE", "verify-full")])
             .env("PGSSLROOTCERT", file.path())
             .output();

@@ -76,7 +76,8 @@ async fn both_databases_have_the_same_columns_and_postgresql_accepts_every_const
 
 /// Collects the string literals that are complete statements. The contract tests cover those built at run time.
 fn collect_statements(path: &Path, statements: &mut Vec<String>) {
-    const SQLITE_ONLY: [&str; 5] = ["backup.rs", "copy.rs", "migrate.rs", "transfer.rs", "dialect.rs"];
+    const SQLITE_ONLY: [&str; 6] =
+        ["backup.rs", "copy.rs", "migrate.rs", "transfer.rs", "dialect.rs", "tables/tests.rs"];
     if path.is_dir() {
         path.read_dir().unwrap().for_each(|entry| collect_statements(&entry.unwrap().path(), statements));
     } else if !SQLITE_ONLY.iter().any(|name| path.ends_with(name)) {
