@@ -81,7 +81,8 @@ fn an_undo_also_undoes_later_deployments_but_not_the_first() {
 #[test]
 fn an_undo_unsets_later_variables_except_generated_passwords() {
     let mut shop = Shop::after(&[version(1), set_variable("bad")]);
-    shop.intent.project_variables.insert("MUSTER_POSTGRES_PASSWORD".to_owned(), "generated".to_owned());
+    let database = hosting_model::database::AppDatabase::named("postgres").unwrap();
+    shop.intent.project_variables.insert(database.password_variable(), "generated".to_owned());
     let next = intent_after(shop.intent, Some(ProjectIntent::new(version(1))), &mut Vec::new()).unwrap();
     assert_eq!(Vec::from_iter(next.variables), [("V".to_owned(), None)]);
 }
