@@ -31,6 +31,7 @@ fuzz_target!(|texts: (&str, &str)| {
             for service in &project.services {
                 let text = service.spec.to_json().expect("is JSON");
                 assert_eq!(ServiceSpec::from_json(&text).expect("reads back"), service.spec);
+                let _ = hosting_model::database::Database::of(&service.spec.container);
             }
         }
         Err(problems) => assert!(problems.iter().any(|problem| problem.severity == Severity::Error)),

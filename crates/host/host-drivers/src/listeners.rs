@@ -3,18 +3,18 @@
 //! To print a table, the kernel walks the connection buckets of the whole machine, which takes milliseconds. Its counts
 //! of sockets cost next to nothing, so they decide whether a table is read.
 
+mod proc_net;
+
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use host_proto::probe::{is_own_listener, open_ports};
 
+use self::proc_net::{parse_count, parse_listener};
 use crate::docker::exec::is_in_container;
-
-/// `TCP_LISTEN` in the kernel's socket tables.
-const LISTEN_STATE: &str = "0A";
 
 /// The TCP sockets of a network namespace, listening or connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl SocketCounts {
     fn read(directory: &str) -> Option<Self> {
         let count = |file: &str, prefix: &str| {
             let text = std::fs::read_to_string(format!("{directory}/{file}")).ok()?;
-            text.lines().find_map(|line| line.strip_prefix(prefix)?.split(' ').next()?.parse().ok())
+            parse_count(&text, prefix)
         };
         // A kernel without IPv6 lacks the second file.
         Some(Self {
@@ -85,30 +85,6 @@ fn read_tables(directory: &str) -> BTreeSet<SocketAddr> {
     listeners
 }
 
-/// Parses a row that starts with its number, the local address, the remote address and the state.
-fn parse_listener(row: &str) -> Option<SocketAddr> {
-    let mut fields = row.split_whitespace();
-    let (ip, port) = fields.nth(1)?.split_once(':')?;
-    if fields.nth(1)? != LISTEN_STATE {
-        return None;
-    }
-    Some(SocketAddr::new(parse_ip(ip)?, u16::from_str_radix(port, 16).ok()?))
-}
-
-/// The kernel prints an address as 32-bit words in the machine's byte order.
-fn parse_ip(hex: &str) -> Option<IpAddr> {
-    let mut octets: Vec<u8> = Vec::new();
-    for start in (0..hex.len()).step_by(8) {
-        let word = u32::from_str_radix(hex.get(start..start + 8)?, 16).ok()?;
-        octets.extend(word.to_ne_bytes());
-    }
-    if let Ok(ipv4) = <[u8; 4]>::try_from(octets.as_slice()) {
-        return Some(IpAddr::from(ipv4));
-    }
-    let ipv6 = <[u8; 16]>::try_from(octets.as_slice()).ok()?;
-    Some(IpAddr::from(ipv6).to_canonical())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -149,20 +125,6 @@ mod tests {
                 expected,
                 "{sockets}, {ipv4}"
             );
-        }
-    }
-
-    #[test]
-    fn listening_rows_are_parsed_and_connections_are_not() {
-        for (local, expected) in [
-            ("0100007F:0BB8", "127.0.0.1:3000"),
-            ("00000000:0050", "0.0.0.0:80"),
-            ("00000000000000000000000001000000:0050", "[::1]:80"),
-            ("0000000000000000FFFF00000100007F:0050", "127.0.0.1:80"),
-        ] {
-            let listener = parse_listener(&format!("   0: {local} 00000000:0000 0A 00000000:00000000"));
-            assert_eq!(listener.unwrap().to_string(), expected);
-            assert_eq!(parse_listener(&format!("   1: {local} 0100007F:9C40 01 00000000:00000000")), None);
         }
     }
 }
