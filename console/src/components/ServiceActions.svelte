@@ -31,7 +31,7 @@
   const role = $derived(session.whyNot('operator'));
   const current = $derived(releases.find((one) => one.current) ?? null);
   const offered = $derived<(keyof typeof OPERATIONS)[]>(service.release === null ? [] : service.state === 'stopped' ? ['start'] : ['restart', 'stop']);
-  const former = $derived(releases.find((one) => one.served && one.number < (current?.number ?? Infinity)) ?? null);
+  const former = $derived(releases.find((one) => one.rollback_target) ?? null);
   let chosen = $state.raw<Release | null>(null);
   const target = $derived(back ?? chosen);
   const isBack = $derived(target !== null && target.number < (current?.number ?? 0));

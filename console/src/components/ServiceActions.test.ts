@@ -64,9 +64,9 @@ test('going back shows its effects on data; when nothing was to do, that is said
   expect(back).toHaveBeenCalledWith('shop', 'web', 1, '');
 });
 
-test('the way back leaves out releases that never served', () => {
+test('the way back is the server\'s rollback target', () => {
   session.user = { name: 'olga', role: 'operator' };
-  const releases = [release(3, { current: true }), release(2, { served: false }), release(1)];
+  const releases = [release(3, { current: true }), release(2), release(1, { rollback_target: true })];
   render(ServiceActions, { ...props, releases }).getByRole('button', { name: 'Roll back to release 1' });
 });
 

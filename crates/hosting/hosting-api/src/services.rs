@@ -418,6 +418,9 @@ pub struct Release {
     pub current: bool,
     /// Whether it was ever deployed successfully with at least one replica.
     pub served: bool,
+    /// Whether a rollback returns to it if it names no release.
+    #[serde(default)]
+    pub rollback_target: bool,
     /// How many replicas it has.
     pub replicas: u32,
     /// Who created it.

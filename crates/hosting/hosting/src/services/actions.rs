@@ -74,7 +74,8 @@ pub(super) async fn releases(
     _: Caller,
     PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Json<ReleaseList>, ApiError> {
-    let (_, service) = find_service(&context, &project, &name).await?;
+    let (snapshot, service) = find_service(&context, &project, &name).await?;
+    let rollback_target = context.services.rollback_target(&snapshot, &service).await?;
     let releases = context.store.releases(service.id.clone(), MAX_RELEASES).await?;
     let successful = context.store.successful_releases(service.id.clone()).await?;
     let replaced = context.store.replaced_releases(service.id.clone()).await?;
@@ -87,6 +88,7 @@ pub(super) async fn releases(
         image: release.spec.container.image.short(),
         current: service.current.as_ref() == Some(&release.id),
         served: successful.contains(&release.id) && release.spec.scale.count() > 0,
+        rollback_target: rollback_target == Some(release.number),
         replicas: release.spec.scale.count(),
         author: release.author.clone(),
         message: release.message.clone(),

@@ -143,6 +143,7 @@ async fn rollback_skips_release_without_replicas() {
     let served: Vec<_> =
         releases["items"].as_array().unwrap().iter().map(|it| it["served"].clone()).collect();
     assert_eq!(served, [true, false, true], "{releases}");
+    assert_eq!(releases["items"][2]["rollback_target"], true, "{releases}");
     let (status, body) = api.call("POST", "/services/shop/web/rollback", Some(json!({}))).await;
     assert_eq!(status, StatusCode::CREATED, "{body}");
     assert_eq!(api.outcome(&body["id"]).await.state, "done");

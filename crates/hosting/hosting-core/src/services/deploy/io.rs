@@ -16,7 +16,8 @@ use store::StoreError;
 
 use super::DeployError;
 use super::ids::IdGenerator;
-use super::releases::ReleaseHistory;
+use super::releases::{ReleaseHistory, current_release};
+use super::rollback::default_target;
 use crate::services::Services;
 use crate::services::allocate::{random, unsigned_millis};
 
@@ -61,6 +62,16 @@ impl Services {
             undone: self.store.undone_releases(service.clone()).await?,
             replaced: self.store.replaced_releases(service.clone()).await?,
         })
+    }
+
+    /// The number of the release that a rollback returns to if it names none.
+    pub async fn rollback_target(
+        &self,
+        snapshot: &ProjectSnapshot,
+        service: &Service,
+    ) -> Result<Option<u32>, StoreError> {
+        let history = self.release_history(&service.id).await?;
+        Ok(default_target(current_release(snapshot, service), &history).map(|release| release.number))
     }
 
     /// Finds a release among a service's last `limit`.

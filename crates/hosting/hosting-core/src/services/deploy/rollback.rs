@@ -91,7 +91,10 @@ fn last_started(snapshot: &ProjectSnapshot, item: &DeploymentItem) -> Option<Rel
 }
 
 /// The last release before the current one that has served and differs from it.
-fn default_target<'a>(current: Option<&Release>, history: &'a ReleaseHistory) -> Option<&'a Release> {
+pub(super) fn default_target<'a>(
+    current: Option<&Release>,
+    history: &'a ReleaseHistory,
+) -> Option<&'a Release> {
     let Some(current) = current else { return history.last_served() };
     // Releases after the original were rolled back, so a restart must not make them the target of the next rollback.
     let original = original_number(current, history);
