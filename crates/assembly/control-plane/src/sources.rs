@@ -120,8 +120,6 @@ struct Status {
     deployment: Option<String>,
     /// Assignments with the revision that each should reach.
     assignments: Vec<(String, u32)>,
-    /// The relative bind mounts that had files when the project was last deployed.
-    uploads: Vec<String>,
     waiting_since: Option<RunningTime>,
     /// Whether only an operator without a scope can approve the commit.
     exceeds_scope: bool,
@@ -133,9 +131,9 @@ struct Status {
 impl Status {
     /// The status before an attempt: only what outlives a commit.
     fn carried_over(self) -> Self {
-        let Self { synced_commit, replaced_commit, uploads, services, mut configs, assignments, .. } = self;
+        let Self { synced_commit, replaced_commit, services, mut configs, assignments, .. } = self;
         configs.offered.extend(assignments);
-        Self { synced_commit, replaced_commit, uploads, services, configs, ..Self::default() }
+        Self { synced_commit, replaced_commit, services, configs, ..Self::default() }
     }
 
     fn mark_synced(&mut self, deployment: String) {

@@ -30,8 +30,6 @@ pub(super) struct Packed {
     commit: Commit,
     request: Deploy,
     blobs: Blobs,
-    /// The relative bind mounts for which the commit has no files.
-    empty_binds: Vec<String>,
     /// The project's variables.
     variables: BTreeMap<String, String>,
     warnings: Vec<String>,
@@ -122,11 +120,6 @@ async fn review(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<(), Sy
     let (plan, mut risks) = plan_with_rights(attempt, &mut packed.request).await?;
     attempt.status.exceeds_scope = !risks.is_empty();
     risks.extend(plan.removals());
-    let emptied = packed.empty_binds.iter().filter(|path| attempt.status.uploads.contains(path));
-    risks.extend(emptied.map(|path| {
-        RiskKind::EmptyVolume
-            .to(&[path], format!("{path} is still mounted, but has no files in the repository any more"))
-    }));
     risks.extend(plan.destructive.into_iter().filter(needs_approval));
     attempt.status.warnings = [packed.warnings.clone(), render(&plan.warnings)].concat();
     attempt.require_approval(risks)
@@ -224,18 +217,14 @@ fn pack(
     let mut available = variables.clone();
     available.entry(COMMIT_VARIABLE.to_owned()).or_insert_with(|| checkout.commit.clone());
     let sources = bundle::Project::open(&origin, &start, options)?.read(available)?;
-    let (in_place, binds, warnings) =
-        (sources.in_place(adopted), sources.binds.clone(), sources.warnings.clone());
+    let in_place = sources.in_place(adopted);
+    let warnings = sources.warnings.clone();
     let (mut request, blobs) = sources.pack(&origin, options, &in_place)?;
     if mentions_commit(&request) {
         request.variables.insert(COMMIT_VARIABLE.to_owned(), checkout.commit.clone());
     }
-    let is_empty = |path: &String| {
-        !in_place.contains(path) && request.uploads.get(path).is_none_or(|upload| upload.files == 0)
-    };
-    let empty_binds = binds.into_iter().filter(is_empty).collect();
     let commit = Commit { id: checkout.commit.clone(), subject: checkout.subject.clone() };
-    Ok(Packed { commit, request, blobs, empty_binds, variables, warnings })
+    Ok(Packed { commit, request, blobs, variables, warnings })
 }
 
 fn mentions_commit(request: &Deploy) -> bool {
@@ -274,8 +263,6 @@ pub(super) async fn deploy(attempt: &mut Attempt<'_>, packed: Packed) -> Result<
     attempt.status.services =
         Some(AppliedServices::new(&attempt.sources.sealer, project, &effective, watched)?);
     attempt.status.deployment = started;
-    attempt.status.uploads =
-        request.uploads.into_iter().filter(|(_, upload)| upload.files > 0).map(|(path, _)| path).collect();
     Ok(())
 }
 

@@ -18,6 +18,7 @@ mod ids;
 mod intent;
 mod io;
 mod lifecycle;
+mod missing_inputs;
 mod overrides;
 mod placement;
 mod plan;

@@ -25,6 +25,8 @@ stored_states! {
         Credentials = "credentials",
         /// A generated file replaces the project's Compose files.
         ReplacedFiles = "replaced_files",
+        /// The request lacks a variable or file that the project runs with.
+        MissingInput = "missing_input",
         /// Containers that Muster does not manage or know are stopped or replaced.
         ForeignContainers = "foreign_containers",
         RemovedService = "removed_service",

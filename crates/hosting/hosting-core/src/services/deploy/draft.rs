@@ -18,7 +18,7 @@ use super::overrides::keep;
 use super::plan::{Draft, Target};
 use super::releases::{Diff, is_deployed};
 use super::request::Files;
-use super::{Change, DeployError, DeploymentPlan, ServicePlan, ValidatedDeployment, binds};
+use super::{Change, DeployError, DeploymentPlan, ServicePlan, ValidatedDeployment, binds, missing_inputs};
 
 /// What a draft needs to know beyond its own project. Most need none of it.
 #[derive(Default)]
@@ -89,6 +89,11 @@ pub(crate) fn draft(
             plan.file_sizes.insert(version.clone(), supplied.bytes.len());
         }
     }
+    // The defaults may equal the missing values.
+    if !plan.is_noop() {
+        plan.destructive.extend_from_slice(&request.risks);
+    }
+    missing_inputs::check_uploads(&mut plan, &snapshot);
     Ok(Draft::superseding(plan, snapshot))
 }
 

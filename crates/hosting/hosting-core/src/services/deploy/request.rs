@@ -8,10 +8,11 @@ use compose::{ConfigSource, Priority, Problem, SecretSource, Severity, SourceFil
 use host_proto::id::FileId;
 use hosting_api::adoption::Adopt;
 use hosting_api::services::Deploy;
-use hosting_model::hosting::{FileKind, FileVersion};
+use hosting_model::hosting::{FileKind, FileVersion, Risk};
 use hosting_model::service::{MountSource, ServiceSpec, bind, has_byte_order_mark};
 
 use super::host_access::{self, MissingHostAccess};
+use super::missing_inputs::{Absent, RecordingLookup};
 use super::overrides::Resolution;
 use super::{DeployError, PlanRefusal, PlanWarning, ProjectIntent, binds};
 use crate::services::files::MAX_FILE_BYTES;
@@ -30,6 +31,9 @@ pub struct ValidatedDeployment {
     pub(super) resolution: Resolution,
     /// Warnings that do not depend on the hosts that it runs on.
     pub warnings: Vec<PlanWarning>,
+    /// Risks that follow from the request and the one before it.
+    pub(super) risks: Vec<Risk>,
+    pub(super) absent: Absent,
     pub(super) message: String,
     pub(super) force: bool,
     pub(super) missing_host_access: Option<MissingHostAccess>,
@@ -61,12 +65,14 @@ impl ValidatedDeployment {
         }
         let files: Vec<SourceFile<'_>> =
             body.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
+        let variables = RecordingLookup::new(&body.variables);
+        let env_files = RecordingLookup::new(&body.env_files);
         let input = compose::Input {
             files: &files,
-            env: &body.variables,
+            env: &variables,
             profiles: &body.profiles,
             project: Some(project),
-            env_files: &body.env_files,
+            env_files: &env_files,
         };
         let mut compose = compose::parse(&input).map_err(DeployError::Files)?;
         binds::attach(&mut compose, &body.uploads)?;
@@ -79,6 +85,8 @@ impl ValidatedDeployment {
             intent: ProjectIntent::default(),
             resolution: Resolution::default(),
             warnings: Vec::new(),
+            risks: Vec::new(),
+            absent: Absent { variables: variables.into_absent(), env_files: env_files.into_absent() },
             message: body.message.clone(),
             force: body.force,
             missing_host_access,

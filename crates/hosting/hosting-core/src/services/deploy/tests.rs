@@ -1,6 +1,7 @@
 //! Plans without a server. [`Shop`] keeps a project in memory, and finishes each draft at once.
 
 mod build_arguments;
+mod missing_inputs;
 mod overrides;
 mod rollbacks;
 

@@ -9,6 +9,7 @@ use super::intent::Variables;
 use super::overrides::{self, Overrides, Resolution, is_removed};
 use super::{
     DeployError, PlanRefusal, PlanWarning, ProjectIntent, ValidatedDeployment, build_arguments, host_access,
+    missing_inputs,
 };
 
 /// Maximum number of variables per project.
@@ -34,7 +35,8 @@ pub(crate) fn validate_deployment(
     intent.project_variables = apply_variable_changes(inputs.variables, &intent.variable_changes)?;
     let mut previous = inputs.current.unwrap_or_default();
     // A removed project returns as a whole.
-    if inputs.snapshot.as_ref().is_some_and(is_removed) {
+    let was_removed = inputs.snapshot.as_ref().is_some_and(is_removed);
+    if was_removed {
         previous.overrides = Overrides::default();
     }
     let resolution = overrides::resolve(project, body, &previous, &mut intent);
@@ -55,6 +57,9 @@ pub(crate) fn validate_deployment(
         if previous.overrides.of(service) != own && intent.overrides.has(service, OverrideKind::Edited) {
             warnings.push(PlanWarning::DiffersFromRepository { service: service.clone() });
         }
+    }
+    if !was_removed {
+        parsed.risks = missing_inputs::in_request(project, body, &parsed.absent, &previous);
     }
     Ok(ValidatedDeployment { intent, resolution, warnings, ..parsed })
 }
