@@ -102,8 +102,9 @@ impl<'a> Project<'a> {
         // A name in the files is left to the loader, which reports an invalid one with its line.
         let is_declared = || reader.with_input(None, compose::declared_name).is_some();
         let project = self.requested_name().or_else(|| reader.name_of_directory().filter(|_| !is_declared()));
-        if let Some(list) =
-            self.variables.setting("COMPOSE_PROFILES").filter(|_| self.options.profile.is_empty())
+        let stored_profiles = self.variables.stored.get("COMPOSE_PROFILES").cloned();
+        if self.options.profile.is_empty()
+            && let Some(list) = self.variables.setting("COMPOSE_PROFILES").or(stored_profiles)
         {
             reader.profiles = reader.profiles_from_env(project.as_deref(), &list);
         }
@@ -300,6 +301,20 @@ fn env_files(origin: &Origin, options: &Options, directory: &Path) -> Vec<PathBu
     is_read.then_some(path).into_iter().collect()
 }
 
+/// What to do about a file that a repository lacks, usually because Git ignores it.
+fn advice_for_uncommitted(reference: &compose::Reference) -> &'static str {
+    match reference.kind {
+        ReferenceKind::EnvFile => {
+            "if it must stay out of Git, store it with muster env set PROJECT -f FILE --no-deploy, and replace \
+             env_file with x-muster: {project_variables: true}"
+        }
+        ReferenceKind::Secret => {
+            "store it with muster secrets set PROJECT/NAME, and declare the secret with external: true"
+        }
+        ReferenceKind::Config => "commit it",
+    }
+}
+
 fn read_text(origin: &Origin, path: &Path) -> Result<String, Error> {
     let name = origin.display_path(path);
     decode(&read_file(origin, path, &name, compose::MAX_TEXT as u64)?, &name)
@@ -456,8 +471,12 @@ impl ProjectReader<'_> {
         if !reference.required && !self.texts.origin.exists(&path) {
             return Ok(());
         }
-        let bytes = read_file(self.texts.origin, &path, &label, limit)
-            .map_err(|error| error.at(&reference.location))?;
+        let bytes = read_file(self.texts.origin, &path, &label, limit).map_err(|mut error| {
+            if error.kind == Kind::NotFound && matches!(self.texts.origin, Origin::Checkout(_)) {
+                error.message = format!("{}; {}", error.message, advice_for_uncommitted(reference));
+            }
+            error.at(&reference.location)
+        })?;
         let key = reference.path.clone();
         match reference.kind {
             ReferenceKind::EnvFile => drop(self.texts.read.borrow_mut().insert(key, decode(&bytes, &label)?)),

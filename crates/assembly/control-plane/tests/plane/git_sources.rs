@@ -187,6 +187,8 @@ async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
     sync(&api, &repository.commit(&[("app/compose.yaml", &same_access)]), "synced", "").await;
     let writable = compose("web:2", "volumes: ['/srv:/srv']");
     sync(&api, &repository.commit(&[("app/compose.yaml", &writable)]), "waiting", "host access").await;
+    let ignored = compose("web:2", "env_file: .env");
+    sync(&api, &repository.commit(&[("app/compose.yaml", &ignored)]), "failed", "muster env set").await;
     server.stop().await;
 }
 

@@ -125,3 +125,15 @@ fn lfs_pointers_and_submodules_are_refused_where_they_are_used_and_nowhere_else(
         }
     }
 }
+
+#[test]
+fn a_project_variable_enables_the_profiles_of_a_checkout() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().canonicalize().unwrap();
+    fs::write(root.join("compose.yaml"), "name: app\nservices: {web: {image: web, profiles: [web]}}")
+        .unwrap();
+    let (origin, options) = (Origin::Checkout(root.clone()), Options::default());
+    let stored = [("COMPOSE_PROFILES".to_owned(), "web".to_owned())].into();
+    let sources = Project::open(&origin, &root, &options).unwrap().read(stored).unwrap();
+    assert_eq!(sources.pack(&origin, &options, &[]).unwrap().0.profiles, ["web"]);
+}
