@@ -6,12 +6,14 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use x509_parser::extensions::GeneralName;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
 
 /// Maximum size of a PEM chain or key in bytes.
 pub const MAX_PEM: usize = 64 * 1024;
 /// Tolerated difference between the CA's clock and ours, in seconds.
 const CLOCK_SKEW: i64 = 300;
+/// The policy OIDs of the CA/Browser Forum, whose rules forbid a root to issue a server's certificate.
+const PUBLIC_POLICIES: &str = "2.23.140.1.";
 
 /// A validated certificate chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,6 +74,30 @@ pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, S
         not_before: not_before.timestamp(),
         not_after: not_after.timestamp(),
     })
+}
+
+/// Whether a chain has only its leaf, although an intermediate CA issued that. Most clients reject such a chain.
+///
+/// A private root can issue leaves itself, so this needs evidence: a public CA, or the intermediate in a `known` chain.
+pub fn lacks_intermediate<'a>(chain_pem: &str, known: impl Iterator<Item = &'a str>) -> bool {
+    let chain = certificates(chain_pem).unwrap_or_default();
+    let [leaf] = chain.as_slice() else { return false };
+    let Ok((_, leaf)) = x509_parser::parse_x509_certificate(leaf) else { return false };
+    for extension in leaf.extensions() {
+        if let ParsedExtension::CertificatePolicies(policies) = extension.parsed_extension()
+            && policies.iter().any(|policy| policy.policy_id.to_id_string().starts_with(PUBLIC_POLICIES))
+        {
+            return true;
+        }
+    }
+    for der in known.flat_map(|pem| certificates(pem).unwrap_or_default()) {
+        let Ok((_, other)) = x509_parser::parse_x509_certificate(&der) else { continue };
+        let is_intermediate = other.is_ca() && other.subject() != other.issuer();
+        if is_intermediate && other.subject() == leaf.issuer() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Parses CA certificates.

@@ -297,6 +297,15 @@ async fn upload(
     let (new, key) =
         certificates::seal(&context.sealer, certificates::new_id(), &body.chain_pem, &body.key_pem)
             .map_err(invalid)?;
+    let snapshot = context.services.ingress.snapshot().await?;
+    let known = snapshot.rows.certificates.iter().map(|stored| stored.chain_pem.as_str());
+    if ingress::certificate::lacks_intermediate(&new.chain_pem, known) {
+        return Err(invalid(format!(
+            "the chain lacks the intermediate certificate {}, so clients would reject it; upload the full chain, \
+             such as fullchain.pem instead of cert.pem",
+            new.issuer
+        )));
+    }
     let (view, entry) =
         (views::certificate(&new), caller.entry("ingress-certificate.upload", new.sealed_as()));
     context

@@ -1,6 +1,7 @@
 //! Validation of certificates, and their selection by SNI.
 
-use ingress::certificate::{MAX_PEM, validate};
+use ingress::certificate::{MAX_PEM, lacks_intermediate, validate};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, IsCa, KeyPair};
 
 use crate::support::*;
 
@@ -25,6 +26,31 @@ fn bad_certificates_are_rejected_with_the_reason() {
     ] {
         assert_contains(&validate(chain, key, now).unwrap_err(), reason);
     }
+}
+
+#[test]
+fn a_lone_leaf_is_incomplete_only_if_an_intermediate_issued_it() {
+    let key = || KeyPair::generate().unwrap();
+    let ca = |name: &str| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params
+    };
+    let root = CertifiedIssuer::self_signed(ca("root"), key()).unwrap();
+    let intermediate = CertifiedIssuer::signed_by(ca("intermediate"), key(), &root).unwrap();
+    let mut params = CertificateParams::new(["a.test".to_owned()]).unwrap();
+    let leaf = params.signed_by(&key(), &intermediate).unwrap().pem();
+    let full = format!("{leaf}{}{}", intermediate.pem(), root.pem());
+    let known = || std::iter::once(full.as_str());
+    assert!(lacks_intermediate(&leaf, known()));
+    assert!(!lacks_intermediate(&full, known()));
+    assert!(!lacks_intermediate(&leaf, std::iter::empty()));
+    assert!(!lacks_intermediate(&params.signed_by(&key(), &root).unwrap().pem(), known()));
+
+    let domain_validated = vec![0x30, 10, 0x30, 8, 6, 6, 0x67, 0x81, 0x0c, 1, 2, 1];
+    params.custom_extensions.push(CustomExtension::from_oid_content(&[2, 5, 29, 32], domain_validated));
+    assert!(lacks_intermediate(&params.signed_by(&key(), &intermediate).unwrap().pem(), std::iter::empty()));
 }
 
 #[tokio::test]
