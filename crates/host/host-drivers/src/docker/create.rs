@@ -16,6 +16,18 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Entrypoints that refuse to run unless they are process 1: s6-overlay and systemd.
 const INIT_SYSTEMS: [&str; 3] = ["init", "s6-init", "systemd"];
 
+fn has_init_system(image: &ImageConfig, spec: &ReplicaSpec) -> bool {
+    // An entrypoint script can start s6-overlay without naming it.
+    if image.env.iter().flatten().any(|variable| variable.starts_with("S6_")) {
+        return true;
+    }
+    // Such a script usually ends by executing the command.
+    let entrypoint = spec.entrypoint.as_ref().or(image.entrypoint.as_ref());
+    let command = spec.command.as_ref().or(image.cmd.as_ref());
+    let mut programs = entrypoint.into_iter().chain(command).filter_map(|words| words.first());
+    programs.any(|program| INIT_SYSTEMS.iter().any(|name| Path::new(program).ends_with(name)))
+}
+
 impl Engine {
     /// Where the files of a volume are on the host.
     pub async fn mountpoint(&self, name: &str) -> Result<PathBuf, StepError> {
@@ -25,17 +37,7 @@ impl Engine {
     /// Mounts inherited anonymous volumes, and disables Docker's init for an image with its own init system.
     pub(super) fn adapt_to_image(image: &ImageConfig, spec: &ReplicaSpec, body: &mut ContainerCreateBody) {
         let host = body.host_config.get_or_insert_default();
-        let mut programs = [
-            spec.entrypoint.as_ref().or(image.entrypoint.as_ref()),
-            spec.command.as_ref().or(image.cmd.as_ref()),
-        ]
-        .into_iter()
-        .flatten()
-        .flatten();
-        if programs
-            .next()
-            .is_some_and(|program| INIT_SYSTEMS.iter().any(|it| Path::new(program).ends_with(it)))
-        {
+        if has_init_system(image, spec) {
             host.init = Some(false);
         }
         for (target, name) in spec.inherited_volumes.iter().filter(|(_, name)| is_sha256(name)) {

@@ -214,11 +214,18 @@ fn a_json_file_log_with_other_options_is_rotated_too() {
 
 #[test]
 fn an_image_with_its_own_init_system_is_process_one() {
-    for (entrypoint, init) in [("/init", false), ("/lib/systemd/systemd", false), ("/app/db-init", true)] {
-        let image = serde_json::from_value(json!({"Entrypoint": [entrypoint]})).unwrap();
+    for (config, init) in [
+        (json!({"Entrypoint": ["/init"]}), false),
+        (json!({"Entrypoint": ["/lib/systemd/systemd"]}), false),
+        (json!({"Entrypoint": ["entrypoint.sh"], "Cmd": ["/init"]}), false),
+        (json!({"Entrypoint": ["entrypoint.sh"], "Env": ["S6_KEEP_ENV=1"]}), false),
+        (json!({"Entrypoint": ["/app/db-init"]}), true),
+        (json!({"Cmd": ["app", "init"]}), true),
+    ] {
+        let image = serde_json::from_value(config.clone()).unwrap();
         let mut body = build_request(json!({}), 41).unwrap().body;
         crate::docker::Engine::adapt_to_image(&image, &state(json!({})).replicas[0], &mut body);
-        assert_eq!(body.host_config.unwrap().init, Some(init), "{entrypoint}");
+        assert_eq!(body.host_config.unwrap().init, Some(init), "{config}");
     }
 }
 
