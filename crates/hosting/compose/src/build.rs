@@ -41,7 +41,6 @@ const IGNORED: &[(&str, KeyPolicy)] = &[
     ("provenance", KeyPolicy::Warn("ignored: images have no attestations")),
     ("sbom", KeyPolicy::Warn("ignored: images have no attestations")),
     ("isolation", KeyPolicy::Ignore),
-    ("tags", KeyPolicy::Ignore),
 ];
 
 /// How a service's image is built.
@@ -59,6 +58,8 @@ pub struct Build {
     pub recipe: Recipe,
     /// Candidate platforms, if the service lists several.
     pub platforms: Vec<String>,
+    /// Further names by which other services can use the image.
+    pub tags: Vec<ImageRef>,
     /// Build secrets by id.
     pub secrets: BTreeMap<String, SecretSource>,
     /// Do not use cached layers.
@@ -67,8 +68,8 @@ pub struct Build {
     pub pull: bool,
     /// The service also names an image, which can be pulled instead.
     pub has_image: bool,
-    /// Whether the service is built by default: it has no image, `pull_policy: build`, or a bare image name that no
-    /// registry has.
+    /// Whether the service is built by default: it has no image, `pull_policy: build` or `never`, or a bare image name
+    /// that no registry has.
     pub by_default: bool,
     /// Whether it has `pull_policy: always`, so that even a Git source pulls its image.
     pub is_always_pulled: bool,
@@ -133,7 +134,7 @@ pub(super) fn read(
             .and_then(|value| value.node.text().map(str::to_owned))
     };
     let by_default = match (text("image"), text("pull_policy").as_deref()) {
-        (None, _) | (_, Some("build")) => true,
+        (None, _) | (_, Some("build" | "never")) => true,
         (Some(image), policy) => !image.contains('/') && policy != Some("always"),
     };
     let is_always_pulled = text("pull_policy").as_deref() == Some("always");
@@ -167,6 +168,7 @@ pub(super) fn read(
                 [one] => recipe.platform = Some(one.clone()),
                 several => build.platforms = several.to_vec(),
             },
+            "tags" => build.tags = value.texts(problems).iter().filter_map(|tag| tag.parse().ok()).collect(),
             "extra_hosts" => recipe.extra_hosts = extra_hosts(&value, problems),
             "network" => match value.text(problems).as_deref() {
                 Some("none") => recipe.no_network = true,

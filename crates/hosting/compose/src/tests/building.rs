@@ -41,6 +41,7 @@ fn registry_images_are_pulled_unless_build_is_requested() {
     assert_eq!(built("image: 'app:dev'"), [true, true, false]);
     assert_eq!(built("image: r.example/app"), [false, true, false]);
     assert_eq!(built("image: r.example/app, pull_policy: build"), [true, true, false]);
+    assert_eq!(built("image: r.example/app, pull_policy: never"), [true, true, false]);
     assert_eq!(built("image: app, pull_policy: always"), [false, true, false]);
 }
 

@@ -177,9 +177,11 @@ async fn read_once(
             continue;
         }
         let recipe = recipe(&service.name, &build, files)?;
-        let name = &service.spec.container.image;
+        let mut names = build.tags.clone();
+        names.push(service.spec.container.image.clone());
         let uses_image = |other: &&compose::Service| {
-            other.name == service.name || (other.build.is_none() && other.spec.container.image == *name)
+            other.name == service.name
+                || (other.build.is_none() && names.contains(&other.spec.container.image))
         };
         let mut built = PlatformImages::new();
         for (platform, is_required) in fleet.platforms(&build, all_services.iter().filter(uses_image)) {
@@ -204,9 +206,8 @@ async fn read_once(
                 built.insert(platform, add_once(&mut required, image)?);
             }
         }
-        let name = name.to_string();
         apply_built_images(&mut service.spec.container, &built);
-        images.insert(name, built);
+        images.extend(names.iter().map(|name| (name.to_string(), built.clone())));
     }
     // Other services can name a built image, as they can under Compose.
     for container in compose.services.iter_mut().map(|service| &mut service.spec.container) {

@@ -149,7 +149,8 @@ async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_ru
     let hosts = mixed_fleet(&server, &api).await;
     let text = format!(
         "x-muster: {{build: {{registry: r.example/acme}}}}\nservices:\n  \
-         web: {{build: '{GIT}', image: app, deploy: {{mode: global}}}}\n  \
+         web: {{build: {{context: '{GIT}', tags: ['app:1']}}, image: app, deploy: {{mode: global}}}}\n  \
+         cron: {{image: 'app:1', platform: linux/arm64}}\n  \
          worker: {{image: app, platform: linux/arm64}}"
     );
     let body = |ids: &[String]| {
@@ -174,7 +175,7 @@ async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_ru
     let (status, deployment) = api.call("POST", "/projects/shop/deployments", body(&ids)).await;
     assert_eq!(status, StatusCode::CREATED, "{deployment}");
     assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
-    for ((digest, observed, _), count) in running.iter().zip([1, 2]) {
+    for ((digest, observed, _), count) in running.iter().zip([1, 3]) {
         let replicas = observed.lock().unwrap().last().replicas.clone();
         let images: Vec<_> = replicas.into_iter().map(|it| (it.image.reference, it.image.digest)).collect();
         assert_eq!(images, vec![(format!("r.example/acme/shop-web@{digest}"), Some(digest.clone())); count]);
