@@ -16,7 +16,7 @@ use self::filter::HostFilter;
 use self::rank::Ranking;
 pub use self::refusal::{Blocker, NetworkConflict, PlacementFailure, Refusal, UndefinedReference};
 use crate::blocks::usable_network;
-use crate::host_view::HostView;
+use crate::host_view::{HostView, Presence};
 use crate::{leftover, platform, spread};
 
 /// The result of placing a replica.
@@ -83,11 +83,14 @@ pub fn place(
 
     let filter = HostFilter { snapshot, service, release, hosts, pending, volume_hosts };
     let mut refusals = BTreeMap::new();
-    let mut eligible_hosts = Vec::new();
+    let mut candidates = Vec::new();
     for view in hosts.iter().filter(|view| is_in_scope(placement, &view.host)) {
         match filter.check(view) {
-            Ok(()) => eligible_hosts.push(view),
+            Ok(()) => candidates.push(view),
             Err(refusal) => {
+                if is_worth_waiting_for(&filter, view) {
+                    candidates.push(view);
+                }
                 refusals.insert(view.host.name.clone(), refusal);
             }
         }
@@ -103,7 +106,7 @@ pub fn place(
         spread: spread::count_replicas(snapshot, service, release, hosts, pending),
         proven_platform: platform::proven_platform(snapshot, release, hosts),
     };
-    let chosen = ranking.best(&eligible_hosts);
+    let chosen = ranking.best(&candidates).filter(|view| view.presence == Presence::Online);
     PlacementResult {
         host: chosen.map(|view| view.host.id.clone()),
         fits_current_hosts: !needs_all_hosts(snapshot, release, hosts)
@@ -112,6 +115,20 @@ pub fn place(
         refusals,
         blocked_by: None,
     }
+}
+
+/// Whether a host that is reconnecting after the server's start still competes for a replica. Running replicas are not
+/// moved, so the first host to reconnect would otherwise keep the whole service.
+fn is_worth_waiting_for(filter: &HostFilter<'_>, view: &HostView) -> bool {
+    if view.presence != Presence::Awaited {
+        return false;
+    }
+    let mut replicas = filter.snapshot.replicas_of(&filter.service.id);
+    let runs_service = replicas.any(|replica| replica.host_id == view.host.id);
+    if !runs_service && filter.release.spec.placement.spread.is_none() {
+        return false;
+    }
+    filter.check(&HostView { presence: Presence::Online, ..view.clone() }).is_ok()
 }
 
 fn needs_all_hosts(snapshot: &ProjectSnapshot, release: &Release, hosts: &[HostView]) -> bool {

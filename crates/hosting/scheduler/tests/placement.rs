@@ -202,6 +202,22 @@ fn spreads_replicas_added_in_one_step_and_colocates_by_default() {
 }
 
 #[test]
+fn the_first_host_to_reconnect_does_not_get_the_replicas_of_the_others() {
+    let hosts = || vec![host(1, None), HostView { presence: Presence::Awaited, ..host(2, None) }];
+    let mut spread = Fleet::new(Some(Spread::Hosts), 2, hosts());
+    assert_eq!(spread.added(), ["h1"]);
+    spread.hosts[1].presence = Presence::Offline;
+    assert_eq!(spread.added(), ["h1", "h1"]);
+
+    let mut together = Fleet::new(None, 2, hosts());
+    assert_eq!(together.added(), ["h1", "h1"], "a new service waits for no host");
+    together.add_serving_replica(1, &together.release().id.clone(), 1);
+    assert_eq!(together.next(&[]), None);
+    together.hosts[1].host.mode = HostMode::Cordoned;
+    assert_eq!(together.next(&[]), Some(together.hosts[0].host.id.clone()));
+}
+
+#[test]
 fn unlabelled_host_is_the_last_resort() {
     let mut fleet = Fleet::new(zones(), 2, vec![host(1, None), host(2, Some("a"))]);
     assert_eq!(fleet.added(), ["h2", "h2"]);
