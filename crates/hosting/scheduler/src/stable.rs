@@ -147,11 +147,20 @@ pub(crate) fn add(
                 |address: &&Address| names.get(&address.network_id) == Some(&&placement.spec.name);
             resolve(replica.addresses.iter().find(is_on_network)?)
         };
-        for service in &project.services {
-            let Some(slots) = placement.spec.stable.services.get(&service.name) else { continue };
-            let all: Vec<_> =
-                replicas.iter().copied().filter(|replica| replica.service_id == service.id).collect();
-            let targets = dns_targets(&all);
+        for (name, slots) in &placement.spec.stable.services {
+            let service = project.service(name);
+            let is_own = |replica: &&Replica| service.is_some_and(|service| service.id == replica.service_id);
+            let all: Vec<_> = replicas.iter().copied().filter(is_own).collect();
+            let mut targets = dns_targets(&all);
+            // A renamed service that keeps its old name as an alias also serves the clients that cached that name.
+            if targets.is_empty() {
+                targets = dns_targets(&with_alias(project, replicas, &placement.spec.name, name));
+            }
+            let service_id = match (service, targets.first()) {
+                (Some(service), _) => &service.id,
+                (None, Some(successor)) => &successor.service_id,
+                (None, None) => continue,
+            };
             for (number, ip) in slots {
                 let own: Vec<_> = all.iter().copied().filter(|replica| slot(replica) == *number).collect();
                 let mut backends: Vec<_> =
@@ -164,7 +173,7 @@ pub(crate) fn add(
                 addresses.push(ServiceAddress {
                     ip: *ip,
                     network_id: placement.engine_id().clone(),
-                    service_id: service.id.clone(),
+                    service_id: service_id.clone(),
                     replicas: translated.filter_map(ip_of).collect(),
                     backends,
                     stateful: own.iter().filter_map(|replica| project.release_of(replica)).all(is_stateful),
@@ -172,6 +181,23 @@ pub(crate) fn add(
             }
         }
     }
+}
+
+fn with_alias<'a>(
+    project: &ProjectSnapshot,
+    replicas: &[&'a Replica],
+    network: &str,
+    alias: &String,
+) -> Vec<&'a Replica> {
+    let mut found = Vec::new();
+    for &replica in replicas {
+        let Some(release) = project.release_of(replica) else { continue };
+        let mut attachments = release.spec.container.networks.iter();
+        if attachments.any(|attachment| attachment.network == network && attachment.aliases.contains(alias)) {
+            found.push(replica);
+        }
+    }
+    found
 }
 
 fn is_stateful(release: &Release) -> bool {

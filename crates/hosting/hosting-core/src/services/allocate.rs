@@ -9,7 +9,7 @@ use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId, VolumeI
 use hosting_model::hosting::{
     Address, Adoption, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Subnet, VolumePlacement,
 };
-use hosting_model::service::{JoinedNetwork, NetworkSpec, VolumeSpec};
+use hosting_model::service::{JoinedNetwork, NetworkSpec, Order, VolumeSpec};
 use hosting_store::{Consent, ProjectWrite};
 use model::RunningTime;
 use scheduler::address::free_aliasable_ip;
@@ -271,7 +271,8 @@ impl Allocator<'_> {
         let mut addresses = Vec::new();
         for spec in &release.spec.shared.networks {
             let Some(network) = self.network(spec, view, &neighbours)? else { return Ok(None) };
-            let mut ip = fixed_ip(release, spec).or_else(|| self.inherited_ip(new, &network, &neighbours));
+            let mut ip =
+                fixed_ip(release, spec).or_else(|| self.inherited_ip(new, release, &network, &neighbours));
             if ip.is_none() {
                 ip = self.next_free_ip(&network, &neighbours).await?;
             }
@@ -298,19 +299,28 @@ impl Allocator<'_> {
         shared.has_subnet(own.subnet)
     }
 
-    /// In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
+    /// In a stop-first update or rename a replica keeps its addresses, for clients that resolved its name once.
     fn inherited_ip(
         &self,
         new: &NewReplica,
+        release: &Release,
         network: &NetworkPlacement,
         neighbours: &Neighbours,
     ) -> Option<Ipv4Addr> {
         if new.phase != Phase::Preparing {
             return None;
         }
-        let predecessors = self.snapshot.replicas_of(&new.service_id).filter(|old| old.number == new.number);
-        let on_network =
-            predecessors.flat_map(|old| &old.addresses).filter(|address| address.network_id == network.id);
+        let mut predecessors: Vec<_> = self.snapshot.replicas_of(&new.service_id).collect();
+        if release.spec.update.order == Order::StopFirst
+            && let Some(renamed) = self.snapshot.counterpart(&new.service_id)
+        {
+            predecessors.extend(self.snapshot.replicas_of(renamed));
+        }
+        predecessors.retain(|old| old.number == new.number);
+        let on_network = predecessors
+            .iter()
+            .flat_map(|old| &old.addresses)
+            .filter(|address| address.network_id == network.id);
         on_network.map(|address| address.ip).find(|ip| !neighbours.unknown_addresses.contains(ip))
     }
 

@@ -113,3 +113,48 @@ async fn an_unrelated_service_inherits_no_domain_and_a_rollback_returns_it() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_cached_address_leads_to_the_service_that_keeps_its_name_as_an_alias() {
+    with_web(async |api, host| {
+        let cached = host.state(|state| Some(state.dns.service_addresses.first()?.ip)).await;
+        let renamed = app("app", "web:2").replace("ports:", "networks: {default: {aliases: [web]}}, ports:");
+        deploy_ok(api, &renamed).await;
+        let own =
+            host.state(|state| (state.replicas.len() == 1).then(|| state.replicas[0].networks[0].ip)).await;
+        let mut backends = Vec::new();
+        for state in host.states_in_service() {
+            let address = state.dns.service_addresses.into_iter().find(|address| address.ip == cached);
+            backends = address.unwrap().backends;
+            assert!(!backends.is_empty());
+        }
+        assert_eq!(backends, [own]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_service_with_a_volume_keeps_its_own_address_through_renames_and_their_rollbacks() {
+    with_web(async |api, host| {
+        let stateful = |name, image| {
+            app(name, image).replace("ports:", "volumes: ['data:/data'], ports:") + "\nvolumes: {data: {}}"
+        };
+        let address = async || {
+            host.state(|state| (state.replicas.len() == 1).then(|| state.replicas[0].networks[0].ip)).await
+        };
+        deploy_ok(api, &stateful("web", "web:1")).await;
+        let cached = address().await;
+
+        let image = "docker.io/library/web:2".to_owned();
+        host.observed.lock().unwrap().image_behaviors.insert(image, ImageBehavior::Crashes);
+        let (_, started) = api.deploy(&stateful("app", "web:2")).await;
+        assert_eq!(api.outcome(&started["id"]).await.state, "rolled back");
+        assert_eq!(address().await, cached);
+
+        deploy_ok(api, &stateful("app", "web:3")).await;
+        assert_eq!(address().await, cached);
+        roll_back(api).await;
+        assert_eq!(address().await, cached);
+    })
+    .await;
+}
