@@ -225,7 +225,7 @@ pub(super) fn needed(
 }
 
 /// Whether a service writes to a volume, and has not declared that it can do without that data.
-fn holds_data(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
+pub(super) fn holds_data(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
     let name = &volume.spec.name.base;
     if snapshot.project.is_copy() || volume.spec.kind() == VolumeKind::Memory {
         return false;

@@ -382,12 +382,16 @@ async fn volumes(context: &Context, hosts: &[IndexedHost]) -> Result<Vec<Indexed
                 continue;
             }
             let data_set = Some(volume.data_set());
-            let name = volume.spec.name.base;
+            let name = volume.spec.name.base.clone();
             let host = hosts.iter().find(|host| host.id == volume.host_id);
             let own = backups.iter().filter(|backup| backup.project == *project && backup.volume == name);
             let latest = lines::latest(own, data_set.as_ref());
             // The server's own backup has its files.
             if latest.is_none() && scheduler::restore::is_sent_again(snapshot, &name) {
+                continue;
+            }
+            // A recovery starts its services without it.
+            if latest.is_none() && !super::lost_volumes::holds_data(snapshot, &volume) {
                 continue;
             }
             indexed.push(IndexedVolume {
