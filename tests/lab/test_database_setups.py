@@ -1,5 +1,7 @@
 """Backups of databases as public Compose files set them up, and their comparison with a manifest."""
 
+import json
+
 import database_images
 import databases
 from cluster import Cluster
@@ -84,6 +86,19 @@ def test_mysql_and_mariadb_restore_a_large_blob_despite_their_limits_and_a_dump_
         client.run(databases.with_option(tool, "--no-data"))
         site.back_up(name)
         site.restore_fails(name, "shop.notes has 0 of at least 3 entries")
+
+
+@full_only
+def test_mongodb_with_a_volume_for_its_config_directory_passes_a_restore_test(world: World) -> None:
+    site = Site(world, "mongo-open")
+    text, beside = databases.project(site.setups, backup=False)
+    stack = json.loads(text)
+    stack["services"]["mongo-open"]["volumes"].append("config:/data/configdb")
+    stack["volumes"]["config"] = {}
+    site.plane.deployed("shop", json.dumps(stack), beside)
+    equal(int(site.clients["mongo-open"].when_up("count")), 3, "the rows")
+    site.back_up("mongo-open")
+    check("passed" in site.plane.must("backups", "test", "shop/mongo-open", seconds=300), "the restore test did not pass")
 
 
 @full_only

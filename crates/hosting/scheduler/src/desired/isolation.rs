@@ -59,7 +59,10 @@ pub(super) fn apply_to_loader(project: &ProjectSnapshot, replica: &Replica, spec
             sent.options = wire::MountOptions::default();
             continue;
         }
-        if !is_scratch_directory(&mount.target) {
+        // An entrypoint may change the owner of an empty directory, as MongoDB's does with `/data/configdb`. One that
+        // could get data, such as a tablespace, stays read-only, so that the load fails instead of losing it.
+        let is_empty_stand_in = is_missing && hosting_model::database::is_auxiliary(&mount.target);
+        if !is_scratch_directory(&mount.target) && !is_empty_stand_in {
             sent.read_only = true;
         }
         // What stays writable must not reach the running service's files.
