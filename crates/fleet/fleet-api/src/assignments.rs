@@ -250,7 +250,7 @@ pub struct SetRevision {
     /// The revision's number.
     pub revision: u32,
     /// 1 to 100. Default: the assignment's batch size or stages, the last rollout's for the current revision, or 100
-    /// for an older one.
+    /// for an older one that has run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_percent: Option<u32>,
     /// For this rollout only.

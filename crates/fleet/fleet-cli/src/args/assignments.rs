@@ -30,7 +30,7 @@ pub(crate) enum AssignmentsVerb {
     Preview(AssignmentsPreview),
     /// Assign a configuration to matching agents and roll it out in batches
     Create(AssignmentsCreate),
-    /// Roll out another revision; an older revision goes to all agents at once
+    /// Roll out another revision; an older one that has run goes to all agents at once
     SetRevision(AssignmentsSetRevision),
     /// Return to an earlier revision, on all agents at once
     Rollback(AssignmentsRollback),
@@ -234,7 +234,7 @@ pub(crate) struct RolloutArgs {
     /// Rollout ID, or the name of a configuration with exactly one rollout
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
-    /// Batch size, as a percentage of matching agents [default: the rollout's, or 100 for an older revision]
+    /// Batch size, as a percentage of matching agents [default: the rollout's, or 100 for a rollback]
     #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) batch_percent: Option<u32>,
     #[command(flatten)]

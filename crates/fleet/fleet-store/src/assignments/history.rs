@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use model::{AssignmentId, ConfigId};
+use model::{AssignmentId, ConfigId, RevisionId};
 use store::error::StoreError;
 use store::sql::Connection;
 
@@ -21,6 +21,15 @@ impl Store {
             )?;
             let rows = statement.query_map([], |row| Ok((AssignmentId(row.get(0)?), row.get::<_, u32>(1)?)))?;
             Ok(rows.collect::<Result<_, _>>()?)
+        })
+        .await
+    }
+
+    pub async fn has_run(&self, assignment: AssignmentId, revision: RevisionId) -> Result<bool, StoreError> {
+        self.read(move |reader| {
+            let sql = "SELECT count(*) FROM assignment_history WHERE assignment_id = ?1 AND revision_id = ?2";
+            let mut statement = reader.conn.prepare_cached(sql)?;
+            Ok(statement.query_row((assignment.0, revision.0), |row| row.get::<_, i64>(0))? > 0)
         })
         .await
     }

@@ -162,7 +162,7 @@ pub(super) async fn change(
     respond_with(&context, changed, context.confirm(&caller, planned, None).await?).await
 }
 
-/// Rolls out a revision; an older one rolls back, the same one retries. Requires the operator role.
+/// Rolls out a revision; an older one that has run rolls back, the same one retries. Requires the operator role.
 #[utoipa::path(post, path = "/assignments/{id}/revision", operation_id = "set_assignment_revision",
     tag = "assignments", params(("id" = String, Path, description = "The assignment's id.")),
     request_body = SetRevision,
@@ -234,8 +234,8 @@ async fn roll_out(
     let row = context.store.revision(found.config, revision).await?.map(|(row, _)| row);
     let row =
         row.ok_or_else(|| ApiError::not_found(format!("the configuration has no revision {revision}")))?;
-    let (id, (percent, strategy)) =
-        (found.id, strategy::inherit(&context.configs.plan(), (found, &row), batch_percent, requested));
+    let id = found.id;
+    let (percent, strategy) = strategy::inherit(context, (found, &row), batch_percent, requested).await?;
     let entry = caller.entry("assignment.set-revision", format!("assignment/{id}"));
     let planned = context.plan(caller, Change::Rollout(found.into(), &row, &[])).await?;
     // Nothing may delay the way back.
@@ -246,10 +246,9 @@ async fn roll_out(
     respond_with(context, changed, context.confirm(caller, planned, Some((id, row.id))).await?).await
 }
 
-/// Whether a revision is an older one, or has the files of the rollback target, as after `git revert`.
+/// Whether a revision is a rollback, or has the files of the rollback target, as after `git revert`.
 async fn is_revert(context: &Context, assignment: &Assignment, row: &RevisionRow) -> Result<bool, ApiError> {
-    let current = assignment.goal().and_then(|id| Some(context.configs.plan().revision(id)?.number));
-    if current > Some(row.number) {
+    if strategy::is_rollback(context, assignment, row).await? {
         return Ok(true);
     }
     let Some(number) = context.store.rollback_revisions().await?.remove(&assignment.id) else {

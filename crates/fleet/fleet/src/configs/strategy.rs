@@ -15,6 +15,8 @@ use serde::de::DeserializeOwned;
 use server_base::clock::rfc3339;
 use server_base::http::problem::ApiError;
 
+use crate::context::Context;
+
 fn invalid(field: &str, rule: impl std::fmt::Display) -> ApiError {
     ApiError::unprocessable(Some(format!("strategy.{field}")), format!("strategy.{field}: {rule}"))
 }
@@ -80,19 +82,35 @@ pub(super) fn with_batch(requested: Strategy, percent: Option<u8>) -> Strategy {
     Strategy { stages: requested.stages.or_else(|| percent.map(|_| Vec::new())), ..requested }
 }
 
+/// Whether a revision is an older one that the assignment has run. One that was only saved, or whose rollout stopped,
+/// is as unproven as a new one.
+pub(super) async fn is_rollback(
+    context: &Context,
+    assignment: &Assignment,
+    revision: &RevisionRow,
+) -> Result<bool, ApiError> {
+    let current = assignment.goal().and_then(|id| Some(context.configs.plan().revision(id)?.number));
+    if current <= Some(revision.number) {
+        return Ok(false);
+    }
+    if assignment.settled == Some(revision.id) {
+        return Ok(true);
+    }
+    Ok(context.store.has_run(assignment.id, revision.id).await?)
+}
+
 /// The batch size and strategy of a rollout of an existing assignment to `revision`.
-pub(super) fn inherit(
-    plan: &Plan,
+pub(super) async fn inherit(
+    context: &Context,
     (assignment, revision): (&Assignment, &RevisionRow),
     percent: Option<u8>,
     requested: Strategy,
-) -> (u8, Strategy) {
+) -> Result<(u8, Strategy), ApiError> {
     let requested = with_batch(requested, percent);
-    let goal = assignment.goal().and_then(|id| plan.revision(id));
     // A rollback goes to all agents at once: the bad revision must be removed quickly, and the older one is proven.
-    if goal.is_some_and(|goal| revision.number < goal.number) {
+    if is_rollback(context, assignment, revision).await? {
         let percent = percent.unwrap_or(100);
-        return (percent, requested.merged_over(&assignment.strategy.for_revert(percent)));
+        return Ok((percent, requested.merged_over(&assignment.strategy.for_revert(percent))));
     }
     let is_retry = assignment.target == Some(revision.id);
     let base = if is_retry { &assignment.rollout_strategy } else { &assignment.strategy };
@@ -101,7 +119,7 @@ pub(super) fn inherit(
     let keeps_batches =
         is_repeat && requested.stages.is_none() && assignment.rollout_strategy.stages().is_empty();
     let percent = percent.or(keeps_batches.then_some(assignment.rollout_percent));
-    (percent.unwrap_or(assignment.batch_percent), with_batch(requested, percent).merged_over(base))
+    Ok((percent.unwrap_or(assignment.batch_percent), with_batch(requested, percent).merged_over(base)))
 }
 
 /// Returns a rollout's current stage. `status` is the latest status of its state machine.

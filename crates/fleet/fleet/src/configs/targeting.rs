@@ -110,7 +110,7 @@ pub(super) async fn preview(
     let slot = existing.map(|one| one.slot).filter(|it| *it == Slot::Layer(row.config)).unwrap_or(slot);
     let (percent, requested) = (percent(batch_percent)?, strategy::parse(requested)?);
     let (percent, effective_strategy) = match existing {
-        Some(one) => strategy::inherit(&plan, (one, &row), percent, requested),
+        Some(one) => strategy::inherit(&context, (one, &row), percent, requested).await?,
         None => (percent.unwrap_or(DEFAULT_BATCH_PERCENT), requested),
     };
     let priority = priority.or(existing.map(|one| one.priority)).unwrap_or(0);
