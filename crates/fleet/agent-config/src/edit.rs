@@ -8,9 +8,11 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use fleet_model::assignment::delivery::{Edit, Role, Signal};
 use fleet_model::data_diff::{DataEffect, noun};
+use fleet_model::finding::Change;
 use fleet_model::states::EffectKind;
 use model::document::tree::{Entry, Node};
 
@@ -19,6 +21,8 @@ use crate::collector::{is_respelling, pipelines};
 use crate::outline::name;
 use crate::sampling::{TAILING, component_type, listed, signal_of};
 
+/// How far back a Prometheus query looks for the latest sample, by default.
+const STALE_AFTER: Duration = Duration::from_mins(5);
 /// OTTL functions that take text out of a record.
 const MASKING_FUNCTIONS: [&str; 7] = [
     "replace_pattern(",
@@ -194,6 +198,7 @@ impl Revisions {
         };
         let mut effects = self.changed_destinations();
         effects.extend(self.closed_listeners());
+        effects.extend(self.slowed_scrapes());
         for signal in Signal::ALL.into_iter().filter(|signal| self.unmasks(*signal)).map(Signal::as_str) {
             let detail = format!("removes rules that mask or delete values in {}", noun(signal));
             effects.push(effect(EffectKind::LostMasking, signal, detail));
@@ -207,6 +212,28 @@ impl Revisions {
                 let detail = format!("{id} {loss}; to avoid that, keep its name and its storage directory");
                 effects.push(effect(EffectKind::LostState, &format!("{section}/{id}"), detail));
             }
+        }
+        effects
+    }
+
+    /// The gate expects fewer metrics after any change of an interval, so only the plan can show `10m` in place of `10s`.
+    fn slowed_scrapes(&self) -> Vec<DataEffect> {
+        let interval = |root: &Node, id: &str| crate::gate::longest_scrape(root.at(&["receivers", id])?);
+        let mut effects = Vec::new();
+        for [old_id, new_id] in self.kept("receivers") {
+            let Some(after) = interval(&self.new, new_id) else { continue };
+            if after <= STALE_AFTER || interval(&self.old, old_id) >= Some(after) {
+                continue;
+            }
+            let id = name(new_id);
+            effects.push(DataEffect {
+                kind: EffectKind::DroppedRecords.into(),
+                id: format!("{}/metrics/{id}", Change::InputFell.as_str()),
+                detail: format!(
+                    "{id} scrapes only every {} minutes, so its metrics go stale in between",
+                    after.as_secs().div_ceil(60)
+                ),
+            });
         }
         effects
     }

@@ -70,7 +70,7 @@ pub fn have_same_exporters(old: Option<&ConfigFiles>, new: Option<&ConfigFiles>)
 }
 
 /// The longest scrape interval that is set anywhere in a node. Prometheus sets it per job.
-fn longest_scrape(node: &Node) -> Option<Duration> {
+pub(crate) fn longest_scrape(node: &Node) -> Option<Duration> {
     let set =
         ["collection_interval", "scrape_interval"].map(|key| model::duration::parse(node.get(key)?.text()?));
     let children = node.entries().iter().map(|entry| &entry.value).chain(node.items());

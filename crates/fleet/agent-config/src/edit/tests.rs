@@ -137,3 +137,15 @@ fn another_destination_is_named_and_another_key_is_not() {
         assert_eq!(details.trim_start_matches("out sends to another destination; its "), change);
     }
 }
+
+#[test]
+fn a_scrape_interval_that_grows_beyond_five_minutes_is_named() {
+    for (before, after, is_named) in
+        [("10s", "10m", true), ("10m", "1h", true), ("10s", "5m", false), ("1h", "1h", false)]
+    {
+        let [old, new] = [before, after]
+            .map(|interval| replacing("otlp: {}", &format!("otlp: {{collection_interval: {interval}}}")).new);
+        let effect = Revisions { old, new }.effects().pop().map(|effect| effect.id);
+        assert_eq!(effect.as_deref(), is_named.then_some("input fell/metrics/otlp"), "{before} to {after}");
+    }
+}
