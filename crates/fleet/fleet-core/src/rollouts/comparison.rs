@@ -1,6 +1,7 @@
 //! Chooses the agents whose counters are compared with what they were, and asks their supervisors to compare the content.
 
 use fleet_model::Assignment;
+use fleet_model::assignment::Grant;
 use fleet_model::assignment::delivery::{Baseline, Enlistment, Skipped};
 use fleet_model::remote_config::COMPARE_CAPABILITY;
 use fleet_plan::Plan;
@@ -46,6 +47,10 @@ impl<'p> Comparisons<'p> {
         let grant = self.plan.grant(self.assignment.id, agent.instance_uid());
         let stopped =
             grant.filter(|grant| !grant.reverted && Some(grant.revision) != self.assignment.settled);
+        if let Some(Grant { baseline: Some(earlier), .. }) = stopped.filter(|grant| grant.has_open_failure())
+        {
+            baseline = baseline.with_delivery_of(*earlier);
+        }
         let base = stopped.and_then(|grant| grant.baseline?.comparison);
         baseline.is_compared = self.compares_counters && stopped.is_none();
         if !self.assignment.slot.is_config() {

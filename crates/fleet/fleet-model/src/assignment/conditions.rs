@@ -268,6 +268,8 @@ impl Facts<'_> {
     fn step_after_stop(&self, cause: StopCause) -> String {
         let kind = match cause {
             StopCause::Findings => return self.command("show"),
+            // A signal that has ended is far more often an outage than something to accept.
+            StopCause::VolumeDrop(drop) if drop.0.contains(&100) => FaultKind::Telemetry,
             StopCause::VolumeDrop(drop) => return format!("{} --accept-drop {drop}", self.command("retry")),
             StopCause::Fault(kind) => kind,
         };

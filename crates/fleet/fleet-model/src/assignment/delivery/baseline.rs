@@ -205,6 +205,17 @@ impl Baseline {
         Self { taken: now, interval_seconds: DEFAULT_INTERVAL_SECONDS, is_blank: true, ..Self::default() }
     }
 
+    /// Takes over the delivery from before a revision that failed. What that revision broke would otherwise count as
+    /// normal, and the next one would pass with the same fault.
+    #[must_use]
+    pub fn with_delivery_of(self, earlier: Self) -> Self {
+        if earlier.is_blank || !earlier.has_metrics() {
+            return self;
+        }
+        let Self { total, signals, streams, filters, discards, unreadable, .. } = earlier;
+        Self { is_blank: false, total, signals, streams, filters, discards, unreadable, ..self }
+    }
+
     /// Adds the unhealthy components to a delivery baseline. Returns `None` if there is nothing to store.
     pub fn with_components(delivery: Option<Self>, unhealthy: u64) -> Option<Self> {
         let baseline = Self { unhealthy, ..delivery.unwrap_or_default() };

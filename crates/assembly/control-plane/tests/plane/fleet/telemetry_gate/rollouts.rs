@@ -313,3 +313,28 @@ async fn a_server_that_only_reports_findings_finishes_the_rollout() {
     let done = fleet.roll_out_filter(2, "a third").await;
     assert!(done["state"] == "done" && has_reason(&done, "data_changed"), "{done}");
 }
+
+#[tokio::test]
+async fn a_revision_with_the_fault_of_a_stopped_one_stops_on_the_same_agent() {
+    let mut fleet = Fleet::start("good").await;
+    for (revision, comment) in [(2, "idle"), (3, "still idle")] {
+        let stopped = fleet.roll_out_filter(revision, comment).await;
+        assert_eq!(stopped["state"], "paused", "{stopped}");
+        assert!(fleet.collectors.iter().any(|collector| collector.runs.contains("good")), "{stopped}");
+        assert!(!stopped["conditions"].to_string().contains("--accept-drop"), "{stopped}");
+    }
+    assert_eq!(fleet.roll_out_filter(4, "fixed").await["state"], "done");
+}
+
+#[tokio::test]
+async fn an_older_revision_that_never_ran_is_rolled_out_in_stages() {
+    let mut fleet = Fleet::start("good").await;
+    revise(&fleet.operator, &format!("{COLLECTOR}# only saved\n")).await;
+    assert_eq!(fleet.roll_out_filter(3, "good too").await["state"], "done");
+    fleet.operator.call_ok("PATCH", ASSIGNMENT, json!({ "batch_percent": 50 })).await;
+    for (revision, percent) in [(2, 50), (1, 100)] {
+        let started =
+            fleet.operator.call_ok("POST", "/assignments/1/revision", json!({ "revision": revision })).await;
+        assert_eq!(started["rollout_batch_percent"], percent, "{started}");
+    }
+}

@@ -146,3 +146,26 @@ fn an_agent_that_is_not_asked_is_advised_a_supervisor_only_if_it_lacks_one() {
         assert_eq!(notes.contains("muster supervisor"), reason == Skipped::NoSupervisor);
     }
 }
+
+#[test]
+fn new_drops_that_the_sample_missed_are_named() {
+    let notes = |sent, findings| {
+        let counts = Counts { accepted: 100, sent, ..Counts::default() };
+        let series = [((Role::Processor, "filter".into(), Signal::Traces), counts)].into();
+        let mut window = Window::default();
+        window.record(Report { start: 1_000_000_000, time: 11_000_000_000, is_delta: false, series }, at(11));
+        let comparison = Comparison { id: 1, findings, ..Comparison::default() };
+        window.set_notes(Notes { comparison: Some(comparison), errors: Vec::new() });
+        let mut baseline = Baseline::blank(at(0));
+        baseline.comparison = Some(1);
+        let mut trial = Trial::default();
+        trial.observe(&baseline, window.reading(), Update::default(), at(11));
+        trial.notes(&baseline).concat()
+    };
+    assert_eq!(
+        notes(99, Vec::new()),
+        "Not compared: spans that a processor now drops, because the sample had none of them."
+    );
+    assert_eq!(notes(100, Vec::new()), "");
+    assert_eq!(notes(99, vec![Finding::new(Change::Dropped, Signal::Traces, String::new())]), "");
+}

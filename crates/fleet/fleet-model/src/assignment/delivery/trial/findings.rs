@@ -123,6 +123,24 @@ impl Run {
     }
 }
 
+/// Names the signals whose new drops the counters show, and the sample does not, as with a service that sends rarely.
+fn unsampled_drops(baseline: &Baseline, reading: &Reading, comparison: &Comparison) -> Vec<String> {
+    let mut gaps = Vec::new();
+    for signal in Signal::ALL {
+        if baseline.filters[signal as usize] || reading.filtered(signal) == 0 {
+            continue;
+        }
+        let is_drop = |finding: &Finding| finding.change.kind() == EffectKind::DroppedRecords;
+        if !comparison.findings.iter().any(|finding| finding.signal == signal && is_drop(finding)) {
+            gaps.push(format!(
+                "{} that a processor now drops, because the sample had none of them",
+                noun(signal.as_str())
+            ));
+        }
+    }
+    gaps
+}
+
 impl Trial {
     pub(crate) fn awaits_comparison(&self) -> bool {
         self.run.as_ref().is_some_and(|run| run.awaits_comparison)
@@ -169,6 +187,9 @@ impl Trial {
         }
         if let Some(comparison) = &run.comparison {
             gaps.extend(comparison.not_compared.iter().cloned());
+            if !self.update.expectations.edit.keeps_processing {
+                gaps.extend(unsampled_drops(baseline, &run.reading, comparison));
+            }
             gaps.extend(
                 comparison.is_outdated().then(|| "most values on agents with an old supervisor".to_owned()),
             );
