@@ -226,7 +226,10 @@ fn history_hold(state: &HistoryState) -> Option<Hold> {
     let summary = if state.is_drill {
         "This server is a drill: it writes to no bucket, sends no alerts and runs no cron jobs.".to_owned()
     } else {
-        format!("Unattended changes are on hold, because {evidence}.")
+        format!(
+            "Unattended changes are on hold, because {evidence}. Users, tokens and agents that were removed or revoked \
+             in the lost changes have access again."
+        )
     };
     Some(Hold {
         kind: HoldKind::History,
