@@ -191,7 +191,8 @@ fn retry_after_value(delay: Duration) -> HeaderValue {
 
 /// 503 with `Retry-After`.
 pub(crate) fn unavailable(delay: Duration) -> Response<Full<Bytes>> {
-    let mut response = text(StatusCode::SERVICE_UNAVAILABLE, "the server is overloaded".into());
+    let mut response =
+        text(StatusCode::SERVICE_UNAVAILABLE, "the server is overloaded or temporarily unavailable".into());
     response.headers_mut().insert(header::RETRY_AFTER, retry_after_value(delay));
     response
 }

@@ -157,5 +157,10 @@ async fn has_backups(client: &Client, project: &str, volume: Option<&str>) -> Re
 fn matching(volumes: &[HostVolume], name: &str) -> BTreeSet<String> {
     let is_meant =
         |volume: &&HostVolume| volume.name == name || volume.services.iter().any(|service| service == name);
-    volumes.iter().filter(is_meant).map(|volume| format!("{}/{}", volume.project, volume.name)).collect()
+    let mut meant: Vec<&HostVolume> = volumes.iter().filter(is_meant).collect();
+    // A relative bind mount is listed both by itself and as part of the volume of all of them.
+    if meant.iter().any(|volume| volume.name.starts_with("./")) {
+        meant.retain(|volume| volume.name != hosting_model::service::bind::DATA_VOLUME);
+    }
+    meant.iter().map(|volume| format!("{}/{}", volume.project, volume.name)).collect()
 }

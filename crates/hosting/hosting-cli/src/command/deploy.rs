@@ -90,9 +90,6 @@ pub(super) async fn plan_and_deploy(
     }
     // Without changes, the result says all that the plan would.
     let is_silent = is_unchanged && confirmation.yes && !confirmation.dry_run;
-    if is_silent && deploy.redeploy.is_some() {
-        plan.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
-    }
     if !is_silent && !plans::confirm(confirmation, format, &plan, &plan_text(&plan))? {
         return Ok(());
     }
@@ -111,7 +108,10 @@ pub(super) async fn plan_and_deploy(
         ));
     }
     let started = client.deploy(project, &deploy).await.map_err(server_failure)?;
-    let unchanged_message = format!("project/{} is up to date: nothing to do", sanitize(project));
+    let sets_variables = deploy.redeploy.as_ref().is_some_and(|redeploy| !redeploy.variables.is_empty());
+    let outcome =
+        if sets_variables { "the variables are saved, and change no service" } else { "nothing to do" };
+    let unchanged_message = format!("project/{} is up to date: {outcome}", sanitize(project));
     deployments::finish(client, format, started, &unchanged_message, limit).await
 }
 

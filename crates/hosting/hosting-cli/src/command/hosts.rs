@@ -267,7 +267,8 @@ async fn log(args: &HostsLog, global: &Global) -> Result<(), Failure> {
     let log = client(&args.connection, global)?.host_log(&args.host, Some(args.tail)).await?;
     let table = || {
         if log.items.is_empty() {
-            return "No logs from this host.".to_owned();
+            return "No logs from this host. If it cannot connect, run sudo muster agent doctor on it."
+                .to_owned();
         }
         let line = |line: &hosting_api::hosts::HostLogLine| {
             format!(

@@ -79,7 +79,9 @@ fn summary(it: &ServiceMove) -> Result<String, Failure> {
             format!("move {} failed: {}", sanitize(id), lines.join("\n")),
         ));
     }
-    let downtime = it.downtime_ms.map(|ms| format!(" after {}.{} s of downtime", ms / 1000, ms % 1000 / 100));
+    let downtime = it
+        .downtime_ms
+        .map(|ms| format!("; the containers were down for {}.{} s", ms / 1000, ms % 1000 / 100));
     Ok(sanitize(&match it.finished_at {
         None => format!("move/{id} continues; see muster services moves"),
         Some(_) => format!(

@@ -266,7 +266,10 @@ pub fn require_offline(context: &Context, Host { id, name, .. }: &Host) -> Resul
     if context.services.live.presence(id) == Presence::Offline {
         return Ok(());
     }
-    Err(ApiError::conflict(format!("{name} is not offline; to empty it, run muster hosts drain {name}")))
+    Err(ApiError::conflict(format!(
+        "{name} is not offline. If it has just died, try again in a minute, when it has missed its heartbeats; \
+         to empty a working host, run muster hosts drain {name}"
+    )))
 }
 
 async fn fail_over(context: &Context, caller: &Caller, host: &Host) -> Result<(), ApiError> {

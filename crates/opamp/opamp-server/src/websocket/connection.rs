@@ -366,7 +366,12 @@ impl<H: Handler> Connection<H> {
     /// Sends UNAVAILABLE. The client then disconnects.
     async fn send_unavailable(&mut self, uid: Bytes, overload: Overload) -> Result<(), End> {
         let nanos = overload.retry_after.map_or(0, |wait| u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX));
-        self.send_message(&wire::ServerToAgent::unavailable(uid, "the server is overloaded", nanos)).await
+        self.send_message(&wire::ServerToAgent::unavailable(
+            uid,
+            "the server is overloaded or temporarily unavailable",
+            nanos,
+        ))
+        .await
     }
 
     async fn send_message(&mut self, message: &wire::ServerToAgent) -> Result<(), End> {
