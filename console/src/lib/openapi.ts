@@ -4319,6 +4319,8 @@ export interface components {
              * @description How many replicas it has.
              */
             replicas: number;
+            /** @description Whether a rollback returns to it if it names no release. */
+            rollback_target?: boolean;
             /** @description Whether it was ever deployed successfully with at least one replica. */
             served: boolean;
         };
@@ -4669,7 +4671,7 @@ export interface components {
             destinations: components["schemas"]["HeldCredential"][];
         };
         /** @enum {string} */
-        RiskKind: "empty_volume" | "namesake_volume" | "unused_data" | "earlier_data" | "deleted_data" | "deleted_files" | "second_writer" | "major_version" | "fewer_backups" | "credentials" | "replaced_files" | "foreign_containers" | "removed_service" | "host_access" | "outside_scope" | "telemetry";
+        RiskKind: "empty_volume" | "namesake_volume" | "unused_data" | "earlier_data" | "deleted_data" | "deleted_files" | "second_writer" | "major_version" | "fewer_backups" | "credentials" | "replaced_files" | "missing_input" | "foreign_containers" | "removed_service" | "host_access" | "outside_scope" | "telemetry";
         /** @enum {string} */
         Role: "viewer" | "operator" | "admin";
         /** @description Body of `POST /services/{project}/{service}/rollback`. */
@@ -5254,7 +5256,7 @@ export interface components {
             /**
              * Format: int32
              * @description 1 to 100. Default: the assignment's batch size or stages, the last rollout's for the current revision, or 100
-             *     for an older one.
+             *     for an older one that has run.
              */
             batch_percent?: number | null;
             /**
