@@ -38,6 +38,7 @@ impl IngressHost {
         let token = api.join(&machine).await.host_token;
         let hello_options = HelloOptions {
             facts: Some(Facts { ingress: true, ..machine.facts() }),
+            features: vec![host_proto::desired::SERVICE_ADDRESSES.to_owned()],
             ..HelloOptions::default()
         };
         let mut host = SimHost::connect(server.console, token.expose(), &machine, hello_options).await;
