@@ -33,12 +33,16 @@ struct IngressHost {
 
 impl IngressHost {
     async fn join(server: &TestServer, api: &Api<'_>, name: &str) -> Self {
+        Self::join_with(server, api, name, Vec::new()).await
+    }
+
+    async fn join_with(server: &TestServer, api: &Api<'_>, name: &str, features: Vec<String>) -> Self {
         api.call("PATCH", "/ingress", Some(json!({"acme_directory": "https://ca.invalid/dir"}))).await;
         let machine = Machine::named(name);
         let token = api.join(&machine).await.host_token;
         let hello_options = HelloOptions {
             facts: Some(Facts { ingress: true, ..machine.facts() }),
-            features: vec![host_proto::desired::SERVICE_ADDRESSES.to_owned()],
+            features,
             ..HelloOptions::default()
         };
         let mut host = SimHost::connect(server.console, token.expose(), &machine, hello_options).await;

@@ -1,6 +1,6 @@
 //! A renamed service has the protection of an update, and a rollback brings removed services back.
 
-use host_proto::desired::DesiredState;
+use host_proto::desired::{DesiredState, SERVICE_ADDRESSES};
 use serde_json::{Value, json};
 use testkit::ImageBehavior;
 
@@ -47,7 +47,7 @@ async fn with_web(test: impl AsyncFnOnce(&Api<'_>, &IngressHost)) {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
-    let host = IngressHost::join(&server, &api, "h1").await;
+    let host = IngressHost::join_with(&server, &api, "h1", vec![SERVICE_ADDRESSES.to_owned()]).await;
     host.outbox.send(ToServer::IngressStatus(IngressStatus::default())).unwrap();
     deploy_ok(&api, &app("web", "web:1")).await;
     let domain = json!({"name": "www.shop.test", "project": "shop", "service": "web", "port": 3000});
