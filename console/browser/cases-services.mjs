@@ -155,7 +155,7 @@ export const serviceCases = [
 
   ['back to an older release, and a service away by its name', async (page, server) => {
     await signInTo(page, server, '/services/shop/web');
-    await page.getByRole('button', { name: 'Roll back to release 2' }).click();
+    await page.locator('ol').getByRole('button', { name: 'Roll back to release 2' }).click();
     await page.getByText('image nginx:1.28 → nginx:1.29').last().waitFor();
     await page.getByLabel('Reason for the audit log').fill('TLS is broken');
     await page.getByRole('button', { name: 'Roll 1 service back to release 2' }).click();

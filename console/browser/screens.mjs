@@ -168,7 +168,7 @@ export const SCREENS = [
   ['service', async (page) => (await open(page, '/services/shop/web'), await heading(page, 'Releases'), await page.getByText('still could not bind()').waitFor(), await charts(page)), { whole: true }],
   ['service-roll-back', async (page) => {
     await open(page, '/services/shop/web');
-    await page.getByRole('button', { name: 'Roll back to release 2' }).click();
+    await page.getByRole('button', { name: 'Roll back to release 2' }).first().click();
     await page.getByText(/^Roll shop\/web back from release/).waitFor();
   }],
   ['service-scale', async (page) => {
