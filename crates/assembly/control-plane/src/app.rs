@@ -348,7 +348,10 @@ impl App {
         if self.store.is_rewound()
             && let Err(error) = self.repeat_revocations().await
         {
-            tracing::error!(error = &error as &dyn std::error::Error, "cannot revoke enrolment tokens again");
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "cannot revoke enrolment tokens and agents again"
+            );
         }
         let _ = tokio::task::spawn_blocking(move || self.store.close()).await;
     }

@@ -36,7 +36,7 @@ pub(crate) async fn reload(server: &Server<Endpoint>) -> Result<(), StoreError> 
 }
 
 impl crate::runtime::Runtime {
-    /// Revokes the tokens that this server knows to be revoked, in a database that has lost commits.
+    /// Revokes the tokens and agents that this server knows to be revoked, in a database that has lost commits.
     pub async fn repeat_revocations(&self, store: &fleet_store::Store) -> Result<(), StoreError> {
         let known = self.credentials.snapshot();
         for (hash, credential) in store.credential_hashes().await? {
@@ -44,7 +44,7 @@ impl crate::runtime::Runtime {
                 revoke_again(store, credential.id).await?;
             }
         }
-        Ok(())
+        crate::trust::changes::revoke_again(&self.server, store).await
     }
 }
 

@@ -9,7 +9,7 @@ pub(crate) mod remote;
 mod sessions;
 pub(crate) mod task;
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -17,6 +17,7 @@ use arc_swap::ArcSwap;
 use fleet_model::trust::Policy;
 use fleet_store::Store;
 use issuer::Issuer;
+use model::RunningTime;
 use opamp_proto::InstanceUid;
 use queue::Queue;
 use server_base::ca::BootstrapCas;
@@ -54,6 +55,8 @@ pub(crate) struct Trust {
     queue: Queue,
     /// Recent changes of instance_uid that the server ordered: old and new.
     renames: Mutex<VecDeque<(InstanceUid, InstanceUid)>>,
+    /// When this server revoked which agent, in case the database loses that.
+    revocations: Mutex<HashMap<InstanceUid, RunningTime>>,
 }
 
 impl Trust {
@@ -68,6 +71,7 @@ impl Trust {
             generation: AtomicU64::new(0),
             queue: Queue::default(),
             renames: Mutex::default(),
+            revocations: Mutex::default(),
         })
     }
 

@@ -13,8 +13,8 @@ use opamp_proto::InstanceUid;
 use opamp_proto::hash::sha256;
 use opamp_server::{Server, Transport};
 use serde_json::json;
-use server_base::clock;
 use server_base::http::problem::ApiError;
+use server_base::{clock, lock};
 use store::{AuditEntry, StoreError};
 
 use super::issuer::IssueError;
@@ -103,6 +103,9 @@ pub async fn decide(
         trust.generation.fetch_add(1, Ordering::SeqCst);
         results.iter().for_each(|(record, effect)| notify(&server, record, *effect));
         let changed: HashSet<_> = results.iter().map(|(record, _)| record.uid).collect();
+        if decision.action == Action::Revoke {
+            lock(&trust.revocations).extend(changed.iter().map(|uid| (*uid, decision.entry.at)));
+        }
         let revokes = matches!(decision.action, Action::Revoke | Action::Reset);
         if revokes {
             disconnect_holders(&server, &changed);
@@ -112,6 +115,24 @@ pub async fn decide(
         server.handler().hub.changed(changed);
     }
     Ok(TrustOutcome { destinations: destinations.into_iter().map(Into::into).collect(), ..outcome })
+}
+
+/// Repeats this server's revocations in a database that has lost commits, unless it has a later decision.
+pub(crate) async fn revoke_again(
+    server: &Server<Endpoint>,
+    store: &fleet_store::Store,
+) -> Result<(), StoreError> {
+    let revocations = lock(&server.handler().trust.revocations).clone();
+    let uids = revocations.keys().copied().collect();
+    let entry = AuditEntry::system(clock::now(), "agent.revoke", "agent");
+    let decision = Decision { action: Action::Revoke, csr_fingerprint: None, dry_run: false, entry };
+    let repeat = move |record: &mut TrustRecord| {
+        let is_lost = revocations.get(&record.uid).is_some_and(|at| record.since < *at);
+        let entries = if is_lost { decision.apply(record, &HeldCredentials::new()).1 } else { Vec::new() };
+        ((), entries)
+    };
+    store.update_trust(uids, repeat).await?;
+    Ok(())
 }
 
 /// Disconnects sessions that use these agents' credentials. A renamed agent may still be connected with one.
