@@ -78,6 +78,17 @@ impl Listeners {
         })
     }
 
+    /// Returns the settings that open these sockets again, including kernel-assigned ports.
+    pub fn with_bound_addresses(&self, config: &Config) -> io::Result<Config> {
+        let mut bound = config.clone();
+        bound.opamp_listen = self.opamp_address()?;
+        bound.listen = self.console.local_addr()?;
+        if let Some(cluster) = &self.cluster {
+            bound.cluster_listen = cluster.local_addr()?;
+        }
+        Ok(bound)
+    }
+
     /// Returns the bound OpAMP address, including a kernel-assigned port.
     pub fn opamp_address(&self) -> io::Result<SocketAddr> {
         self.opamp.first().ok_or_else(|| io::Error::other("no socket"))?.local_addr()

@@ -244,8 +244,8 @@ async fn serve_and_rejoin(
             }
             (result, _) => return result.map_err(|error| Failure::of(&error)),
         };
-        app = tokio::select! {
-            app = rebuild(&config) => app?,
+        (app, listeners) = tokio::select! {
+            rebuilt = rebuild(&config, listeners) => rebuilt?,
             () = &mut stop => return Ok(()),
         };
     }
@@ -259,20 +259,27 @@ fn is_outage(error: &BuildError) -> bool {
     }
 }
 
-/// Builds the server as soon as its storage is reachable.
-async fn rebuild(config: &Config) -> Result<App, Failure> {
-    loop {
+/// Builds the server as soon as its storage is reachable. Its ports are closed during an outage, because a load
+/// balancer tries another server only if a connection is refused.
+async fn rebuild(config: &Config, listeners: Listeners) -> Result<(App, Listeners), Failure> {
+    let same_ports = listeners.with_bound_addresses(config).map_err(|error| Failure::of(&error))?;
+    let threads = listeners.opamp.len();
+    let mut kept = Some(listeners);
+    let app = loop {
         match App::build(config.clone()).await {
             Err(error) if is_outage(&error) => {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "cannot rejoin the cluster; retrying"
                 );
+                kept = None;
                 tokio::time::sleep(REJOIN_RETRY).await;
             }
-            result => return result.map_err(|error| Failure::of(&error)),
+            result => break result.map_err(|error| Failure::of(&error))?,
         }
-    }
+    };
+    let listeners = kept.map_or_else(|| Listeners::open(&same_ports, threads), Ok);
+    Ok((app, listeners.map_err(|error| Failure::of(&error))?))
 }
 
 fn collector_snippet(opamp: &str, token: &str, ca_file: Option<&std::path::Path>) -> Vec<String> {

@@ -295,10 +295,14 @@ fn a_failover_to_a_replica_that_lagged_restarts_every_server_and_opens_a_hold() 
         ));
     };
     assert!(sandbox.log_in(&servers[0], &[]).status.success());
+    let agent = "01900000-0000-7000-8000-000000000001";
+    let row = format!("decode('{}', 'hex'), 'approved', 'token', 1, 0", agent.replace('-', ""));
+    sql(&url, &format!("INSERT INTO agent_trust (uid, approval, origin, since, serial) VALUES ({row})"));
     while_disconnected("CREATE DATABASE replica TEMPLATE muster");
     until("holds", "Nothing is held.");
     let token = sql(&url, "SELECT id FROM credential WHERE id > 0");
     succeeds(&sandbox, &format!("tokens revoke {token} --yes"));
+    succeeds(&sandbox, &format!("certificates revoke {agent} --yes"));
 
     while_disconnected("DROP DATABASE muster WITH (FORCE); ALTER DATABASE replica RENAME TO muster");
     let rejoined = "SELECT count(*) FROM server_lease WHERE epoch > 1000 AND address <> ''";
@@ -306,6 +310,7 @@ fn a_failover_to_a_replica_that_lagged_restarts_every_server_and_opens_a_hold() 
     until("holds show history:server", "as after a failover");
     assert_eq!(sql(&url, "SELECT count(*) FROM audit WHERE action = 'database.rewind'"), "1");
     assert_eq!(sql(&url, "SELECT count(*) FROM credential WHERE id > 0 AND revoked_at IS NULL"), "0");
+    assert_eq!(sql(&url, "SELECT approval FROM agent_trust"), "revoked");
     fails(&sandbox, "holds discard history:server --yes", "cannot be rejected");
     fails(&sandbox, "holds release history:server", "--yes");
     succeeds(&sandbox, "holds release history:server --dry-run");
@@ -315,6 +320,33 @@ fn a_failover_to_a_replica_that_lagged_restarts_every_server_and_opens_a_hold() 
 
     postgres.psql("DROP DATABASE muster WITH (FORCE); CREATE DATABASE muster");
     fails(&sandbox, &format!("server {flags}"), "muster restore");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn an_evicted_server_refuses_connections_until_it_reaches_the_database() {
+    let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
+    let url = create_database(&postgres, "muster");
+    succeeds(&sandbox, "admin generate-key key");
+    let server = start(&sandbox, &format!("--database-url {url} --key-file key --insecure-http"));
+    let until_listening = |expected: bool| {
+        let is_listening = || std::net::TcpStream::connect(server.opamp()).is_ok();
+        wait_until_some(|| server.log(), || (is_listening() == expected).then_some(()));
+    };
+    let session = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    // This session evicts the server once no new one can be opened.
+    let evict = "DO $$ BEGIN WHILE (SELECT datallowconn FROM pg_database WHERE datname = 'muster')
+                 LOOP PERFORM pg_sleep(0.1); END LOOP; DELETE FROM server_lease; END $$";
+    std::thread::scope(|scope| {
+        scope.spawn(|| sql(&url, evict));
+        wait_until_some(|| server.log(), || (postgres.psql(session) == "1").then_some(()));
+        postgres.psql("ALTER DATABASE muster ALLOW_CONNECTIONS false");
+    });
+    until_listening(false);
+    postgres.psql("ALTER DATABASE muster ALLOW_CONNECTIONS true");
+    until_listening(true);
+    wait_until_some(|| server.log(), || sandbox.log_in(&server, &[]).status.success().then_some(()));
+    stop(server);
 }
 
 #[test]

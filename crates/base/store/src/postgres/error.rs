@@ -59,8 +59,8 @@ fn classify_sqlstate(sqlstate: &str) -> ErrorKind {
     match (sqlstate.get(..2).unwrap_or_default(), sqlstate) {
         // Shutdown, crash, and the timeouts of idle sessions.
         ("08", _) | (_, "57P01" | "57P02" | "57P05" | "25P03") => ErrorKind::Disconnected,
-        // Deadlock, resources, cancellation, I/O; lock timeout, standby.
-        ("40" | "53" | "57" | "58", _) | (_, "55P03" | "25006") => ErrorKind::Unavailable,
+        // Deadlock, resources, cancellation, I/O; lock timeout, standby, a database that allows no connections.
+        ("40" | "53" | "57" | "58", _) | (_, "55P03" | "25006" | "55000") => ErrorKind::Unavailable,
         ("28" | "3D" | "3F", _) | (_, "42501") => ErrorKind::Refused,
         ("23", _) => ErrorKind::Constraint,
         _ => ErrorKind::Other,
