@@ -84,7 +84,11 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
             Some(root) if collector::is_collector(&root) => {
                 diagnostics.extend(collector::diagnostics(&root, false))
             }
-            root => found.extend(root.iter().flat_map(|root| typos::misspelt_sections(root)).map(warning)),
+            Some(root) => {
+                found.extend(typos::misspelt_sections(&root).into_iter().map(warning));
+                found.extend(typos::misplaced_pipelines(&root).map(warning));
+            }
+            None => {}
         }
     }
     for diagnostic in diagnostics {

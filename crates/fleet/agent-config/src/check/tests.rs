@@ -231,3 +231,15 @@ fn a_flow_sequence_may_close_at_the_indentation_of_its_key() {
     let text = VALID_CONFIG.replace("[health_check]", "[\n    \"health_check\"\n  ]");
     assert_eq!(check_all(&[("", &text)]), [""; 0]);
 }
+
+#[test]
+fn pipelines_where_a_collector_does_not_look_get_a_warning() {
+    for (text, expected) in [
+        ("receivers: {otlp: }\nservice:\npipelines: {logs: }\n", "belong under service"),
+        ("mode: daemonset\nconfig: {service: {pipelines: {logs: }}}\n", "Helm values"),
+        ("apiVersion: v1\nkind: ConfigMap\ndata: {relay: text}\n", "ConfigMap"),
+    ] {
+        let found = check_all(&[("c.yaml", text)]).concat();
+        assert!(found.contains(expected), "{text}: {found}");
+    }
+}

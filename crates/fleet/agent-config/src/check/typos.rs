@@ -39,6 +39,25 @@ pub(super) fn misspelt_sections(root: &Node) -> Vec<(Position, String)> {
     all
 }
 
+/// Pipelines where a Collector does not look for them.
+pub(super) fn misplaced_pipelines(root: &Node) -> Option<(Position, String)> {
+    let has_pipelines =
+        |node: &Node| node.get("service").is_some_and(|service| service.get("pipelines").is_some());
+    root.entries().iter().find_map(|entry| {
+        let text = match &*entry.key {
+            "pipelines" if root.get("receivers").is_some() => "a Collector's pipelines belong under service",
+            "config" if has_pipelines(&entry.value) => {
+                "this looks like Helm values; a Collector takes only what is under config"
+            }
+            "data" if root.get("apiVersion").is_some() => {
+                "this looks like a ConfigMap; a Collector takes only the file under data"
+            }
+            _ => return None,
+        };
+        Some((entry.position, text.to_owned()))
+    })
+}
+
 /// Returns warnings for misleading `${…}` references in the file with this index.
 pub(super) fn reference_warnings(files: &[&ConfigFile], file_index: usize) -> Vec<(Position, String)> {
     let mut all = Vec::new();
