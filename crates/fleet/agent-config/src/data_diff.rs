@@ -82,19 +82,19 @@ fn flat(replayed: &Replayed) -> Exports {
 pub fn compare_live(input: &LiveInput, current: &Replayed, draft: &Replayed) -> Comparison {
     let [shared, twins] = [&input.shared, &input.twins].map(fields::records);
     let [current, draft] = [current, draft].map(flat);
-    let is_backend = |id: &&str| !matches!(crate::sampling::component_type(id).as_str(), "debug" | "nop");
     let mut effects = Effects::default();
     let mut records = 0;
     for signal in SIGNALS.into_iter().filter_map(Signal::of) {
         let mut inputs = Inputs::new(signal.as_str(), &shared, &twins);
         inputs.is_cut = input.cut.contains(&signal);
         for (old, new) in counterparts(&current, &draft, signal.as_str()) {
-            let Some(exporter) = old.and(new).filter(is_backend) else { continue };
+            let Some(exporter) = old.and(new).filter(|id| is_backend(id)) else { continue };
             let before = of_signal(&current, old, signal.as_str());
             let after = of_signal(&draft, new, signal.as_str());
             records += before.len() as u64;
             examine(&mut effects, Some(exporter), signal, [&before, &after], &inputs);
         }
+        find_bypasses(&mut effects, signal, &shared, [&current, &draft]);
     }
     let findings = effects.findings();
     Comparison { records, findings, reports: effects.reports.into_iter().collect(), ..Comparison::default() }
@@ -144,6 +144,7 @@ fn compare(input: &[Record], current: &Exports, draft: &Exports) -> DataDiff {
                 ..summarize(&before, &after, pairs)
             });
         }
+        find_bypasses(&mut effects, signal, input, [current, draft]);
     }
     let findings = effects.findings();
     DataDiff {
@@ -151,6 +152,28 @@ fn compare(input: &[Record], current: &Exports, draft: &Exports) -> DataDiff {
         exporters,
         limits: Vec::new(),
         findings,
+    }
+}
+
+fn is_backend(exporter: &str) -> bool {
+    !matches!(crate::sampling::component_type(exporter).as_str(), "debug" | "nop")
+}
+
+/// A new pipeline or exporter may lack the masking of the others. Its records have no old version to compare with.
+fn find_bypasses(effects: &mut Effects, signal: Signal, input: &[Record], exports: [&Exports; 2]) {
+    let of_this_signal = |record: &&Record| record.signal == signal.as_str();
+    let has_address = |records: &[Record]| {
+        let mut records = records.iter().filter(of_this_signal);
+        records.any(|record| values(record).values().any(|text| masking::has_address(text)))
+    };
+    let [mut before, after] = exports.map(|side| side.iter().filter(|(id, _)| is_backend(id)));
+    let was_exported =
+        before.clone().any(|(_, records)| records.iter().any(|record| of_this_signal(&record)));
+    if !was_exported || !has_address(input) || before.any(|(_, records)| has_address(records)) {
+        return;
+    }
+    for (exporter, _) in after.filter(|(_, records)| has_address(records)) {
+        effects.add_bypass(exporter, signal);
     }
 }
 

@@ -184,6 +184,24 @@ impl Effects {
         findings.extend(changes::findings(sides, &mut self.reports));
         findings.extend(sides.more_series().or_else(|| sides.more_records()).or_else(|| sides.duplicates()));
         self.reports.extend(sides.new_owners().or_else(|| sides.passes_more()));
+        self.merge(exporter, findings);
+    }
+
+    /// Names an exporter that gets addresses which were masked or dropped for all, unless its own records showed that.
+    pub(super) fn add_bypass(&mut self, exporter: &str, signal: Signal) {
+        let is_known = self.findings.iter().any(|known| {
+            (known.change, known.signal) == (Change::Unmasked, signal)
+                && known.exporters.contains(&name(exporter))
+        });
+        if !is_known {
+            let detail =
+                format!("exposes e-mail addresses that no exporter got before in {}", noun(signal.as_str()));
+            let finding = Finding::new(Change::Unmasked, signal, detail);
+            self.merge(exporter, vec![Finding { subject: "e-mail addresses".to_owned(), ..finding }]);
+        }
+    }
+
+    fn merge(&mut self, exporter: &str, findings: Vec<Finding>) {
         for finding in findings {
             let is_same = |known: &&mut Finding| known.id() == finding.id() && known.detail == finding.detail;
             match self.findings.iter_mut().find(is_same) {

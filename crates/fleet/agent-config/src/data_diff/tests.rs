@@ -219,3 +219,24 @@ proptest! {
         prop_assert_eq!(dropped, expected);
     }
 }
+
+#[test]
+fn a_new_exporter_or_pipeline_that_bypasses_masking_is_named() {
+    let clear = logs(10);
+    let mask =
+        |record: &Record| Record { body: record.body.replace("@example.com", "***"), ..record.clone() };
+    let masked: Vec<_> = clear.iter().map(mask).collect();
+    let exposed = |before: &[Record], exporter: &str, added: &[Record]| {
+        let current = Exports::from([("otlp".to_owned(), before.to_vec())]);
+        let mut draft = current.clone();
+        draft.entry(exporter.to_owned()).or_default().extend_from_slice(added);
+        compare(&clear, &current, &draft)
+            .findings
+            .iter()
+            .any(|finding| finding.id().starts_with("unmasked/logs/"))
+    };
+    assert!(exposed(&masked, "otlp/audit", &clear));
+    assert!(exposed(&masked, "otlp", &clear));
+    assert!(!exposed(&masked, "otlp/audit", &masked));
+    assert!(!exposed(&clear, "otlp/audit", &clear));
+}
