@@ -63,6 +63,10 @@ pub fn storage<'a>(root: &'a Node, section: &str, id: &str) -> Option<(String, O
     Some((component_type(extension), directory.map(|it| it.trim_end_matches('/'))))
 }
 
+fn reads_from_start(root: &Node, receiver: &str) -> bool {
+    root.at(&["receivers", receiver, "start_at"]).and_then(Node::text) == Some("beginning")
+}
+
 fn children(node: &Node) -> impl Iterator<Item = &Arc<Node>> {
     node.entries().iter().map(|entry| &entry.value).chain(node.items())
 }
@@ -203,6 +207,16 @@ impl Revisions {
             let detail = format!("removes rules that mask or delete values in {}", noun(signal));
             effects.push(effect(EffectKind::LostMasking, signal, detail));
         }
+        for [old_id, new_id] in self.kept("receivers") {
+            let forgets = storage(&self.new, "receivers", new_id).is_none();
+            if forgets && reads_from_start(&self.new, new_id) && !reads_from_start(&self.old, old_id) {
+                let id = name(new_id);
+                let detail = format!(
+                    "{id} sends all its logs again, now and at each restart; set its `storage` first"
+                );
+                effects.push(effect(EffectKind::LostState, &format!("receivers/{id}/start_at"), detail));
+            }
+        }
         for (section, loss) in [
             ("receivers", "loses its stored checkpoints, and skips or repeats data"),
             ("processors", "loses its stored state"),
@@ -251,16 +265,20 @@ impl Revisions {
         old.iter().copied().filter(is_lost).collect()
     }
 
-    /// What any restart of the old configuration loses, with the fix.
+    /// What the restart loses or repeats, with the fix.
     pub fn restart_notes(&self) -> Vec<String> {
         let note = |id: &str| {
-            let settings = self.old.at(&["receivers", id])?;
-            let loss = match settings.at(&["start_at"]).and_then(Node::text) {
-                Some("beginning") => "sends its logs again after the restart",
-                _ => "skips the lines written during the restart",
+            self.old.at(&["receivers", id])?;
+            let loss = match reads_from_start(&self.new, id) {
+                true => "sends its logs again after the restart",
+                false => "skips the lines written during the restart",
+            };
+            let fix = match storage(&self.new, "receivers", id) {
+                Some(_) => ", this once",
+                None => "; set its `storage` to a file_storage extension",
             };
             (TAILING.contains(&component_type(id).as_str()) && storage(&self.old, "receivers", id).is_none())
-                .then(|| format!("{} {loss}; set its `storage` to a file_storage extension.", name(id)))
+                .then(|| format!("{} {loss}{fix}.", name(id)))
         };
         all_used(&self.old, "receivers").into_iter().filter_map(note).collect()
     }

@@ -99,7 +99,17 @@ fn a_log_receiver_without_storage_is_named_with_the_fix() {
     let change = replacing("app: {storage: file_storage}", "app: {}");
     assert_eq!(change.restart_notes(), [""; 0]);
     assert_eq!(
-        Revisions { old: change.new, new: change.old }.restart_notes(),
+        Revisions { old: change.new.clone(), new: change.old }.restart_notes(),
+        ["filelog/app skips the lines written during the restart, this once."]
+    );
+    let rereading = Revisions {
+        old: change.new.clone(),
+        ..replacing("app: {storage: file_storage}", "app: {start_at: beginning}")
+    };
+    assert_eq!(rereading.effects()[0].id, "lost state/receivers/filelog/app/start_at");
+    assert!(rereading.restart_notes()[0].starts_with("filelog/app sends its logs again"));
+    assert_eq!(
+        Revisions { old: change.new.clone(), new: change.new }.restart_notes(),
         [
             "filelog/app skips the lines written during the restart; set its `storage` to a file_storage extension."
         ]
