@@ -54,7 +54,7 @@ impl Assignment {
             Action::RollBack => self.state != AssignmentState::RollingBack,
             Action::Dismiss => self.state == RolledBack,
             // Clearing a configuration would stop Collectors, which no rollback may do.
-            Action::Withdraw => matches!(self.slot, Slot::Package(_) | Slot::Telemetry),
+            Action::Withdraw => matches!(self.slot, Slot::Package(_) | Slot::Telemetry | Slot::Layer(_)),
             // OpAMP cannot withdraw these settings.
             Action::Clear => !matches!(self.slot, Slot::Opamp | Slot::Other),
         }
@@ -133,6 +133,8 @@ mod tests {
         let first = Revisions { goal: 1, settled: Some(1), last_run: None };
         let package = Assignment { slot: Slot::Package(ConfigId(1)), ..assignment(1) };
         assert!(package.actions(first, false).contains(&Action::Withdraw));
+        let layer = Assignment { slot: Slot::Layer(ConfigId(1)), ..assignment(1) };
+        assert!(layer.actions(first, false).contains(&Action::Withdraw));
         assert!(!package.actions(first, true).contains(&Action::Withdraw));
         assert!(!package.actions(SECOND, false).contains(&Action::Withdraw));
         assert!(!package.actions(Revisions { goal: 2, ..first }, false).contains(&Action::Withdraw));
