@@ -160,6 +160,9 @@ fn new_drops_that_the_sample_missed_are_named() {
         baseline.comparison = Some(1);
         let mut trial = Trial::default();
         trial.observe(&baseline, window.reading(), Update::default(), at(11));
+        let found: Vec<_> = trial.filter_findings(&baseline).into_iter().map(|found| found.detail).collect();
+        let expected = "filter drops 1 of 100 spans, and the sample does not show which";
+        assert_eq!(found, Vec::from_iter((sent < 100).then_some(expected)));
         trial.notes(&baseline).concat()
     };
     assert_eq!(

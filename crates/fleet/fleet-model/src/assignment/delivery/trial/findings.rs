@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::time::RunningTime;
 
 use super::super::shift::Shift;
-use super::super::{Baseline, Comparison, Reading, Role, Signal, Witnesses, stream_key};
+use super::super::{Baseline, Comparison, Counts, Reading, Role, Signal, Witnesses, stream_key};
 use super::{Run, Trial, Update, Verdict};
 use crate::data_diff::noun;
 use crate::finding::{Change, Finding};
@@ -161,6 +161,36 @@ impl Trial {
         let shifts =
             self.run.iter().filter(|run| run.shifts.are_confirmed).flat_map(|run| run.own_shifts(witnesses));
         shifts.map(|finding| self.update.expectations.edit.judge(finding)).collect()
+    }
+
+    /// What a new filter has dropped on an agent whose content was compared. However little that is, it may be all that a
+    /// quiet service sends.
+    pub(crate) fn filter_findings(&self, baseline: &Baseline) -> Vec<Finding> {
+        let edit = &self.update.expectations.edit;
+        let Some(run) = self.run.as_ref().filter(|run| run.comparison.is_some() && !edit.keeps_processing)
+        else {
+            return Vec::new();
+        };
+        let mut findings = Vec::new();
+        for stream in run.reading.streams.iter() {
+            // Other processors also send less than they get when they merge records.
+            let is_filter = stream.role == Role::Processor && stream.id.split('/').next() == Some("filter");
+            let Counts { accepted, sent, .. } = stream.total;
+            if !is_filter || baseline.filters[stream.signal as usize] || sent >= accepted {
+                continue;
+            }
+            let detail = format!(
+                "{} drops {} of {accepted} {}, and the sample does not show which",
+                stream.id,
+                accepted - sent,
+                noun(stream.signal.as_str())
+            );
+            let percent = (sent.saturating_mul(100) / accepted) as u32;
+            findings.push(
+                edit.judge(&Finding { percent, ..Finding::new(Change::Dropped, stream.signal, detail) }),
+            );
+        }
+        findings
     }
 
     /// Says what was compared on this agent, and what was not.

@@ -9,7 +9,7 @@ use super::super::{Fault, FaultKind};
 use super::Rollout;
 use crate::assignment::delivery::{MAX_SOURCES, Witnesses};
 use crate::assignment::strategy::VolumeDrop;
-use crate::finding::{OnFindings, Review, Share, volume_drop};
+use crate::finding::{Finding, OnFindings, Review, Share, volume_drop};
 
 /// One in this many compared agents must show a shift in its counters. In a large stage, some always do by chance.
 const QUORUM: usize = 5;
@@ -75,7 +75,26 @@ impl Rollout {
             same.sort();
             findings.push(same.swap_remove(same.len() / 2));
         }
+        if !awaits_content {
+            self.add_unexplained_drops(&mut findings);
+        }
         self.findings = findings;
+    }
+
+    /// Adds what a filter drops of a signal for which no drop is known.
+    fn add_unexplained_drops(&self, findings: &mut Vec<(Finding, InstanceUid)>) {
+        for (uid, agent) in self.compared() {
+            let Some(baseline) = &agent.baseline else { continue };
+            for finding in agent.trial.filter_findings(baseline) {
+                let stored = self.strategy.review.iter().flat_map(|review| &review.findings);
+                let is_known = findings.iter().map(|(known, _)| known).chain(stored).any(|known| {
+                    known.signal == finding.signal && known.change.kind() == finding.change.kind()
+                });
+                if !is_known {
+                    findings.push((finding, *uid));
+                }
+            }
+        }
     }
 
     fn with_findings(&self) -> Review {
