@@ -202,7 +202,12 @@ pub(super) fn gates(possible: Coverage, slot: Slot, strategy: &Strategy, percent
 
 /// Returns the gate coverage of an assignment's current or last rollout, or `None` if it was not recorded.
 pub(super) fn recorded_coverage(assignment: &Assignment, status: Option<&Status>) -> Option<GateCoverage> {
-    let live = status.filter(|_| assignment.state == AssignmentState::Rolling).map(|status| status.coverage);
+    let live = status.filter(|_| assignment.state == AssignmentState::Rolling);
+    // A Collector that the gate watches has no metrics while it restarts.
+    let live = live.map(|Status { coverage, measured, .. }| Coverage {
+        telemetry: coverage.telemetry.max(measured.saturating_sub(coverage.unjudged)),
+        ..*coverage
+    });
     let coverage = live.or(RolloutRecord::of(assignment).map(|record| record.coverage))?;
     Some(gates(coverage, assignment.slot, &assignment.rollout_strategy, assignment.rollout_percent))
 }
