@@ -78,9 +78,9 @@ pub(crate) struct SourcesSet {
     /// Repository: https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH
     #[arg(value_name = "URL")]
     pub(crate) repository: String,
-    /// Branch to follow; a repository without main is followed on its default branch
-    #[arg(long, value_name = "NAME", default_value = "main")]
-    pub(crate) branch: String,
+    /// Branch to follow; a repository without main is followed on its default branch [default: main]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) branch: Option<String>,
     /// Directory in the repository [default: its root]
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) path: Option<String>,

@@ -1,11 +1,12 @@
 //! `muster sources`: Git repositories that the server deploys from.
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use api_base::scopes::Scope;
 use cli_base::args::{Format, Global};
-use cli_base::confirmation::confirm_changes;
+use cli_base::confirmation::{confirm, confirm_changes};
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::{duration, secret_text};
 use cli_base::output::sanitize;
@@ -13,13 +14,15 @@ use cli_base::runtime::runtime;
 use cli_base::{conditions, output};
 use hosting_api::Client;
 use hosting_api::services::apps::App;
-use hosting_api::services::git::{ApproveCommit, SetSource, Source};
+use hosting_api::services::git::{ApproveCommit, SetSource, Source, SourceSettings};
 use tokio::time::Instant;
 
 use super::{key_value_lines, optional, or_dash, wait_limit};
 use crate::args::apps::AppFlags;
 use crate::args::sources::{NamedSource, SourcesArgs, SourcesSet, SourcesVerb};
 use crate::client;
+
+const DEFAULT_BRANCH: &str = "main";
 
 pub fn sources(args: SourcesArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(run(args.verb, global))
@@ -92,10 +95,20 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
 }
 
 async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
-    let (mut new, NamedSource { name, output, connection }) = (SetSource::default(), args.source);
+    let client = client(&args.source.connection, global)?;
+    let old = optional(client.source(&args.source.name).await)?;
+    if let Some(text) = old.as_ref().and_then(|old| describe_omitted(&old.settings, &args)) {
+        // A script states all its settings, and omits one to reset it.
+        if std::io::stdin().is_terminal() {
+            confirm(&text)?;
+        } else {
+            output::warning(&text);
+        }
+    }
+    let (mut new, NamedSource { name, output, .. }) = (SetSource::default(), args.source);
     let settings = &mut new.settings;
     settings.url = args.repository;
-    settings.branch = args.branch;
+    settings.branch = args.branch.unwrap_or_else(|| DEFAULT_BRANCH.to_owned());
     settings.path = args.path.unwrap_or_default();
     settings.project = args.project;
     settings.files = args.files;
@@ -123,11 +136,9 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
     };
     new.scope = Some(scope).filter(|it| *it != Scope::default());
     new.unscoped = args.unscoped;
-    let client = client(&connection, global)?;
     if args.app != AppFlags::default() {
         let project = new.settings.project.as_ref().unwrap_or(&name);
-        let old =
-            optional(client.source(&name).await)?.filter(|it| it.settings.project.as_ref() == Some(project));
+        let old = old.filter(|it| it.settings.project.as_ref() == Some(project));
         new.app = Some(changed_app(old.and_then(|it| it.app).unwrap_or_default(), args.app));
     }
     let saved = client.set_source(&name, &new).await?;
@@ -142,6 +153,34 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
         format!("source/{name} set and syncing; see muster sources show {name}{}", hook.unwrap_or_default())
     };
     output::value(output.format, &saved, text, || vec![name.clone()])
+}
+
+/// Names the flags that chose what a source deploys, and that a new command lacks.
+fn describe_omitted(old: &SourceSettings, args: &SourcesSet) -> Option<String> {
+    let mut flags = Vec::new();
+    if args.branch.is_none() && old.branch != DEFAULT_BRANCH {
+        flags.push(format!("--branch {}", old.branch));
+    }
+    if args.path.is_none() && !old.path.is_empty() {
+        flags.push(format!("--path {}", old.path));
+    }
+    if args.project.is_none() && !args.configs {
+        match &old.project {
+            Some(project) if *project == args.source.name => {}
+            Some(project) => flags.push(format!("--project {project}")),
+            None => flags.push("--configs".to_owned()),
+        }
+    }
+    if args.files.is_empty() {
+        flags.extend(old.files.iter().map(|file| format!("--file {file}")));
+    }
+    if args.profile.is_empty() {
+        flags.extend(old.profiles.iter().map(|profile| format!("--profile {profile}")));
+    }
+    let name = &args.source.name;
+    let flags = sanitize(&flags.join(" "));
+    (!flags.is_empty())
+        .then(|| format!("source/{name} will deploy without {flags}; repeat what it should keep"))
 }
 
 /// An omitted flag keeps its value, and databases add up, so that only `none` removes a domain or a database.
@@ -258,4 +297,29 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
         [vec![key_value_lines(&lines)], conditions::lines(&source.conditions)].concat().join("\n")
     };
     output::value(format, source, text, || vec![source.name.clone()])
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn rotating_a_key_names_the_settings_that_it_would_reset() {
+        let old = SourceSettings {
+            project: Some("shop".to_owned()),
+            branch: "production".to_owned(),
+            files: vec!["prod.yaml".to_owned()],
+            ..SourceSettings::default()
+        };
+        let describe = |flags: &str| {
+            let line = format!("set shop git@git.test:shop {flags}");
+            let matches = SourcesSet::augment_args(Command::new("set")).get_matches_from(line.split(' '));
+            describe_omitted(&old, &SourcesSet::from_arg_matches(&matches).unwrap())
+        };
+        let text = describe("--ssh-key new").unwrap();
+        assert!(text.contains("without --branch production --file prod.yaml;"), "{text}");
+        assert_eq!(describe("--branch main -f compose.yaml"), None);
+    }
 }
