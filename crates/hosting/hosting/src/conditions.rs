@@ -107,6 +107,7 @@ pub(crate) async fn host_facts<'a>(
         host,
         presence: live.host_presence(host),
         is_connected: status.connected_at.is_some(),
+        is_silent: live.is_silent(&host.id),
         offline_after: live.timers.offline_after,
         projects: own_projects,
         trash: if disk_problems.is_empty() { None } else { trash_usage(context, host).await? },

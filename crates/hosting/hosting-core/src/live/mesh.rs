@@ -81,7 +81,9 @@ impl LiveHosts {
         let Some(status) = hosts.get(id).and_then(|it| it.state.metrics.as_ref()?.mesh.as_ref()) else {
             return false;
         };
-        let is_connected = |peer: &HostId| hosts.get(peer).is_some_and(|it| it.link.is_some());
+        let is_connected = |peer: &HostId| {
+            hosts.get(peer).and_then(|it| it.link.as_ref()).is_some_and(|link| !self.has_missed_ping(link))
+        };
         let tunnels = hosts.get(id).into_iter().flat_map(|it| &it.state.tunnels);
         let mut links = tunnels.filter(|it| is_connected(&it.far_end.0)).peekable();
         (status.backend.is_none() && !status.problems.is_empty())

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use host_proto::Moment;
 use host_proto::id::HostId;
+use host_proto::limits::PING_INTERVAL;
 use hosting_store::Store;
 use scheduler::failover::{Monitor, Timers};
 use server_base::{clock, lock};
 use store::StoreError;
 use tokio::time::Instant;
 
-use super::{Entry, LiveHosts};
+use super::{Entry, Link, LiveHosts};
 
 impl LiveHosts {
     /// For how long hosts have been able to reach this server.
@@ -60,6 +61,18 @@ impl LiveHosts {
         let hosts = lock(&self.hosts);
         let features = hosts.get(id).filter(|it| it.link.is_some()).and_then(|it| it.features.as_ref());
         features.map(|all| all.iter().any(|it| it == feature))
+    }
+
+    /// Whether a host's connection is open, but its ping is overdue, as after a power cut.
+    pub fn is_silent(&self, id: &HostId) -> bool {
+        lock(&self.hosts)
+            .get(id)
+            .and_then(|entry| entry.link.as_ref())
+            .is_some_and(|link| self.has_missed_ping(link))
+    }
+
+    pub(super) fn has_missed_ping(&self, link: &Link) -> bool {
+        clock::now().since(link.last_seen.at()) > (self.timers.offline_after / 2).max(PING_INTERVAL * 3 / 2)
     }
 
     /// Advances the monitor and returns its new state.

@@ -100,6 +100,16 @@ fn replacing_a_connected_machine_starts_the_failover_clock() {
     assert_eq!(live.tick().stage(&id), Some(Stage::Silent));
 }
 
+#[test]
+fn a_connected_host_is_silent_once_its_ping_is_overdue() {
+    for (seconds, is_silent) in [(0, false), (45, true)] {
+        let (live, id) = (up_for_an_hour(), "hst_1".parse().unwrap());
+        let last_seen = LastSeen::new(server_base::clock::now().before(Duration::from_secs(seconds)));
+        live.register_connection(&id, LinkStart { last_seen, ..link_start(1) });
+        assert_eq!(live.is_silent(&id), is_silent);
+    }
+}
+
 fn up_for_an_hour() -> LiveHosts {
     LiveHosts { started: Instant::now() - Duration::from_hours(1), ..LiveHosts::default() }
 }

@@ -28,6 +28,8 @@ pub struct HostFacts<'a> {
     pub host: &'a Host,
     pub presence: HostPresence,
     pub is_connected: bool,
+    /// Whether it is connected, but has missed a ping.
+    pub is_silent: bool,
     /// How long a host that is not connected still counts as online.
     pub offline_after: Duration,
     /// The projects that have something on it.
@@ -204,7 +206,7 @@ impl HostFacts<'_> {
     }
 
     fn connected(&self) -> Condition {
-        if self.is_connected && !self.presence.engine_down {
+        if self.is_connected && !self.is_silent && !self.presence.engine_down {
             return Condition::met(Rule::HostOffline);
         }
         let outage = self.outage().next_step(self.show_command());
@@ -214,13 +216,16 @@ impl HostFacts<'_> {
         }
     }
 
-    /// The condition of a host that is disconnected, or whose engine is down.
+    /// The condition of a host that is disconnected or silent, or whose engine is down.
     fn outage(&self) -> Condition {
         let rule = Rule::HostOffline;
         let name = &self.host.name;
         let unknown = |reason, text: &str| Condition::unknown(rule, reason, format!("Host {name} {text}."));
         if self.presence.is_in_maintenance(self.now) {
             return unknown("maintenance", "is down for maintenance").expected();
+        }
+        if self.is_silent {
+            return unknown("disconnected", "has stopped answering");
         }
         if self.is_connected {
             return Condition::unmet(
