@@ -9,7 +9,7 @@ use hosting_model::service::{Scale, bind};
 
 use crate::moves::services_on;
 use crate::place::PlacementFailure;
-use crate::restore::{VolumeSwitch, retired, users};
+use crate::restore::{VolumeSwitch, release_former_claims, retired, users};
 use crate::storage::copies_of;
 use crate::storage::directories::with_directories;
 use crate::{HostView, place};
@@ -183,7 +183,7 @@ pub fn leave(
         let sharers = services_on(snapshot, volume);
         // Relative bind mounts share a volume, which stays live for the services that stay.
         if name == bind::DATA_VOLUME && !sharers.iter().all(|user| services.contains(*user)) {
-            release_claims(volume, services, switch);
+            release_claims(snapshot, volume, services, switch);
         } else if sharers.iter().any(|user| services.contains(*user)) {
             switch.claimed.retain(|changed| changed.id != volume.id);
             switch.forget.extend(users(snapshot, volume).map(|replica| replica.id.clone()));
@@ -194,10 +194,18 @@ pub fn leave(
     switch.forget.dedup();
 }
 
-fn release_claims(volume: &VolumePlacement, services: &BTreeSet<String>, switch: &mut VolumeSwitch) {
+fn release_claims(
+    snapshot: &ProjectSnapshot,
+    volume: &VolumePlacement,
+    services: &BTreeSet<String>,
+    switch: &mut VolumeSwitch,
+) {
     let position = switch.claimed.iter().position(|changed| changed.id == volume.id);
     let mut released = position.map_or_else(|| volume.clone(), |index| switch.claimed.remove(index));
     released.spec.claims.retain(|(service, _)| !services.contains(service));
+    for (_, path) in volume.spec.claims.iter().filter(|(service, _)| services.contains(service)) {
+        release_former_claims(snapshot, &mut released, path);
+    }
     if released != *volume {
         switch.claimed.push(released);
     }

@@ -65,6 +65,16 @@ pub fn services_using<'a>(snapshot: &'a ProjectSnapshot, name: &VolumeName) -> V
     name.as_live().map(|name| services_of(snapshot, name)).unwrap_or_default()
 }
 
+/// Removes the claims on a path that their services no longer make, as after a rename. They would tie its present users
+/// to a host that they are leaving.
+pub(crate) fn release_former_claims(snapshot: &ProjectSnapshot, volume: &mut VolumePlacement, path: &str) {
+    volume.spec.claims.retain(|(owner, claimed)| {
+        let release = snapshot.service(owner).and_then(|service| snapshot.desired(service).release);
+        let mut current = release.into_iter().flat_map(|release| release.spec.claims());
+        !bind::overlaps(path, claimed) || current.any(|claim| claim == (bind::DATA_VOLUME, claimed.as_str()))
+    });
+}
+
 /// The copies of a volume that restores have replaced.
 pub(crate) fn replaced_copies<'a>(
     snapshot: &'a ProjectSnapshot,

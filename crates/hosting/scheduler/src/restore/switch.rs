@@ -9,7 +9,10 @@ use host_proto::id::{HostId, ReplicaId};
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, VolumePlacement};
 use hosting_model::service::{HostAccess, Scale, VolumeSpec, bind};
 
-use super::{ServiceRelease, is_anonymous, is_uploaded_configuration, retired, services_of, users};
+use super::{
+    ServiceRelease, is_anonymous, is_uploaded_configuration, release_former_claims, retired, services_of,
+    users,
+};
 use crate::host_view::find_view;
 use crate::mobility::uses_volume;
 use crate::place::PlacementFailure;
@@ -288,7 +291,10 @@ impl Planner<'_> {
                 copy.spec.claims.insert(claim.clone());
                 continue;
             }
-            let had_data = copy.spec.claims.remove(&claim);
+            let claims_before = copy.spec.claims.len();
+            copy.spec.claims.remove(&claim);
+            release_former_claims(self.snapshot, copy, subpath);
+            let had_data = copy.spec.claims.len() < claims_before;
             if had_data && !self.may_leave_directory(user.release, subpath) {
                 return Err(SwitchRefusal::LeavesDirectory {
                     service: user.service.name.clone(),

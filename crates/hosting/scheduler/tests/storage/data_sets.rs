@@ -1,9 +1,10 @@
 //! Data sets: how they are recorded, continued and given up, and which services leave a dead host.
 
+use host_proto::id::VolumeId;
 use host_proto::inventory::{DataSetReport, DataSetState};
 use model::RunningTime;
 use scheduler::evacuation::{Division, NeededData, StayCause, divide, leave};
-use scheduler::restore::VolumeSwitch;
+use scheduler::restore::{self, OtherVolumes, VolumeSwitch};
 use scheduler::storage::data_sets::{LatestBackup, newly_proven};
 use scheduler::storage::restore_tests::TestedBackups;
 use scheduler::storage::{VolumeHost, conditions};
@@ -184,5 +185,28 @@ fn a_plan_that_gives_up_one_directory_names_every_other_in_its_volume() {
     for changes in [&["app ./uploads:/u"][..], &["app ./uploads:/u", "db ./pgdata:/d"]] {
         let lines = fleet.destructive(changes).concat();
         assert_eq!(lines.matches("db (`./pgdata`) starts on a new, empty directory").count(), 1, "{lines}");
+    }
+}
+
+#[test]
+fn a_services_former_name_does_not_tie_its_directory_to_a_dead_host() {
+    let mut fleet = running(&["app ./uploads:/u", "db ./logs:/l"]);
+    fleet.snapshot.volumes.pop();
+    fleet.hosts[0].presence = Presence::Offline;
+    std::sync::Arc::make_mut(&mut fleet.hosts[1].host.facts).docker.as_mut().unwrap().host_access =
+        Some(false);
+    let claim = |service: &str, path: &str| (service.to_owned(), path.to_owned());
+    let claims = &mut fleet.snapshot.volumes[0].spec.claims;
+    let uploads = claims.first().unwrap().1.clone();
+    claims.extend([claim("web", &uploads), claim("web", "other")]);
+    let (snapshot, hosts) = (&fleet.snapshot, &fleet.hosts);
+
+    let id = VolumeId::generate(1, [9; 10]);
+    let staged = restore::staged(snapshot, "./uploads", id, hosts[1].host.id.clone(), RunningTime(0));
+    let restored = restore::switch(snapshot, hosts, &hosts[1], &[staged], OtherVolumes::Refuse).unwrap();
+    let mut emptied = VolumeSwitch::default();
+    leave(snapshot, &hosts[0].host.id, &["app".to_owned()].into(), &mut emptied);
+    for switch in [restored, emptied] {
+        assert_eq!(switch.claimed[0].spec.claims, [claim("web", "other")].into());
     }
 }
