@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ReplicaId, ServiceId};
+use host_proto::probe::ProbeOutcome;
 use host_proto::report::{ReplicaReport, ReplicaState};
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
 use hosting_model::service::{Condition, Health};
@@ -188,6 +189,13 @@ fn evaluate_uptime(replica: &Replica, report: &ReplicaReport, uptime_ms: u64, no
 pub fn evaluate_prepared(replica: &Replica, release: &Release, now: RunningTime) -> Verdict {
     let is_created = replica.has_container() && replica.state() != ReplicaState::Failed;
     if is_created { Verdict::Ready } else { evaluate(replica, release, now) }
+}
+
+/// Whether a running replica still has time to open the port of one of its domains. Outside a deployment it counts as
+/// ready meanwhile, but its visitors get errors.
+pub fn is_opening_port(replica: &Replica, release: &Release, now: RunningTime) -> bool {
+    let is_closed = replica.probes().any(|result| result.outcome == ProbeOutcome::Refused);
+    is_closed && now < add_ms(replica.state_since(), deadline_ms(release))
 }
 
 /// Whether DNS names and ports may route to a replica.

@@ -9,7 +9,7 @@ use hosting_model::hosting::{Replica, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use scheduler::Presence;
 use scheduler::moves::{Group, evaluate_target};
-use scheduler::readiness::{Verdict, evaluate};
+use scheduler::readiness::{Verdict, evaluate, is_opening_port};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::StoreError;
@@ -400,7 +400,12 @@ impl Change<'_> {
     }
 
     fn downtime_ms(&self) -> Option<u64> {
-        let ready_at = self.new_replicas().iter().map(Replica::state_since).max()?;
+        // Without a health check, a replica runs before it answers.
+        let ready_at = |replica: &Replica| {
+            let is_only_probed = !replica.has_health_check() && replica.probes().next().is_some();
+            if is_only_probed { self.now } else { replica.state_since() }
+        };
+        let ready_at = self.new_replicas().iter().map(ready_at).max()?;
         Some(ready_at.since(self.record.leg.stopped_at?).as_millis() as u64)
     }
 
@@ -414,8 +419,8 @@ impl Change<'_> {
             }
             let Some(release) = self.snapshot.release_of(replica) else { continue };
             match evaluate(replica, release, self.now) {
-                Verdict::Ready => {}
-                Verdict::Pending { .. } => progress = Progress::Pending,
+                Verdict::Ready if !is_opening_port(replica, release, self.now) => {}
+                Verdict::Ready | Verdict::Pending { .. } => progress = Progress::Pending,
                 Verdict::Failed(report) => {
                     let host = self.record.leg.to.name.clone();
                     return Progress::Failed(Failure::NotStarted {

@@ -1,8 +1,12 @@
 //! Deployments that are judged by what visitors and probes get.
 
+use std::time::Duration;
+
 use host_proto::desired::Domain;
+use host_proto::probe::ProbeOutcome;
 use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack};
 use hosting_model::service::{Condition, Order};
+use scheduler::readiness::is_opening_port;
 
 use crate::world::site::{DOMAIN, Site};
 use crate::world::{SpecBuilder, spec};
@@ -213,4 +217,16 @@ fn at_most_one_percent_of_good_deployments_roll_back() {
         }
     }
     assert!(blamed.len() <= 10, "{blamed:#?}");
+}
+
+#[test]
+fn a_closed_port_is_awaited_until_the_replicas_deadline() {
+    let snapshot = established(&[("web", web("web:1"))], 0.0).sim.snapshot;
+    let mut replica = snapshot.replicas[0].clone();
+    let release = snapshot.release_of(&snapshot.replicas[0]).unwrap();
+    let [soon, late] = [5, 3600].map(|seconds| replica.state_since().after(Duration::from_secs(seconds)));
+    assert!(!is_opening_port(&replica, release, soon));
+    replica.report.as_mut().unwrap().probes[0].outcome = ProbeOutcome::Refused;
+    assert!(is_opening_port(&replica, release, soon));
+    assert!(!is_opening_port(&replica, release, late));
 }

@@ -60,7 +60,7 @@ type Observer = Box<dyn Fn(&Sim)>;
 pub(crate) struct Sim {
     now: i64,
     id_counter: u8,
-    snapshot: ProjectSnapshot,
+    pub(crate) snapshot: ProjectSnapshot,
     host: HostView,
     behaviors: BTreeMap<String, Behavior>,
     observer: Option<Observer>,
