@@ -29,6 +29,16 @@ pub use version::{FormatChange, MovedVolume, Series, format_change, is_version_u
 
 /// The action of a script that loads a dump from standard input.
 const LOAD: &str = "is_loading=true; await 300; load";
+/// The variables that name the app's database. PostgreSQL's is named after its user by default.
+const NAME_VARIABLES: [&str; 7] = [
+    "POSTGRES_DB",
+    "POSTGRESQL_DATABASE",
+    "POSTGRES_USER",
+    "MARIADB_DATABASE",
+    "MYSQL_DATABASE",
+    "MONGO_INITDB_DATABASE",
+    "CLICKHOUSE_DB",
+];
 
 stored_states! {
     /// A database server that Muster can dump with its own tools.
@@ -96,4 +106,14 @@ fn profiles() -> impl Iterator<Item = &'static Profile> {
 /// The variables with accounts that a database's image reads only when it creates its data.
 pub fn credential_variables() -> impl Iterator<Item = &'static str> {
     profiles().flat_map(|profile| profile.credential_variables).copied()
+}
+
+/// The variable by which two servers give their app's database different names.
+pub fn differing_name(first: &crate::ContainerSpec, second: &crate::ContainerSpec) -> Option<&'static str> {
+    let named = |container: &crate::ContainerSpec| {
+        NAME_VARIABLES.into_iter().find_map(|variable| Some((variable, container.env.get(variable)?.clone())))
+    };
+    let (_, original) = named(first)?;
+    let (variable, name) = named(second)?;
+    (name != original).then_some(variable)
 }

@@ -9,7 +9,6 @@ use hosting_store::backups::{Filter, Record};
 use model::RunningTime;
 use scheduler::restore::services_of;
 use scheduler::storage::directories::with_directories;
-use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::StoreError;
 
@@ -30,9 +29,7 @@ pub(super) async fn on_host(
     let mut backups: Vec<BackupRecord> =
         store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
     backups.retain(is_candidate);
-    let restores: Vec<RestoreRecord> =
-        store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
-    backups.sort_by_cached_key(|backup| Reverse(last_current(backup, &restores)));
+    backups.sort_by_key(|backup| Reverse(backup.last_current()));
     let placed = with_directories(snapshot);
     backups.retain(|backup| is_of_current_data(backup, &placed, host));
     for backup in &mut backups {
@@ -40,18 +37,6 @@ pub(super) async fn on_host(
     }
     backups.retain(|backup| is_of_host(backup, snapshot, host));
     Ok(backups)
-}
-
-/// When a volume last had a backup's data. Restoring it discards what the backups after it hold, such as a deleted table.
-fn last_current(backup: &BackupRecord, restores: &[RestoreRecord]) -> RunningTime {
-    let mut last = clock::from_wall(backup.restores_to());
-    for restore in restores.iter().filter(|restore| restore.state == RestoreState::Succeeded) {
-        // A replay may have ended before the log does. Its schedule takes a new base at once.
-        if restore.items.iter().any(|item| item.backup == backup.id && item.replay.is_none()) {
-            last = last.max(restore.since);
-        }
-    }
-    last
 }
 
 fn is_candidate(backup: &BackupRecord) -> bool {
@@ -177,35 +162,4 @@ fn share_a_service(snapshot: &ProjectSnapshot, first: &str, second: &str) -> boo
     services_of(snapshot, second)
         .iter()
         .any(|other| users.iter().any(|user| user.service.id == other.service.id))
-}
-
-#[cfg(test)]
-mod tests {
-    use model::WallTime;
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_restored_backup_is_later_than_those_that_it_discarded() {
-        let hour = |number: i64| WallTime(1_800_000_000_000 + number * 3_600_000);
-        let backup = |id: &str, at| BackupRecord {
-            id: id.to_owned(),
-            created_at: hour(at),
-            ..BackupRecord::default()
-        };
-        let order = |state: &str| {
-            let restore = json!({
-                "id": "rst_1", "project": "shop", "services": [], "host_id": HostId::generate(1, [0; 10]), "host": "h1",
-                "items": [{"backup": "good", "digest": "", "volume": "data", "volume_id": "vol_1"}],
-                "empty_volumes": false, "state": state, "since": clock::from_wall(hour(3)), "created_by": "", "created_at": 0,
-            });
-            let restores = [serde_json::from_value(restore).unwrap()];
-            let mut backups = [backup("good", 1), backup("damaged", 2), backup("next", 4)];
-            backups.sort_by_key(|backup| last_current(backup, &restores));
-            backups.map(|backup| backup.id)
-        };
-        assert_eq!(order("succeeded"), ["damaged", "good", "next"]);
-        assert_eq!(order("failed"), ["good", "damaged", "next"]);
-    }
 }

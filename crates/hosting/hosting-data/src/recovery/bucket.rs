@@ -59,6 +59,9 @@ pub(super) struct IndexedVolume {
     pub(super) data_set: Option<DataSetId>,
     /// The location of its latest backup in any bucket.
     pub(super) latest: Option<String>,
+    /// When it returned to that backup, which discarded those in between.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restored_at: Option<WallTime>,
 }
 
 impl Index {

@@ -152,6 +152,11 @@ fn list_backups(volume: &IndexedVolume, objects: &BTreeMap<String, u64>) -> Vec<
             backups.extend(scan::from_key(key).map(|record| ListedBackup { record, size: *size }));
         }
     }
+    if let Some((restored_at, location)) = volume.restored_at.zip(volume.latest.as_ref()) {
+        // A key has whole seconds.
+        let is_later = |record: &BackupRecord| record.created_at.after(Duration::from_secs(1)) > restored_at;
+        backups.retain(|listed| is_later(&listed.record) || location.ends_with(&listed.record.key));
+    }
     backups.sort_by(|first, second| second.record.id.cmp(&first.record.id));
     backups
 }
@@ -459,5 +464,22 @@ impl Found {
             commands.push((host.name.clone(), command));
         }
         Some(commands)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backups_that_a_restore_discarded_are_not_checked_in_its_place() {
+        let key = |day: u8| format!("shop/db/2027010{day}T000000Z-bak_{day}.tar.zst.age");
+        let volume = serde_json::json!({
+            "project": "shop", "name": "db", "host": "h1", "latest": format!("s3://bucket/{}", key(1)),
+            "restored_at": scan::from_key(&key(3)).unwrap().created_at,
+        });
+        let objects = [1, 2, 4].map(|day| (key(day), 1)).into();
+        let listed = list_backups(&serde_json::from_value(volume).unwrap(), &objects);
+        assert_eq!(Vec::from_iter(listed.into_iter().map(|backup| backup.record.key)), [key(4), key(1)]);
     }
 }

@@ -400,6 +400,7 @@ async fn volumes(context: &Context, hosts: &[IndexedHost]) -> Result<Vec<Indexed
                 data_set,
                 host: host.map(|host| host.name.clone()).unwrap_or_default(),
                 latest: latest.map(|backup| backup.location.clone()),
+                restored_at: latest.and_then(|backup| backup.restored_at),
             });
         }
     }

@@ -73,13 +73,21 @@ fn recency(backup: &BackupRecord) -> (WallTime, &str) {
     (backup.restores_to(), &backup.id)
 }
 
-/// The latest backup of a data set that can be restored, among one volume's backups.
+/// The restorable backup with the latest state of a data set, among one volume's backups.
 pub(crate) fn latest<'a>(
     backups: impl IntoIterator<Item = &'a BackupRecord>,
     data_set: Option<&DataSetId>,
 ) -> Option<&'a BackupRecord> {
     let usable = backups.into_iter().filter(|backup| backup.is_restorable() && is_lasting(backup));
-    usable.filter(|backup| holds(backup, data_set)).max_by_key(|&backup| recency(backup))
+    usable.filter(|backup| holds(backup, data_set)).max_by_key(|&backup| (backup.last_current(), &backup.id))
+}
+
+/// The earlier backup that a volume has returned to since this one, if that is still its latest state.
+pub(crate) fn discarded_for<'a>(backup: &BackupRecord, all: &'a [BackupRecord]) -> Option<&'a BackupRecord> {
+    let own = all.iter().filter(|other| other.volume == backup.volume);
+    let restored = latest(own, backup.data_set.as_ref())?;
+    (restored.restores_to() < backup.restores_to() && restored.last_current() > backup.last_current())
+        .then_some(restored)
 }
 
 /// What a person may mean by the latest of one volume's backups: the end of each possible line, the current one first.

@@ -71,6 +71,9 @@ pub(crate) struct BackupRecord {
     /// Wall time, because a backup outlives its database.
     pub(crate) created_at: WallTime,
     pub(crate) finished_at: Option<RunningTime>,
+    /// When its own project last returned to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) restored_at: Option<WallTime>,
     pub(crate) warnings: Vec<String>,
     /// Set for the base of a continuous backup.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -313,6 +316,11 @@ impl BackupRecord {
             return period.until;
         }
         self.point.as_ref().map_or(self.created_at, |point| point.at)
+    }
+
+    /// When its volume last had its data. Restoring it discards what the backups after it hold, such as a deleted table.
+    pub(crate) fn last_current(&self) -> WallTime {
+        self.restores_to().max(self.restored_at.unwrap_or_default())
     }
 
     /// Its failure, for display.

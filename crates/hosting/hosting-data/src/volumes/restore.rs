@@ -17,6 +17,7 @@ use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{Deployment, ProjectSnapshot};
 use hosting_model::service::bind;
 use hosting_store::ProjectWrite;
+use hosting_store::backups::Filter;
 pub(crate) use plan::destination;
 use scheduler::HostView;
 use scheduler::storage::directories::with_directories;
@@ -77,10 +78,16 @@ pub(crate) async fn start_with(
     let hosts = all_hosts(context, &snapshot).await?;
     let plan::Placement { target, switch } = plan::choose_host(&snapshot, &hosts, &items, &request)?;
     let host = check_host(context, &target.host.id, &items).await?;
+    let origin = context.store.project(&first.project).await?;
+    let known: Vec<BackupRecord> =
+        context.store.records(Filter::Project(Some(first.project.clone()))).await?;
     let mut risks = Vec::new();
     for item in &items {
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
         risks.push(plan::earlier_data(item, backup.created_at));
+        risks.extend(
+            origin.as_ref().and_then(|origin| plan::other_database_name(origin, &snapshot, &item.volume)),
+        );
     }
     let mut plan = plan::describe(&snapshot, &items, &switch, &host.name, risks);
     for item in &items {
@@ -89,6 +96,12 @@ pub(crate) async fn start_with(
         }
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
         let other_line = super::lines::LineWarning::of(&with_directories(&snapshot), &backup);
+        if let Some(earlier) = super::lines::discarded_for(&backup, &known) {
+            plan.warnings.push(format!(
+                "backup {} has data that was discarded by restoring {}",
+                backup.id, earlier.id
+            ));
+        }
         plan.warnings.extend(other_line.as_ref().map(ToString::to_string));
     }
     let restore = RestoreRecord {

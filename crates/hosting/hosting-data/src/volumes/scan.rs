@@ -149,8 +149,8 @@ async fn queue_verification(
     }
     let new = backup.clone();
     let replace = move |stored: &mut BackupRecord| {
-        // Its log may have grown meanwhile.
-        *stored = BackupRecord { log: stored.log.take(), ..new.clone() };
+        // Its log may have grown meanwhile, and its file does not record restores.
+        *stored = BackupRecord { log: stored.log.take(), restored_at: stored.restored_at, ..new.clone() };
         true
     };
     if context.store.change_record(&backup.id, None, replace).await?.is_none() {

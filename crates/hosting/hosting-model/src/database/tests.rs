@@ -266,3 +266,19 @@ fn only_a_server_that_may_ignore_its_snapshot_is_tried_before_the_switch() {
         assert_eq!(database.trial_command(target).is_some(), expected, "{image}");
     }
 }
+
+#[test]
+fn another_name_for_the_apps_database_is_found_whichever_variable_gives_it() {
+    let with = |assignment: &str| {
+        let (name, value) = assignment.split_once('=').unwrap();
+        ContainerSpec { env: [(name.to_owned(), value.to_owned())].into(), ..container("db", "/data", &[]) }
+    };
+    for (first, second, expected) in [
+        ("POSTGRES_DB=shop", "POSTGRES_DB=staging", Some("POSTGRES_DB")),
+        ("POSTGRES_DB=shop", "POSTGRES_USER=shop", None),
+        ("MYSQL_DATABASE=shop", "MARIADB_DATABASE=staging", Some("MARIADB_DATABASE")),
+        ("MYSQL_DATABASE=shop", "MARIADB_DATABASE=shop", None),
+    ] {
+        assert_eq!(differing_name(&with(first), &with(second)), expected, "{first}, {second}");
+    }
+}

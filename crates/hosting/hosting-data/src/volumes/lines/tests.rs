@@ -65,3 +65,13 @@ fn a_released_or_unverified_backup_counts_for_the_data_in_use() {
         assert_eq!(offered(&[backup(1, Own, IN_USE), unnamed]), ["2"]);
     }
 }
+
+#[test]
+fn a_restored_backup_is_later_than_those_that_it_discarded() {
+    let mut backups = [1, 2, 4].map(|day| backup(day, Own, IN_USE));
+    assert!(discarded_for(&backups[1], &backups[..2]).is_none());
+    backups[0].restored_at = Some(WallTime(3 * 86_400_000));
+    assert_eq!(latest(&backups[..2], None).unwrap().id, "1");
+    assert_eq!(discarded_for(&backups[1], &backups[..2]).unwrap().id, "1");
+    assert_eq!(latest(&backups, None).unwrap().id, "4");
+}

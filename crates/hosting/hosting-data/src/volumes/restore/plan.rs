@@ -3,6 +3,7 @@
 use host_proto::id::DataSetId;
 use hosting_api::services::Plan;
 use hosting_api::volumes::NewRestore;
+use hosting_model::database::differing_name;
 use hosting_model::hosting::{ProjectSnapshot, Risk, RiskKind};
 use hosting_model::service::bind;
 use model::WallTime;
@@ -161,6 +162,23 @@ pub(super) fn earlier_data(item: &RestoreVolume, taken_at: WallTime) -> Risk {
     let time = clock::rfc3339(replay.as_ref().map_or(taken_at, |replay| replay.at));
     let text = format!("volume {volume} returns to {time:.19}Z ({backup}), without later writes");
     RiskKind::EarlierData.to(&[volume, backup], text)
+}
+
+/// A backup from the project `origin` keeps the names of its databases, so an app that uses another name finds no data.
+pub(super) fn other_database_name(
+    origin: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
+    volume: &str,
+) -> Option<Risk> {
+    let container = |project: &ProjectSnapshot| {
+        Some(project.desired(database_in(project, volume)?.service).release?.spec.container.clone())
+    };
+    let variable = differing_name(&container(origin)?, &container(snapshot)?)?;
+    let origin = &origin.project.name;
+    let text = format!(
+        "the database in {volume} keeps its name from {origin}, and {variable} differs here; the app finds no data until it uses that name"
+    );
+    Some(RiskKind::EmptyVolume.to(&[volume, variable], text))
 }
 
 /// The plan for the user: `risks`, followed by those of the switch.

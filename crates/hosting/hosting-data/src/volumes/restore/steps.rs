@@ -12,6 +12,7 @@ use hosting_model::service::bind;
 use hosting_store::tasks::TaskWrite;
 use hosting_store::{Consent, ProjectWrite};
 use scheduler::Presence;
+use scheduler::readiness::is_opening_port;
 use scheduler::restore::services_of;
 use scheduler::storage::directories::is_for_directory;
 use serde_json::json;
@@ -21,7 +22,7 @@ use store::{AuditEntry, Expected, StoreError};
 
 use super::failure::RestoreFailure;
 use crate::Context;
-use crate::volumes::records::{RestoreRecord, RestoreState, RestoreVolume};
+use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState, RestoreVolume};
 use crate::volumes::{failure, launch, legacy_restore, notify_changed, outcome};
 
 /// Timeout for services to become ready after the switch.
@@ -78,6 +79,9 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     match step.next().await? {
         Next::Wait => return Ok(()),
         Next::Enter(state) => {
+            if state == RestoreState::Succeeded {
+                mark_restored(context, &step.restore).await?;
+            }
             step.restore.state = state;
             step.restore.task = None;
         }
@@ -92,6 +96,20 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
         }
     }
     step.commit().await
+}
+
+async fn mark_restored(context: &Context, restore: &RestoreRecord) -> Result<(), StoreError> {
+    let now = clock::wall();
+    // A replay may have ended before the log does. Its schedule takes a new base at once.
+    for item in restore.items.iter().filter(|item| item.replay.is_none()) {
+        let project = restore.project.clone();
+        let mark = move |backup: &mut BackupRecord| {
+            backup.restored_at = Some(now);
+            backup.project == project
+        };
+        context.store.change_record(&item.backup, None, mark).await?;
+    }
+    Ok(())
 }
 
 async fn is_outdated(context: &Context, restore: &RestoreRecord) -> Result<bool, StoreError> {
@@ -294,7 +312,10 @@ impl Transition<'_> {
             return false;
         }
         let runs_anywhere = self.restore.items.iter().all(|item| self.has_left(name, &item.volume));
-        let mut working = snapshot.replicas_of(&service.id).filter(|replica| snapshot.is_working(replica));
+        let mut working = snapshot.replicas_of(&service.id).filter(|replica| {
+            let is_opening = |release| is_opening_port(replica, release, clock::now());
+            snapshot.is_working(replica) && !snapshot.release_of(replica).is_some_and(is_opening)
+        });
         !working.any(|replica| runs_anywhere || replica.host_id == self.restore.host_id)
     }
 
