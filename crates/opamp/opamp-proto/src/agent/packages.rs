@@ -185,8 +185,13 @@ impl PackageSync {
             .iter()
             .filter(|(name, offer)| !self.has(name, offer))
             .map(|(name, offer)| (name, Some(offer)));
-        let removals =
-            self.installed.keys().filter(|name| !offered.contains_key(*name)).map(|name| (name, None));
+        // The agent may be running the package that the failed one was to replace.
+        let has_upgrade_failed = offered.iter().any(|(name, offer)| {
+            offer.r#type() == wire::PackageType::TopLevel && self.failures.contains_key(name)
+        });
+        let unwanted =
+            self.installed.keys().filter(|name| !has_upgrade_failed && !offered.contains_key(*name));
+        let removals = unwanted.map(|name| (name, None));
         let (name, offer) = installs.chain(removals).find(|(name, _)| !self.failures.contains_key(*name))?;
         Some(PackageStep { name: name.clone(), offer: offer.cloned() })
     }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use opamp_proto::Moment;
 use opamp_proto::agent::{Input, PackageSync, Status};
-use opamp_proto::wire::{PackageAvailable, PackageStatusEnum as State, PackageStatuses, PackagesAvailable};
+use opamp_proto::wire::{
+    PackageAvailable, PackageStatusEnum as State, PackageStatuses, PackageType, PackagesAvailable,
+};
 
 use crate::agent_driver::{Agent, broken, report};
 
@@ -16,7 +18,7 @@ fn offer(versions: &Versions) -> PackagesAvailable {
         version: version.clone(),
         hash: version.clone().into(),
         file: Some(Default::default()),
-        r#type: 0,
+        r#type: PackageType::Addon.into(),
     };
     PackagesAvailable {
         packages: versions.iter().map(|(name, version)| (name.clone(), package(version))).collect(),
@@ -157,4 +159,18 @@ fn retx_8_only_the_latest_package_statuses_follow_an_outage() {
     }
     let sent = report(&agent.input(Input::Connected)).package_statuses.unwrap();
     assert_eq!(sent.server_provided_all_packages_hash, single("b").all_packages_hash);
+}
+
+#[test]
+fn a_top_level_package_is_removed_only_once_its_successor_is_installed() {
+    for (result, removed) in [(Ok(()), Some("old")), (Err("broken".to_owned()), None)] {
+        let mut sync = PackageSync::default();
+        sync.add_installed("old".to_owned(), "1".to_owned(), "1".into());
+        let mut successor = single("new");
+        successor.packages.get_mut("new").unwrap().set_type(PackageType::TopLevel);
+        sync.offer(Moment(0), successor);
+        assert_eq!(sync.next_step().unwrap().name, "new");
+        sync.finish(Moment(0), result);
+        assert_eq!(sync.next_step().map(|step| step.name).as_deref(), removed);
+    }
 }
