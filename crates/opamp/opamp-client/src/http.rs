@@ -202,6 +202,12 @@ async fn read(route: &Route, endpoint: &Endpoint, response: Response<Incoming>) 
         }
     })?;
     let body = body.to_bytes();
+    // No bytes are a valid message, so a proxy's default answer would pass for the server's.
+    if body.is_empty() && content_type.is_none() {
+        return Err(Failure::Protocol(format!(
+            "{endpoint} returned an empty response; it is not an OpAMP server"
+        )));
+    }
     match head.headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes) {
         None | Some(b"identity" | b"") => Ok(body),
         Some(coding) if coding.eq_ignore_ascii_case(b"gzip") => gunzip(&body, limit).map_err(|gzip_error| {

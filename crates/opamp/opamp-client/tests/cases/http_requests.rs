@@ -181,6 +181,12 @@ async fn html_response_is_reported_as_not_opamp() {
 }
 
 #[tokio::test]
+async fn an_empty_response_without_a_content_type_is_reported_as_not_opamp() {
+    let reason = disconnect_reason(async |peer| peer.respond(200, &[], b"").await);
+    assert!(reason.await.ends_with("returned an empty response; it is not an OpAMP server"));
+}
+
+#[tokio::test]
 async fn invalid_gzip_and_unknown_encodings_are_reported() {
     let damaged = disconnect_reason(async |peer| {
         peer.respond(200, &[PROTOBUF, ("content-encoding", "gzip")], b"no gzip").await
