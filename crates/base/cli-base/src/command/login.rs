@@ -3,7 +3,7 @@
 mod ci;
 mod sso;
 
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Write};
 
 use api_base::client::presented_keys;
 use api_base::session::sign_in::{TOTP_REQUIRED, TotpLogin};
@@ -186,7 +186,7 @@ fn confirm_fingerprint(url: &str, key: &[u8; 32]) -> Result<(), Failure> {
 pub fn password(from_stdin: bool, user: &str) -> Result<String, Failure> {
     let failed = |error: io::Error| Failure::new(Kind::Usage, format!("cannot read the password: {error}"));
     if from_stdin {
-        let text = crate::input::secret_text(io::stdin().take(4096), "the password")
+        let text = crate::input::secret_text(io::stdin(), "the password")
             .map_err(|it| Failure::usage(it.to_string()))?;
         return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
     }
