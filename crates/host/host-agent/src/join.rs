@@ -138,8 +138,11 @@ async fn negotiate(
             serde_json::to_vec(request).map_err(|error| JoinFailure::Unreachable(error.to_string()))?;
         let (_connection, response) = post(endpoint, tls, body).await?;
         if options.format.is_some() || !is_misunderstood(&response) {
-            let read =
-                |bytes: &[u8]| serde_json::from_slice(bytes).map_err(|_| "invalid join response".to_owned());
+            // The parser's message could quote the token.
+            let locate = |error: serde_json::Error| {
+                format!("invalid join response at line {}, column {}", error.line(), error.column())
+            };
+            let read = |bytes: &[u8]| serde_json::from_slice(bytes).map_err(locate);
             return Ok((read_response(response, read).await?, WireFormat::Native));
         }
     }
