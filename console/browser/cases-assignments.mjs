@@ -97,7 +97,7 @@ export const assignmentCases = [
     await page.getByText('waiting for the shop to close').first().waitFor();
     await page.getByRole('button', { name: 'Abort' }).click();
     await page.getByText('No more agents will receive revision 2.').waitFor();
-    await page.getByRole('dialog').getByRole('button', { name: /^Abort for/ }).click();
+    await page.getByRole('dialog').getByRole('button', { name: /^Abort/ }).click();
     await summary(page, /^Aborted\./);
     await choose(page, 'Delete');
     await page.getByText('Clear it: agents are offered an empty configuration.').waitFor();

@@ -164,7 +164,7 @@
   </ConfirmDialog>
 {:else if asking === 'retry'}<RetryDialog {assignment} config={qualified} revision={named(assignment.revision)} {ondone} onclose={close} />
 {:else if asking === 'abort'}
-  <ConfirmDialog title="Abort this rollout?" action="Abort for {count(p.waiting, 'agent')}" danger command="muster rollouts abort {id}" reason act={stop('abort')} onclose={close}>
+  <ConfirmDialog title="Abort this rollout?" action={p.waiting > 0 ? `Abort for ${count(p.waiting, 'agent')}` : 'Abort'} danger command="muster rollouts abort {id}" reason act={stop('abort')} onclose={close}>
     <p>No more agents will receive {named(assignment.revision)}. The {number(p.released)} that received it keep it{former === null ? '' : '; roll back to revert them'}.</p>
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
