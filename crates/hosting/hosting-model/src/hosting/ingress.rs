@@ -12,12 +12,14 @@ use super::{ProjectSnapshot, Service};
 
 /// The default ACME directory.
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+/// Its certificates are for tests, and no browser trusts them.
+pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 
 /// Expands the names `letsencrypt` and `letsencrypt-staging`. Any other text is returned as it is.
 pub fn acme_directory(text: String) -> String {
     match text.as_str() {
         "letsencrypt" => LETS_ENCRYPT.to_owned(),
-        "letsencrypt-staging" => "https://acme-staging-v02.api.letsencrypt.org/directory".to_owned(),
+        "letsencrypt-staging" => LETS_ENCRYPT_STAGING.to_owned(),
         _ => text,
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hosting_model::hosting::Host;
-use hosting_model::hosting::ingress::Certificate;
+use hosting_model::hosting::ingress::{Certificate, LETS_ENCRYPT_STAGING};
 use model::alert::Rule;
 use model::condition::Condition;
 use model::{Calendar, RunningTime, WallTime};
@@ -51,6 +51,9 @@ pub fn condition(facts: &DomainFacts<'_>) -> Condition {
     let Some(condition) = certificate_problem(facts) else { return Condition::met(rule) };
     let next_step = match facts.order_error {
         Some(_) => format!("muster domains retry '{name}'"),
+        None if facts.acme_directory == LETS_ENCRYPT_STAGING => {
+            "muster ingress set --acme-directory letsencrypt".to_owned()
+        }
         None => "muster ingress certificates list".to_owned(),
     };
     condition.detail(facts.order_error.unwrap_or_default()).next_step(next_step)
@@ -69,6 +72,10 @@ fn certificate_problem(facts: &DomainFacts<'_>) -> Option<Condition> {
     let now = facts.calendar.to_wall(facts.now);
     if certificate.not_after <= now {
         return Some(Condition::unmet(rule, "expired", message("has expired")));
+    }
+    if certificate.acme_directory.as_deref() == Some(LETS_ENCRYPT_STAGING) {
+        let text = "is from Let's Encrypt's staging CA, which browsers do not trust";
+        return Some(Condition::unmet(rule, "staging", message(text)));
     }
     let warning_start = warn_at(certificate, facts.acme_directory);
     if warning_start <= now {
@@ -130,25 +137,34 @@ mod tests {
         assert_eq!(warning_day(90, Some("ca"), Some(80)), 80);
     }
 
+    fn judge(served: &Certificate, day: i64, order_error: Option<&str>) -> Condition {
+        condition(&DomainFacts {
+            name: "shop.test",
+            calendar: &Calendar::default(),
+            https: true,
+            certificate: Some(served),
+            order_error,
+            acme_directory: served.acme_directory.as_deref().unwrap(),
+            ingress_hosts: &[],
+            has_online_ingress: true,
+            has_outdated_ingress: false,
+            now: RunningTime(day * DAY),
+        })
+    }
+
     #[test]
     fn a_failed_renewal_is_a_problem_before_the_certificate_expires() {
         let served = certificate(90, Some("ca"), None);
-        let reason = |day, order_error| {
-            let facts = DomainFacts {
-                name: "shop.test",
-                calendar: &Calendar::default(),
-                https: true,
-                certificate: Some(&served),
-                order_error,
-                acme_directory: "ca",
-                ingress_hosts: &[],
-                has_online_ingress: true,
-                has_outdated_ingress: false,
-                now: RunningTime(day * DAY),
-            };
-            condition(&facts).reason
-        };
+        let reason = |day, order_error| judge(&served, day, order_error).reason;
         let reasons = [reason(65, None), reason(65, Some("CAA")), reason(80, None), reason(90, None)];
         assert_eq!(reasons, ["", "order_failed", "expiring", "expired"]);
+    }
+
+    #[test]
+    fn a_staging_certificate_is_not_healthy() {
+        let staging = judge(&certificate(90, Some(LETS_ENCRYPT_STAGING), None), 1, None);
+        assert_eq!(staging.reason, "staging");
+        assert_eq!(staging.next_step.unwrap(), "muster ingress set --acme-directory letsencrypt");
+        assert_eq!(judge(&certificate(90, Some("https://ca.staging.test"), None), 1, None).reason, "");
     }
 }
