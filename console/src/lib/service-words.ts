@@ -77,7 +77,7 @@ export function deploymentSentence(deployment: Deployment): string {
     case 'running': return `${subject} is running: ${of}.`;
     case 'rolling back': return `${subject} failed and is being rolled back.`;
     case 'rolled back': return `${subject} failed and was rolled back.`;
-    case 'failed': return `${subject} failed after it was done, and was not rolled back.`;
+    case 'failed': return `${subject} failed, and was not rolled back.`;
     case 'done': return `${subject} is done: ${count(deployment.services.length, 'service')} changed.`;
     case 'superseded': return `${subject} was superseded by a later deployment, ${of}.`;
     default: return `${subject} is ${oneLine(deployment.state, 40)}.`;

@@ -103,7 +103,7 @@ impl DeploymentOutcomes {
         let counter = match state {
             DeploymentState::Done => &self.done,
             DeploymentState::RolledBack => &self.rolled_back,
-            // A superseded deployment did not finish, and a failed one was counted when it was done.
+            // A superseded deployment did not finish, and a failed one is neither done nor rolled back.
             DeploymentState::Running
             | DeploymentState::RollingBack
             | DeploymentState::Superseded

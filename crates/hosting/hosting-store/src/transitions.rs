@@ -47,6 +47,11 @@ pub(super) fn advance(
             make_current(db, id, "to_release")?;
             finish_removals(db, &load(db, id)?, now)?;
         }
+        // It has reached its releases, and they stay.
+        (Running, Failed) => {
+            make_current(db, id, "to_release")?;
+            finish_removals(db, &load(db, id)?, now)?;
+        }
         (Done, RollingBack) => {
             make_current(db, id, "from_release")?;
             revert_renames(db, &load(db, id)?)?;

@@ -128,16 +128,7 @@ impl<'a> WatchInputs<'a> {
             Some(done) => format!("{} s after it was deployed, {cause}", self.now.since(done).as_secs()),
             None => cause.to_owned(),
         };
-        let mut reason = format!("{}: {cause}", item.service_name);
-        let mut state = DeploymentState::RollingBack;
-        if let Some(blocker) = blocker {
-            ReasonNote::NotRolledBack.append(&mut reason, blocker);
-            state = DeploymentState::Failed;
-        }
-        vec![
-            Change::Item { service_id: item.service_id.clone(), outcome: ItemOutcome::Failed(cause) },
-            Change::Deployment { state, reason: Some(reason) },
-        ]
+        failure(item, cause, blocker)
     }
 
     /// A failed deployment is done again once its replicas have worked for a whole watch period. Its watch ends when
@@ -319,6 +310,20 @@ impl<'a> WatchInputs<'a> {
         let Some(item) = self.item_of(service) else { return false };
         self.watched(item).iter().any(|replica| self.is_host_up(replica))
     }
+}
+
+/// The changes that fail a deployment for one of its services. It rolls back unless there is a `blocker`.
+pub(crate) fn failure(item: &DeploymentItem, cause: String, blocker: Option<&str>) -> Vec<Change> {
+    let mut reason = format!("{}: {cause}", item.service_name);
+    let mut state = DeploymentState::RollingBack;
+    if let Some(blocker) = blocker {
+        ReasonNote::NotRolledBack.append(&mut reason, blocker);
+        state = DeploymentState::Failed;
+    }
+    vec![
+        Change::Item { service_id: item.service_id.clone(), outcome: ItemOutcome::Failed(cause) },
+        Change::Deployment { state, reason: Some(reason) },
+    ]
 }
 
 fn is_host_up(hosts: &[HostView], replica: &Replica) -> bool {

@@ -238,7 +238,7 @@ impl ServiceFacts<'_> {
             DeploymentState::Running => return self.deploying(service, subject, deployment),
             // The other services run their new releases, and these work.
             DeploymentState::Failed if !is_culprit => return Condition::met(rule),
-            DeploymentState::Failed => ("failed_after_deployment", "failed after it was done"),
+            DeploymentState::Failed => ("failed_after_deployment", "failed, and was not rolled back"),
             // An abort is deliberate.
             DeploymentState::RolledBack if deployment.aborted => return Condition::met(rule),
             DeploymentState::RollingBack if deployment.aborted => {

@@ -18,6 +18,8 @@ use crate::readiness::{ERROR_GRACE_MS, deadline_ms};
 use crate::step::{Change, Step};
 use crate::traffic::probes::{FailedProbe, ProjectDomains, serving};
 use crate::watch::domains::backing_services_settled;
+use crate::watch::rollback::{RollbackBlocker, has_same_image};
+use crate::watch::{failure, stores_data};
 
 /// How long a deployment waits for an ingress host.
 const ROUTE_TIMEOUT: Duration = Duration::from_mins(3);
@@ -64,6 +66,7 @@ pub struct Gate<'a> {
 enum Obstacle {
     Wait { until: RunningTime, description: String },
     Fail(String),
+    FailWithoutRollback(String, RollbackBlocker),
 }
 
 /// Whether the gate has a say in this change of a deployment.
@@ -86,6 +89,10 @@ impl<'a> Gate<'a> {
                 Obstacle::Fail(cause) => {
                     step.changes.clear();
                     return step.roll_back(&item.service_id, &item.service_name, cause);
+                }
+                Obstacle::FailWithoutRollback(cause, blocker) => {
+                    step.changes.retain(|other| !finishes(other, item));
+                    step.changes.extend(failure(item, cause, Some(&blocker.to_string())));
                 }
                 Obstacle::Wait { until, description } => {
                     step.changes.retain(|other| *other != change && !finishes(other, item));
@@ -145,7 +152,10 @@ impl<'a> Gate<'a> {
             }
             // An earlier obstacle has already removed it.
             _ if *change == DONE && step.changes.contains(&DONE) => {
-                self.deployment.items.iter().find_map(|item| Some((item, self.before_done(item, step)?)))
+                // A service that can be rolled back is blamed first.
+                let mut items: Vec<_> = self.deployment.items.iter().collect();
+                items.sort_by_key(|item| self.is_upgraded_store(item));
+                items.into_iter().find_map(|item| Some((item, self.before_done(item, step)?)))
             }
             _ => None,
         }
@@ -251,15 +261,28 @@ impl<'a> Gate<'a> {
         {
             return None;
         }
-        // An app that does not reconnect is no reason to start a database's older version on its data.
-        let service = project.service(&item.service_name)?;
-        if target.spec.depends_on.is_empty() && crate::watch::stores_data(project, service, target) {
-            return None;
-        }
         let is_proxy =
             |other: &&Service| dependencies(project, &other.name).contains(item.service_name.as_str());
         let mut proxies = project.services.iter().filter(is_proxy);
-        proxies.find_map(|proxy| self.await_proxy(proxy, Duration::from_millis(deadline_ms(target))))
+        let allowed = Duration::from_millis(deadline_ms(target));
+        match proxies.find_map(|proxy| self.await_proxy(proxy, allowed))? {
+            // An app that does not reconnect is no reason to start a database's older version on its data.
+            Obstacle::Fail(cause) if self.is_upgraded_store(item) => {
+                let blocker = RollbackBlocker::DataWritten { service: item.service_name.clone() };
+                Some(Obstacle::FailWithoutRollback(cause, blocker))
+            }
+            obstacle => Some(obstacle),
+        }
+    }
+
+    /// Whether a service gets a new image, stores data and needs no other, as a database does.
+    fn is_upgraded_store(&self, item: &DeploymentItem) -> bool {
+        let project = self.domains.project;
+        let previous = self.deployment.replaced_item(item).unwrap_or(item).from.as_ref();
+        let Some(from) = previous.and_then(|id| project.releases.get(id)) else { return false };
+        let Some(to) = self.target(item).filter(|to| !has_same_image(from, to)) else { return false };
+        let service = project.service(&item.service_name);
+        to.spec.depends_on.is_empty() && service.is_some_and(|service| stores_data(project, service, to))
     }
 
     fn await_proxy(&self, proxy: &Service, allowed: Duration) -> Option<Obstacle> {

@@ -98,6 +98,27 @@ fn an_app_behind_an_unchanged_proxy_is_blamed_for_the_proxys_errors() {
 }
 
 #[test]
+fn an_app_with_data_is_not_done_while_its_proxy_fails() {
+    let services = |image, version: &str| {
+        let app = spec(image).with_health_check().volume("data").with(|spec| {
+            spec.container.env.insert("VERSION".to_owned(), version.to_owned());
+        });
+        [("app", app), ("web", web("proxy:1").depends_on("app", Condition::Started))]
+    };
+    // A new image may have migrated the data, so only other settings are reverted.
+    for (image, outcome) in [("app:1", RolledBack), ("app:2", Failed)] {
+        let mut site = established(&services("app:1", "1"), 0.0);
+        site.sim.deploy(&services(image, "2"));
+        site.run_for(1);
+        site.error_rate = 1.0;
+        site.run_for(180);
+        assert_eq!(site.sim.state(), outcome);
+        assert!(site.sim.reason().starts_with("app: the probe of shop.test fails"), "{}", site.sim.reason());
+        assert_eq!(site.sim.images("app"), [image]);
+    }
+}
+
+#[test]
 fn a_release_that_is_kept_stays_failed_until_it_answers_again() {
     let mut site = established(&[("web", web("web:1"))], 0.0);
     site.sim.deploy(&[("web", web("web:2").with(|spec| spec.update.keeps_failed = true))]);
