@@ -71,6 +71,7 @@ IMAGES = {
         "usr/share/postgresql usr/share/zoneinfo/E* "
         + " ".join(f"usr/lib/postgresql/15/lib/{it}.so" for it in ("plpgsql", "dict_snowball", "cube", "earthdistance", "pg_cron")),
     ),
+    "postgres:14": _postgres(14, "postgresql=14", CONDA_POSTGRES),
     "postgres:17": _postgres(17, "postgresql=17", CONDA_POSTGRES),
     "postgres:18": _postgres(18, "postgresql=18", CONDA_POSTGRES),
     "mariadb:10.11": Image(

@@ -166,6 +166,36 @@ def test_a_restore_keeps_the_password_of_staging_and_one_that_was_changed_with_s
 
 
 @full_only
+def test_an_app_keeps_its_account_and_rights_when_the_new_server_has_other_defaults(world):
+    postgres = dataclasses.replace(
+        POSTGRES, image="postgres:17", client=POSTGRES.client.replace("-U shop", "-U app -d shop"),
+        init={"app.sql": "CREATE USER app PASSWORD 'secret'"},
+    )
+    # Its configuration file was saved on Windows.
+    redis = dataclasses.replace(
+        REDIS, settings={"command": ["redis-server", "/docker-entrypoint-initdb.d/redis.conf"]},
+        init={"redis.conf": "requirepass secret \r\n"},
+    )
+    native = MYSQL.settings | {"command": ["--mysql-native-password=ON"]}
+    old = {"postgres": dataclasses.replace(postgres, image="postgres:14"), "mysql": dataclasses.replace(MYSQL, settings=native), "redis": redis}
+    new = {"postgres": postgres, "mysql": MYSQL, "redis": redis}
+    cluster = Cluster(world, hosts=1)
+    plane, host = cluster.plane, cluster.hosts[0]
+    database_images.load(cluster.lab, "postgres:14", postgres.image, MYSQL.image, REDIS.image)
+    plane.deployed("shop", *databases.project(old, backup=False))
+    for name, database in old.items():
+        client = Client(host, "shop", name, database)
+        client.fill(3)
+        if name == "mysql":
+            client.run("""MYSQL_PWD=$MYSQL_ROOT_PASSWORD mysql -e "ALTER USER shop IDENTIFIED WITH mysql_native_password BY 'secret'" """)
+        plane.must("volumes", "backup", f"shop/{name}", "--mode", "dump")
+    plane.deployed("staging", *databases.project(new, backup=False))
+    plane.must("volumes", "restore", *(f"shop/{name}" for name in new), "--project", "staging", "--yes", seconds=400)
+    equal([Client(host, "staging", *it).count() for it in new.items()], [3, 3, 3], "the restored rows")
+    Client(host, "staging", "postgres", postgres).run("sql 'CREATE TABLE migrated (n int)'")
+
+
+@full_only
 def test_mariadb_without_the_usual_root_password_restores_a_view_and_names_a_database_that_it_cannot_dump(world):
     def mariadb(script, **variables):
         environment = {"MARIADB_RANDOM_ROOT_PASSWORD": "1", **databases.MYSQL_APP, **variables}

@@ -31,7 +31,7 @@ initialising() {
   for process in /proc/[0-9]*/cmdline; do
     # The script that a shell runs is its first argument after the options.
     case $(tr '\000\n' '\n ' 2>/dev/null <"$process" | sed -n '1{/sh$/!q;d;}; /^-.*c$/q; /^-/d; p; q') in
-      *docker-entrypoint.sh | /opt/bitnami/*/entrypoint.sh | */init-mariadb-*/run) return 0 ;;
+      *docker-entrypoint.sh | /opt/bitnami/*/entrypoint.sh | */init-mariadb-*/run | "${other_entry_point:-none}") return 0 ;;
     esac
   done
   return 1

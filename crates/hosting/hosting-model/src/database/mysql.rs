@@ -13,7 +13,11 @@ pub(super) const PROFILE: Profile = Profile {
     upgrades: Some(Upgrades {
         has_minor_series: |_| true,
         is_in_place: |from, to, _| is_in_place(from, to),
-        advice: |_| None,
+        advice: |from| {
+            let text = "first change accounts that use mysql_native_password to caching_sha2_password, or they \
+                        cannot log in";
+            (from.major == 8).then(|| text.to_owned())
+        },
     }),
     ..Profile::new("MySQL", "mysqld", include_str!("mysql.sh"), |_| "/var/lib/mysql")
 };

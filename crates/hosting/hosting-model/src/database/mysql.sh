@@ -4,6 +4,10 @@
 
 system="'mysql', 'sys', 'information_schema', 'performance_schema'"
 
+# The entry point of Oracle's images. The official one has a link of this name.
+# shellcheck disable=SC2034
+other_entry_point=/entrypoint.sh
+
 # The container's own variables may point to another server.
 run() {
   program=$1 && shift
@@ -179,6 +183,23 @@ NAMES
   echo '-- Dump completed'
 }
 
+# Copies a dump without the accounts that this server has. MySQL 8.4 lacks the default plugin of 5.7, and refuses its name
+# even in a statement that would change nothing.
+skip_existing_accounts() {
+  existing=$(sql -e "SELECT CONCAT(user, '@', host) FROM mysql.user" </dev/null 2>/dev/null)
+  while IFS= read -r line; do
+    case $line in
+      'CREATE USER IF NOT EXISTS '*)
+        account=$(printf %s "${line#* EXISTS }" | LC_ALL=C sed "s/ IDENTIFIED .*//; s/['\`]//g")
+        printf '%s\n' "$existing" | grep -xF -e "$account" >/dev/null || printf '%s\n' "$line"
+        ;;
+      '-- MySQL dump with accounts' | '-- credentials: '* | "$stale" | 'CREATE ROLE '*) printf '%s\n' "$line" ;;
+      *) printf '%s\n' "$line" && break ;;
+    esac
+  done
+  copy
+}
+
 # Copies a dump, with the changes that this server needs.
 adapt() {
   IFS= read -r title && IFS= read -r comment || return
@@ -238,9 +259,10 @@ end_load() {
 import() {
   # The client prints a failed statement, which has rows in it, before its error.
   {
-    { printf '%s\n' "${opening:?}" && copy; } | whole_dump strictly | adapt |
+    { printf '%s\n' "${opening:?}" && copy; } | whole_dump strictly | skip_existing_accounts | adapt |
       batch --init-command="$session, @muster_manifest = 1" --binary-mode >&4
-  } 2>&1 | sed -n '/^ERROR/p; /^the dump is truncated$/p' >&2
+  } 2>&1 | sed -n '/^ERROR 1524.*native/s/$/; on MySQL 8.4, add --mysql-native-password=ON to the command/
+    /^ERROR/p; /^the dump is truncated$/p' >&2
 } 4>&1
 
 check() {

@@ -66,13 +66,18 @@ keep_roles() {
     s/^CREATE ROLE .*;$/DO $role$BEGIN & EXCEPTION WHEN duplicate_object THEN NULL; END$role$;/'
 }
 
+# Prints the databases that can be dumped and meet the condition $1.
+list_databases() {
+  sql -c "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 AND datname <> 'template0'
+    AND $1 AND ('$is_superuser' OR datname = current_database())"
+}
+
 # Prints the databases and tables. With $1, a transaction ID, it leaves out all that was written by that transaction or a
 # later one. The rest has been there ever since, so every snapshot in between has it.
 inventory() {
   is_old=true lock_ms=0
   [ $# = 0 ] || is_old="age(xmin) > age('$1'::xid)" lock_ms=1000
-  databases=$(sql -c "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2 AND datname <> 'template0'
-    AND $is_old AND ('$is_superuser' OR datname = current_database())") || return
+  databases=$(list_databases "$is_old") || return
   printf '%s\n' "$databases" | while IFS= read -r PGDATABASE; do
     [ -n "$PGDATABASE" ] || continue
     # What the app drops or locks meanwhile is left out. An extension fills its own tables, and a restore can put a row
@@ -105,6 +110,20 @@ dump() {
   echo '-- muster manifest ends; dump complete'
 }
 
+# Before version 15, every role may create tables in the public schema. The dump tool omits that default, and a later
+# server lacks it. psql would take a name with `=` or `://` for a connection string.
+public_grants() {
+  databases=$(list_databases "current_setting('server_version_num')::int < 150000
+    AND age(xmin) > age('$oldest_running'::xid) AND datname !~ '=|://'") || return
+  [ -n "$databases" ] || return 0
+  printf '%s\n' "$databases" | while IFS= read -r PGDATABASE; do
+    # The app may have dropped it meanwhile.
+    sql -c "SELECT chr(92) || format('connect %I%sGRANT CREATE ON SCHEMA public TO PUBLIC;', current_database(), chr(10))
+      FROM pg_namespace WHERE nspname = 'public' AND has_schema_privilege('public', oid, 'CREATE')" || true
+  done
+  echo '-- PostgreSQL database cluster dump complete'
+}
+
 dump_data() {
   if [ "$is_superuser" = on ]; then
     tool pg_dumpall >/dev/null
@@ -112,7 +131,7 @@ dump_data() {
     own_credentials
     admits "$(uname -n)" || echo "${stale:?}"
     settings || exit
-    pg_dumpall -w --clean --if-exists | { globals | keep_roles && copy; }
+    pg_dumpall -w --clean --if-exists | { globals | keep_roles && copy; } && public_grants
   else
     others=$(sql -c "SELECT string_agg(datname, ', ') FROM pg_database
       WHERE NOT datistemplate AND datname NOT IN ('postgres', current_database())") || exit

@@ -11,7 +11,8 @@ fn rdb_version(engine: Engine, major: u32, minor: u32) -> Option<u32> {
         (Engine::Redis, 7, ..2) => Some(10),
         (Engine::Redis, 7, 2 | 3) | (Engine::Valkey, 7 | 8, _) => Some(LAST_SHARED),
         (Engine::Redis, 7, _) | (Engine::Redis, 8, ..6) => Some(12),
-        (Engine::Redis, 8.., _) => Some(13),
+        (Engine::Redis, 8, 6 | 7) => Some(13),
+        (Engine::Redis, 8.., _) => Some(14),
         (Engine::Valkey, 9.., _) => Some(80),
         _ => None,
     }

@@ -7,7 +7,7 @@ cli() { "$client" -h 127.0.0.1 -p "$port" "$@"; }
 # Prints an option from the configuration file, or from the variables that some images add to the command.
 option() {
   {
-    if [ -r "${config:-}" ]; then sed -n "s/^ *$1  *//p" "$config"; fi
+    if [ -r "${config:-}" ]; then tr '\t\r' '  ' <"$config" | sed -n "s/ *\$//; s/^ *$1  *//p"; fi
     printf '%s\n' "${REDIS_ARGS:-} ${REDIS_EXTRA_FLAGS:-} ${VALKEY_EXTRA_FLAGS:-}" | sed -n "s/.*--$1  *\([^ ]*\).*/\1/p"
   } | sed -n "\$ { s/^[\"']\(.*\)[\"'] *\$/\1/; p; }"
 }

@@ -198,6 +198,13 @@ fn an_image_built_from_an_official_one_states_its_c_library() {
 }
 
 #[test]
+fn an_upgrade_from_mysql_8_names_the_plugin_that_ends() {
+    let advice = |image| Engine::MySql.upgrade_advice(Series::of(&stock(image)).unwrap());
+    assert!(advice("mysql:8.0").unwrap().contains("mysql_native_password"));
+    assert_eq!(advice("mysql:5.7"), None);
+}
+
+#[test]
 fn redis_and_valkey_read_only_their_own_and_shared_earlier_formats() {
     for (from, to, is_unreadable) in [
         ("redis:7.4", "valkey:8", true),
@@ -209,6 +216,7 @@ fn redis_and_valkey_read_only_their_own_and_shared_earlier_formats() {
         ("redis:7.2", "valkey:9", false),
         ("redis:8.2", "redis:7.4", false),
         ("redis:8.6", "redis:8", false),
+        ("redis:8.8", "redis:8.6", true),
         ("redis:custom", "redis:6", false),
         ("valkey:8", "redis:7", false),
     ] {
