@@ -97,8 +97,8 @@ pub struct Engine {
     restart_policies: Mutex<HashMap<String, String>>,
     /// Compose containers that were started again after a failed adoption.
     resumed: Mutex<BTreeSet<String>>,
-    /// The (repository, digest) pairs that this agent pulled by tag.
-    pulled: Mutex<BTreeSet<(String, String)>>,
+    /// The (repository, digest) pairs that this agent pulled by tag, the latest last.
+    pulled: Mutex<Vec<(String, String)>>,
     /// The engine's warnings from creating each container, by id.
     warnings: Mutex<HashMap<String, String>>,
 }

@@ -18,8 +18,9 @@ impl Engine {
             with_timeout(INSPECT_TIMEOUT, "inspect image", self.docker.inspect_image(id)).await.ok()?;
         let reference = Reference::parse(&self.engine_name(reference));
         let repository = short_name(&reference.name);
-        let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
-        let mut digest = digests.find(|(name, _)| short_name(name) == repository).map(|(_, digest)| digest);
+        let listed = image.repo_digests.unwrap_or_default();
+        let pulled = self.pulled.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut digest = current_digest(&listed, repository, &pulled);
         // In the containerd image store the id is the digest, and every tag makes it a repository digest.
         if digest == Some(id) && !self.is_in_repository(id, repository).await {
             digest = None;
@@ -36,7 +37,9 @@ impl Engine {
 
     pub(super) fn record_pull(&self, repository: &str, digest: &str) {
         let mut pulled = self.pulled.lock().unwrap_or_else(PoisonError::into_inner);
-        pulled.insert((short_name(repository).to_owned(), digest.to_owned()));
+        let latest = (short_name(repository).to_owned(), digest.to_owned());
+        pulled.retain(|earlier| *earlier != latest);
+        pulled.push(latest);
     }
 
     /// An engine without the image identity API rejects the request. The image then counts as local, unless this agent
@@ -57,7 +60,35 @@ impl Engine {
     }
 }
 
+/// An image gains a digest whenever its tag's index is published again, as for another platform. The engine sorts them
+/// by text, so only the order of the pulls tells which one the tag has.
+fn current_digest<'a>(
+    listed: &'a [String],
+    repository: &str,
+    pulled: &[(String, String)],
+) -> Option<&'a str> {
+    let named = listed.iter().filter_map(|entry| entry.split_once('@'));
+    let own = named.filter(|(name, _)| short_name(name) == repository).map(|(_, digest)| digest);
+    let pull_order =
+        |digest: &&str| pulled.iter().position(|(name, other)| name == repository && other == digest);
+    own.rev().max_by_key(pull_order)
+}
+
 /// The engine lists Docker Hub's repositories by their short names.
 fn short_name(name: &str) -> &str {
     name.trim_start_matches("docker.io/").trim_start_matches("library/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_with_several_digests_has_the_one_that_was_pulled_last() {
+        let listed = ["mirror.test/redis@0", "redis@a", "redis@b", "redis@c"].map(str::to_owned);
+        let pulled = ["c", "b", "d"].map(|digest| ("redis".to_owned(), digest.to_owned()));
+        assert_eq!(current_digest(&listed, "redis", &pulled), Some("b"));
+        assert_eq!(current_digest(&listed, "redis", &[]), Some("a"));
+        assert_eq!(current_digest(&listed, "valkey", &pulled), None);
+    }
 }
