@@ -46,11 +46,12 @@ impl Lookup for RecordingLookup<'_> {
     }
 }
 
-/// The variables and files that the previous request had, and `body` lacks.
+/// The variables and files that the previous request had, and `body` lacks. `stored` are the project's variables.
 pub(super) fn in_request(
     project: &str,
     body: &Deploy,
     absent: &Absent,
+    stored: &BTreeMap<String, String>,
     previous: &ProjectIntent,
 ) -> Vec<Risk> {
     // It is made of stored inputs.
@@ -77,12 +78,36 @@ pub(super) fn in_request(
         );
         risks.push(RiskKind::MissingInput.to(&unset, text));
     }
+    if body.push.is_some() {
+        risks.extend(replaced_values(project, stored, previous));
+    }
     let env_files = previous.request.env_files.keys().filter(|path| absent.env_files.contains(*path));
     for file in env_files.chain(lost_override_files(body, &previous.request)) {
         let text = format!("{project} runs with {file}, which this deployment lacks, so its settings end");
         risks.push(RiskKind::MissingInput.to(&[file], text));
     }
     risks
+}
+
+/// A `.env` that is stored with `env set` can give other values than Compose read from it, and nobody sees a commit's plan.
+fn replaced_values(
+    project: &str,
+    stored: &BTreeMap<String, String>,
+    previous: &ProjectIntent,
+) -> Option<Risk> {
+    let mut names = Vec::new();
+    for (name, running) in &previous.request.variables {
+        let was_overridden = previous.project_variables.contains_key(name);
+        if !was_overridden && stored.get(name).is_some_and(|value| value != running) {
+            names.push(name.as_str());
+        }
+    }
+    let text = format!(
+        "{project} runs with other values than its new project variables have, as when `env set` keeps a $ that \
+         Compose drops: {}; to keep what runs, set them from the .env that muster projects export writes",
+        names.join(", ")
+    );
+    (!names.is_empty()).then(|| RiskKind::MissingInput.to(&names, text))
 }
 
 /// Compares names without their directory, which depends on where the files were read from.

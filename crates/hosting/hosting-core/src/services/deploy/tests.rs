@@ -70,13 +70,17 @@ impl Shop {
     }
 
     fn deploy(&mut self, body: &Deploy) -> DeploymentPlan {
+        self.deploy_with(body, self.intent.project_variables.clone())
+    }
+
+    fn deploy_with(&mut self, body: &Deploy, variables: BTreeMap<String, String>) -> DeploymentPlan {
         let stored =
             StoredSource { deployment: None, complete: true, text: self.intent.to_store().unwrap().text };
         let inputs = RequestInputs {
             snapshot: Some(self.snapshot.clone()),
             current: Some(ProjectIntent::parse(&stored).unwrap()),
             redeployed: Some(stored),
-            variables: self.intent.project_variables.clone(),
+            variables,
         };
         let request = validate_deployment("shop", body, inputs).unwrap();
         let draft =

@@ -59,7 +59,8 @@ pub(crate) fn validate_deployment(
         }
     }
     if !was_removed {
-        parsed.risks = missing_inputs::in_request(project, body, &parsed.absent, &previous);
+        let stored = &intent.project_variables;
+        parsed.risks = missing_inputs::in_request(project, body, &parsed.absent, stored, &previous);
     }
     Ok(ValidatedDeployment { intent, resolution, warnings, ..parsed })
 }

@@ -34,6 +34,15 @@ fn a_variable_that_is_stored_or_removed_by_a_commit_is_no_risk() {
 }
 
 #[test]
+fn a_first_commit_that_would_run_with_another_stored_value_is_a_risk() {
+    for (stored, expected) in [("pa$word", 0), ("pa$$word", 1)] {
+        let mut shop = Shop::after(&[with_variable(version(1), "pa$word")]);
+        let variables = [("V".to_owned(), stored.to_owned())].into();
+        assert_eq!(shop.deploy_with(&push(1, &["web"]), variables).destructive.len(), expected, "{stored}");
+    }
+}
+
+#[test]
 fn a_missing_env_file_override_file_or_upload_is_a_risk() {
     let bare =
         files("image: web, env_file: [{path: a.env, required: false}], volumes: ['./a.yml:/a.yml:ro']");
