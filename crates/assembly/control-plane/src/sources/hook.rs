@@ -15,7 +15,7 @@ use super::settings::Credentials;
 const MAX_PAYLOAD_BYTES: usize = 25 << 20;
 
 /// Receives a push event. The sender authenticates with the hook's secret through `X-Hub-Signature-256` (GitHub),
-/// `X-Gitea-Signature` or `X-Gitlab-Token`.
+/// `X-Hub-Signature` (Bitbucket), `X-Gitea-Signature` or `X-Gitlab-Token`.
 #[utoipa::path(post, path = "/sources/{name}/hook", operation_id = "receive_push", tag = "sources", security(()),
     params(("name" = String, Path, description = "The source's name.")),
     responses((status = NO_CONTENT, description = "The source looks for a new commit.")))]
@@ -41,6 +41,7 @@ pub(super) async fn receive(
     let signature = hex::encode(signature.sign());
     let expected_headers = [
         ("x-hub-signature-256", format!("sha256={signature}")),
+        ("x-hub-signature", format!("sha256={signature}")),
         ("x-gitea-signature", signature),
         ("x-gitlab-token", secret),
     ];

@@ -145,7 +145,11 @@ fn is_ssh(url: &str) -> Result<bool, ApiError> {
         return require(user.is_some_and(|user| is_safe(user, "._-")), "url", FORMS).map(|()| true);
     }
     require(matches!(scheme, "https" | "http"), "url", FORMS)?;
-    require(user.is_none(), "url", "the URL must not contain credentials; give the token separately")?;
+    require(
+        user.is_none(),
+        "url",
+        "the URL must not contain credentials; remove USER@, and use --git-user and --git-token-file",
+    )?;
     let name = host.rsplit_once(':').filter(|_| !host.ends_with(']')).map_or(host, |(name, _)| name);
     let is_loopback = name == "localhost"
         || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback());

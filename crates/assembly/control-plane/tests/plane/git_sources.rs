@@ -73,6 +73,10 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
     assert_eq!((env["KEY"].expose(), env["OWN"].expose()), ("stored", "unset"));
 
     let signature = hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"{}"));
+    assert_eq!(
+        call_hook(&server, "x-hub-signature", &format!("sha256={signature}")).await,
+        StatusCode::NO_CONTENT
+    );
     let proofs = [
         ("x-hub-signature-256", format!("sha256={signature}")),
         ("x-gitea-signature", signature),
