@@ -196,6 +196,27 @@ def test_an_app_keeps_its_account_and_rights_when_the_new_server_has_other_defau
 
 
 @full_only
+def test_the_backup_of_an_anonymous_volume_restores_into_the_volume_that_replaces_it(world):
+    cluster = Cluster(world, hosts=1)
+    plane, client = cluster.plane, Client(cluster.hosts[0], "shop", "db", POSTGRES)
+    database_images.load(cluster.lab, POSTGRES.image)
+    named, files = databases.project({"db": POSTGRES}, backup=False)
+    anonymous = json.loads(named)
+    del anonymous["volumes"], anonymous["services"]["db"]["volumes"]
+    plane.deployed("shop", json.dumps(anonymous), files)
+    client.fill(3)
+    plane.must("backups", "create", "shop/db", "--mode", "dump")
+    [backup] = plane.table("backups", "list", "shop")
+    plane.deployed("shop", databases.project({"db": POSTGRES})[0], files)
+    wait_for("the schedule's first backup", lambda: [it["state"] for it in plane.table("backups", "list", "shop/db")] == ["succeeded"], 240, pause=1)
+    plane.must("backups", "restore", backup["id"], "--yes", seconds=240)
+    equal(client.count(), 3, "the rows in the named volume")
+    # The schedule takes dumps, and no server runs on this volume.
+    [replaced] = [it for it in plane.table("volumes", "list") if it["state"] == "replaced"]
+    plane.must("backups", "create", replaced["id"], seconds=240)
+
+
+@full_only
 def test_mariadb_without_the_usual_root_password_restores_a_view_and_names_a_database_that_it_cannot_dump(world):
     def mariadb(script, **variables):
         environment = {"MARIADB_RANDOM_ROOT_PASSWORD": "1", **databases.MYSQL_APP, **variables}

@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::VolumeOrigin;
 use host_proto::id::HostId;
-use hosting_model::hosting::{ProjectSnapshot, Replica, Service, VolumePlacement};
+use hosting_model::database::mount_at;
+use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
 use hosting_model::service::VolumeSpec;
 
 use crate::moves::mount_name;
+use crate::restore::anonymous_owner;
+use crate::storage::mounted_volume;
 
 /// An anonymous volume that the project has recorded.
 struct RecordedVolume<'a> {
@@ -102,6 +105,37 @@ pub fn volume_host<'a>(
     let newest =
         recorded(snapshot, service, number).into_iter().max_by_key(|volume| volume.placement.created_at)?;
     Some(&newest.placement.host_id)
+}
+
+/// The host that a replica of `release` must run on to have its anonymous volumes. That includes one which the running
+/// replica hides with another mount, and to which this release returns.
+pub fn required_host<'a>(
+    snapshot: &'a ProjectSnapshot,
+    service: &'a Service,
+    number: u32,
+    release: &Release,
+) -> Option<&'a HostId> {
+    let is_hidden = |mount_point: &str| {
+        let mut running =
+            snapshot.replicas_of(&service.id).filter_map(|replica| snapshot.release_of(replica));
+        running.any(|current| mount_at(&current.spec, mount_point).is_some())
+    };
+    let mut returning = recorded(snapshot, service, number);
+    returning.retain(|volume| {
+        is_hidden(volume.mount_point) && mount_at(&release.spec, volume.mount_point).is_none()
+    });
+    let newest = returning.into_iter().max_by_key(|volume| volume.placement.created_at);
+    newest.map(|volume| &volume.placement.host_id).or_else(|| volume_host(snapshot, service, number))
+}
+
+/// The volume or directory that a service mounts in place of the anonymous volume with this name.
+pub fn successor(snapshot: &ProjectSnapshot, name: &str) -> Option<String> {
+    let release = snapshot.desired(snapshot.service(anonymous_owner(name)?)?).release?;
+    let (_, mount_point) = name.split_once(':')?;
+    let mount = mount_at(&release.spec, mount_point).filter(|mount| !mount.read_only)?;
+    // A restore would also replace the other parts of that volume.
+    let whole_volume = mounted_volume(mount).filter(|_| mount.subpath.is_none());
+    mount.directory().or_else(|| whole_volume.map(str::to_owned))
 }
 
 /// Whether any replica of a service has an anonymous volume. Such a replica must stop before its successor starts.

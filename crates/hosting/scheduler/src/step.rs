@@ -331,7 +331,7 @@ impl ServiceContext<'_> {
     fn candidates(&self, number: u32, release: &Release) -> &[HostView] {
         let required_host = match self.slots.get(&number) {
             Some(Some(host)) => Some(host),
-            _ => anonymous::volume_host(self.snapshot, self.service, number),
+            _ => anonymous::required_host(self.snapshot, self.service, number, release),
         };
         match required_host.and_then(|id| find_view(self.hosts, id)) {
             Some(view) if matches_placement(release, view) => std::slice::from_ref(view),

@@ -18,7 +18,9 @@ mod writers;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use conditions::{BackupRun, ScheduledBackups, VolumeConditions, VolumeHost, conditions};
-pub use declared::{Declared, VolumeDatabase, data_volumes, database_in, database_volume, declared};
+pub use declared::{
+    Declared, VolumeDatabase, data_volumes, database_in, database_volume, declared, service_beside_database,
+};
 pub use effects::{Effects, SecondReplica, effects};
 pub use findings::{DataInUse, DataLocation, Findings, StopCause, StorageRefusal, StorageWarning, Writer};
 use host_proto::id::{HostId, ServiceId};
@@ -28,7 +30,7 @@ use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumeP
 use hosting_model::service::Order;
 pub use hosting_model::service::backup::Engine;
 pub use major_version::{MajorChange, MisplacedMount};
-pub(crate) use mounts::{mounted_volume, writes_data};
+pub(crate) use mounts::{mounted_volume, same_application, writes_data};
 use mounts::{writable_mounts, writes};
 pub use review::backups::{describe_backup, review_declarations, review_schedules, review_stops};
 pub use review::{Proposed, review};

@@ -220,7 +220,12 @@ async fn scheduled_options(
     volume: &VolumePlacement,
 ) -> Result<BackupOptions, StoreError> {
     let schedule = declared::schedule_of(context, snapshot, &volume.spec.name.base).await?;
-    Ok(schedule.map(|schedule| schedule.options).unwrap_or_default())
+    let options = schedule.map(|schedule| schedule.options).unwrap_or_default();
+    // No server runs on a replaced volume, so it cannot be dumped.
+    if !volume.spec.name.is_live() {
+        return Ok(BackupOptions { target: options.target, ..BackupOptions::default() });
+    }
+    Ok(options)
 }
 
 /// Sends a request with resolved options to the volume's host. The caller holds the lock on changes.

@@ -85,6 +85,7 @@ pub(crate) async fn start_with(
     for item in &items {
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
         risks.push(plan::earlier_data(item, backup.created_at));
+        risks.extend(plan::files_outside_dump(&snapshot, &backup, &item.volume));
         risks.extend(
             origin.as_ref().and_then(|origin| plan::other_database_name(origin, &snapshot, &item.volume)),
         );
@@ -248,6 +249,7 @@ async fn items(
     for id in &request.backups {
         let backup: BackupRecord = find(context, "backup", id).await?;
         let volume = destination(snapshot, &backup);
+        let volume = scheduler::anonymous::successor(snapshot, &volume).unwrap_or(volume);
         if backup.project != origin || plan::is_restored(&items, &volume) {
             return Err(RestoreRefusal::MixedBackups.into());
         }

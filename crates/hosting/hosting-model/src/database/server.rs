@@ -89,6 +89,15 @@ impl Database {
         self.directories.iter().any(|directory| Path::new(directory).starts_with(target))
     }
 
+    /// Whether no other program can keep files at a mount point. A server with a snapshot file shares its directory.
+    pub fn owns(&self, mount_point: &str) -> bool {
+        self.is_data_directory(mount_point) && !self.engine.dumps_archive()
+    }
+
+    fn is_data_directory(&self, mount_point: &str) -> bool {
+        self.directories.iter().any(|directory| Path::new(directory) == Path::new(mount_point))
+    }
+
     /// A command that writes a dump to standard output. `mount_point` is its [`Self::data_mount`].
     pub fn dump_command(&self, mount_point: &str) -> String {
         let subpath = self.subpaths.get(mount_point).map_or("", String::as_str);
@@ -119,8 +128,7 @@ impl Database {
             return None;
         }
         // Elsewhere the image may have files, which that container would copy into the volume before the dump is there.
-        let is_data_directory =
-            self.directories.iter().any(|directory| Path::new(directory) == Path::new(mount_point));
+        let is_data_directory = self.is_data_directory(mount_point);
         // The host feeds the dump to every such command. A server that is still starting would ignore its stop signal.
         let next = "cat >/dev/null; (await 300) 2>/dev/null; true";
         (self.is_stock_image && is_data_directory).then(|| self.compare_command(mount_point, next))

@@ -63,6 +63,9 @@ pub fn database_in<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<Vo
         if !mounts.iter().all(|other| belongs_to_database(mount, other)) {
             continue;
         }
+        if mounts.iter().any(|other| has_own_files(&database, mount, other)) {
+            continue;
+        }
         // A directory is backed up as a volume of its own, in which the files are at the top.
         if mount.volume != Some(volume) {
             database.subpaths.clear();
@@ -90,6 +93,27 @@ fn reloadable_database(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> Opt
 /// Whether another mount of the same volume shows a database's data, or only its configuration or logs.
 fn belongs_to_database(data: &DataMount<'_>, other: &DataMount<'_>) -> bool {
     other.subpath == data.subpath || (other.service == data.service && is_auxiliary(other.target))
+}
+
+/// Whether another service may keep files beside a database's, as an app does with its uploads. No dump has them.
+fn has_own_files(database: &Database, data: &DataMount<'_>, other: &DataMount<'_>) -> bool {
+    if other.service == data.service || other.subpath != data.subpath || database.owns(data.target) {
+        return false;
+    }
+    let spec = &other.release.spec;
+    let is_backup_tool =
+        spec.container.image.repository().contains("backup") || other.target.contains("backup");
+    !(spec.one_shot || is_backup_tool || other.holds_database())
+}
+
+/// A service that keeps its own files in the volume of a database.
+pub fn service_beside_database<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a str> {
+    let mut mounts = data_mounts(snapshot);
+    mounts.retain(|mount| mount.is_in(volume));
+    mounts.iter().find_map(|data| {
+        let database = reloadable_database(snapshot, data)?;
+        Some(mounts.iter().find(|other| has_own_files(&database, data, other))?.service)
+    })
 }
 
 /// The schedule that a service declares for one of its volumes.

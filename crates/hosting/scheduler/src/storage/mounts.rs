@@ -37,7 +37,7 @@ pub(super) fn is_uploaded_text_file(release: &Release, mount: &Mount) -> bool {
 }
 
 /// Whether two releases run the same application, in any version.
-pub(super) fn same_application(one: &Release, other: &Release) -> bool {
+pub(crate) fn same_application(one: &Release, other: &Release) -> bool {
     same_image(&one.spec.container.image.to_string(), &other.spec.container.image.to_string())
 }
 

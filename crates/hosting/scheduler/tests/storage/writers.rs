@@ -263,3 +263,37 @@ fn several_replicas_write_the_same_data_only_if_the_file_says_so_or_they_already
         );
     }
 }
+
+#[test]
+fn a_release_returns_to_the_anonymous_volume_that_a_named_one_hid() {
+    let mut fleet = running(&["db data:/data"]);
+    fleet.record(VolumeSpec::named("db-1:/data"), 1);
+    report(&mut fleet, &[]);
+    let required = |text| {
+        let (service, release) = fleet.parse(text);
+        anonymous::required_host(&fleet.snapshot, &service, 1, &release).cloned()
+    };
+    assert_eq!(required("db"), Some(fleet.hosts[1].host.id.clone()));
+    assert_eq!(required("db data:/data"), None);
+    assert_eq!(anonymous::successor(&fleet.snapshot, "db-1:/data").as_deref(), Some("data"));
+    assert_eq!(anonymous::successor(&fleet.snapshot, "db-1:/cache"), None);
+}
+
+#[test]
+fn a_dump_does_not_cover_a_volume_in_which_an_app_has_files() {
+    for (database, other, is_shared) in [
+        ("postgres ./all:/var/lib/postgresql", "app ./all:/home/app/data", true),
+        ("redis all:/data", "app all:/data", true),
+        ("redis all:/data", "app all:/data:ro", false),
+        ("postgres all:/var/lib/postgresql/data", "app all:/data", false),
+        ("postgres all:/var/lib/postgresql", "walg all:/var/lib/postgresql", false),
+        ("postgres all:/var/lib/postgresql", "chown all:/data one_shot", false),
+        ("postgres all:/var/lib/postgresql", "duplicati all:/backup/db", false),
+    ] {
+        let snapshot = running(&[database, other]).snapshot;
+        let volume = database.split([' ', ':']).nth(1).unwrap();
+        assert_eq!(scheduler::storage::database_in(&snapshot, volume).is_none(), is_shared, "{other}");
+        let beside = scheduler::storage::service_beside_database(&snapshot, volume);
+        assert_eq!(beside, is_shared.then_some("app"), "{other}");
+    }
+}

@@ -2,15 +2,15 @@
 
 use host_proto::id::DataSetId;
 use hosting_api::services::Plan;
-use hosting_api::volumes::NewRestore;
+use hosting_api::volumes::{BackupMode, NewRestore};
 use hosting_model::database::differing_name;
 use hosting_model::hosting::{ProjectSnapshot, Risk, RiskKind};
 use hosting_model::service::bind;
 use model::WallTime;
 use scheduler::adoption::unknown_to_compose;
-use scheduler::restore::{OtherVolumes, VolumeSwitch, services_of, staged, switch};
+use scheduler::restore::{OtherVolumes, VolumeSwitch, is_anonymous, services_of, staged, switch};
 use scheduler::storage::directories::with_directories;
-use scheduler::storage::{database_in, database_volume, primary_copy};
+use scheduler::storage::{database_in, database_volume, primary_copy, service_beside_database};
 use scheduler::{HostView, Presence};
 use server_base::clock;
 
@@ -42,6 +42,10 @@ pub(super) fn continued_data_set(
 ) -> Option<DataSetId> {
     // A copy diverges from its original, so its backups must never count as the original's.
     if backup.project != snapshot.project.name {
+        return None;
+    }
+    // The anonymous volume stays beside its successor, and keeps its data set.
+    if is_anonymous(&backup.volume) && !is_anonymous(volume) {
         return None;
     }
     backup.data_set.clone().or_else(|| Some(primary_copy(&with_directories(snapshot), volume)?.data_set()))
@@ -148,7 +152,9 @@ fn candidates<'a>(
     if candidates.iter().any(has_volume) {
         candidates.retain(has_volume);
     }
-    candidates.sort_by_key(|view| view.replicas);
+    // Of several copies, restoring one that is not in use would change nothing for its services.
+    let in_use: Vec<_> = items.iter().filter_map(|item| primary_copy(snapshot, &item.volume)).collect();
+    candidates.sort_by_key(|view| (!in_use.iter().any(|copy| copy.host_id == view.host.id), view.replicas));
     candidates
 }
 
@@ -162,6 +168,20 @@ pub(super) fn earlier_data(item: &RestoreVolume, taken_at: WallTime) -> Risk {
     let time = clock::rfc3339(replay.as_ref().map_or(taken_at, |replay| replay.at));
     let text = format!("volume {volume} returns to {time:.19}Z ({backup}), without later writes");
     RiskKind::EarlierData.to(&[volume, backup], text)
+}
+
+/// A dump is loaded into an empty volume, which then lacks what other services kept beside the database.
+pub(super) fn files_outside_dump(
+    snapshot: &ProjectSnapshot,
+    backup: &BackupRecord,
+    volume: &str,
+) -> Option<Risk> {
+    let service = service_beside_database(snapshot, volume).filter(|_| backup.mode == BackupMode::Dump)?;
+    let text = format!(
+        "{} has only the database, so {service} loses its other files in {volume}; they stay on the old volume",
+        backup.id
+    );
+    Some(RiskKind::EmptyVolume.to(&[volume, service], text))
 }
 
 /// A backup from the project `origin` keeps the names of its databases, so an app that uses another name finds no data.

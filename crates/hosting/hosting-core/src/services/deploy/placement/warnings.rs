@@ -76,7 +76,9 @@ impl PlacedService<'_> {
             }
         }
         for replica in snapshot.replicas_of(&service.id) {
-            let Some(host) = anonymous::volume_host(snapshot, service, replica.number) else { continue };
+            let Some(host) = anonymous::required_host(snapshot, service, replica.number, release) else {
+                continue;
+            };
             let Some(view) = view_of(self.hosts, host) else { continue };
             if !matches_placement(release, view) {
                 warnings.push(HostWarning::LeavesAnonymousVolumes { host: view.host.name.clone() });
