@@ -141,7 +141,10 @@ impl Evacuator<'_> {
         } else {
             Some(self.start_restore(project, &backups, &division.leaving).await?)
         };
-        outcome.risks.extend(backups.iter().map(|backup| earlier_data(backup, self.host)));
+        for backup in &backups {
+            let loss = stranded::loss(backup, self.host.last_seen, context.services.live.running_for());
+            outcome.risks.push(earlier_data(backup, loss));
+        }
         outcome.risks.extend(uneven_ages(project, &backups));
         for name in left_behind(&snapshot, self.host, &division, &backups) {
             if is_sent_again(&snapshot, &name) {
@@ -223,10 +226,10 @@ impl Evacuator<'_> {
     }
 }
 
-fn earlier_data(backup: &BackupRecord, host: &Host) -> Risk {
+fn earlier_data(backup: &BackupRecord, loss: Duration) -> Risk {
     let BackupRecord { id, project, volume, .. } = backup;
     let time = clock::rfc3339(backup.restores_to());
-    let loss = rounded_up(stranded::loss(backup, host));
+    let loss = rounded_up(loss);
     let text = format!(
         "volume {volume} of {project} returns to {time:.19}Z ({id}), without later writes: up to {loss}"
     );

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use hosting_model::hosting::{Host, ProjectSnapshot, VolumePlacement};
 use hosting_model::service::{Scale, ServiceSpec};
+use model::RunningTime;
 use scheduler::conditions::host::DataAtRisk;
 use scheduler::moves::services_on;
 use server_base::clock;
@@ -47,10 +48,12 @@ fn user_specs<'a>(snapshot: &'a ProjectSnapshot, volume: &'a VolumePlacement) ->
     services.filter_map(|service| snapshot.desired(service).release).map(|release| &release.spec).collect()
 }
 
-/// The time from a backup's last write until the host fell silent, which was before its next ping.
-pub(super) fn loss(backup: &BackupRecord, host: &Host) -> Duration {
-    let last_seen = host.last_seen.unwrap_or_else(clock::now);
-    last_seen.since(clock::from_wall(backup.restores_to())) + host_proto::limits::PING_INTERVAL
+/// The time from a backup's last write until the host fell silent, which was before its next ping. It may have outlived
+/// a server that was down or lost, so only its silence in the last `watched_for` is certain.
+pub(super) fn loss(backup: &BackupRecord, last_seen: Option<RunningTime>, watched_for: Duration) -> Duration {
+    let while_seen = last_seen.unwrap_or_else(clock::now).since(clock::from_wall(backup.restores_to()));
+    let until_watched = clock::wall().before(watched_for).since(backup.restores_to());
+    while_seen.max(until_watched) + host_proto::limits::PING_INTERVAL
 }
 
 pub(crate) fn assess<'a>(
@@ -60,10 +63,12 @@ pub(crate) fn assess<'a>(
 ) -> BoxFuture<'a, Result<Option<DataAtRisk>, StoreError>> {
     Box::pin(async move {
         let mut risk = DataAtRisk::default();
+        let loss_of =
+            |backup: &BackupRecord| loss(backup, host.last_seen, context.services.live.running_for());
         for snapshot in projects {
             for StrandedVolume { volume, backup } in volumes(&context.store, snapshot, host).await? {
                 match backup {
-                    Some(backup) => risk.max_loss = risk.max_loss.max(Some(loss(&backup, host))),
+                    Some(backup) => risk.max_loss = risk.max_loss.max(Some(loss_of(&backup))),
                     None => risk.volumes_without_backup += 1,
                 }
                 risk.needs_new_machine |=
@@ -76,4 +81,22 @@ pub(crate) fn assess<'a>(
         risk.needs_new_machine |= context.services.live.connected().is_empty();
         Ok(Some(risk))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_may_have_taken_writes_for_as_long_as_no_server_watched_it() {
+        let minutes = Duration::from_mins;
+        let backup =
+            BackupRecord { created_at: clock::wall().before(minutes(60)), ..BackupRecord::default() };
+        let lost = |seen_ago, watched_for| {
+            loss(&backup, Some(clock::now().before(minutes(seen_ago))), minutes(watched_for)).as_secs() / 60
+        };
+        assert_eq!(lost(50, 600), 10);
+        // A recovered server knows only the contacts from before its own backup.
+        assert_eq!(lost(90, 5), 55);
+    }
 }
