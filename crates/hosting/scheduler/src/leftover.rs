@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use host_proto::desired::VolumeKind;
 use host_proto::id::HostId;
 use host_proto::message::OrphanedVolume;
-use hosting_model::hosting::{ProjectSnapshot, Release};
+use hosting_model::hosting::{HostMode, ProjectSnapshot, Release};
 use hosting_model::service::{Scale, VolumeSpec, bind};
 
 use crate::desired::volume_name;
@@ -148,6 +148,10 @@ pub fn from_other_host<'a>(
 fn awaiting_report(snapshot: &ProjectSnapshot, volume: &str, view: &HostView) -> Option<VolumeBlocked> {
     let has_reported = view.leftover_volumes.is_some() && !view.engine_down;
     if !view.host.adopting || has_reported {
+        return None;
+    }
+    // An admin has declared it dead, so it will not report.
+    if view.failed_over && view.host.mode == HostMode::Cordoned {
         return None;
     }
     // A restore has already left this host's copy behind.

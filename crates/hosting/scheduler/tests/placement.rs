@@ -374,8 +374,11 @@ fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
     let mut down = adopting(with_leftovers(host(2, None), &[]));
     down.engine_down = true;
     assert!(refused(vec![host(1, None), down]).0.starts_with("h2 has no reachable container engine"));
-    // A host that reports no volumes is trusted, and a host that is not adopting has no unknown ones.
-    for other in [adopting(with_leftovers(host(2, None), &[])), host(2, None)] {
+    let mut dead = HostView { failed_over: true, ..silent(Presence::Offline) };
+    assert!(refused(vec![host(1, None), dead.clone()]).0.starts_with("h2 is offline"));
+    dead.host.mode = hosting_model::hosting::HostMode::Cordoned;
+    // A host that reports no volumes is trusted, one that is not adopting has no unknown ones, and a dead one is given up.
+    for other in [adopting(with_leftovers(host(2, None), &[])), host(2, None), dead] {
         assert!(with_volume(vec![host(1, None), other]).placement().host.is_some());
     }
 }
