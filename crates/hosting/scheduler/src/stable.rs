@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 
 use host_proto::desired::ServiceAddress;
 use host_proto::id::HostId;
+use hosting_model::database::is_database;
 use hosting_model::hosting::{Address, NetworkPlacement, ProjectSnapshot, Release, Replica, Subnet};
 use hosting_model::service::Order;
 use hosting_model::service::project::StableAddresses;
@@ -13,6 +14,7 @@ use model::RunningTime;
 
 use crate::capacity::has_fixed_address;
 use crate::desired::names::dns_targets;
+use crate::storage::same_application;
 
 /// Maximum number of stable addresses per service and network. Higher replica numbers share them.
 const SLOTS: u32 = 16;
@@ -169,6 +171,7 @@ pub(crate) fn add(
                 if backends.is_empty() {
                     backends = targets.iter().filter_map(ip_of).collect();
                 }
+                let mut releases = own.iter().filter_map(|replica| project.release_of(replica));
                 let translated = own.iter().filter(|replica| has_stable_address(project, replica, placement));
                 addresses.push(ServiceAddress {
                     ip: *ip,
@@ -176,7 +179,7 @@ pub(crate) fn add(
                     service_id: service_id.clone(),
                     replicas: translated.filter_map(ip_of).collect(),
                     backends,
-                    stateful: own.iter().filter_map(|replica| project.release_of(replica)).all(is_stateful),
+                    stateful: releases.all(|release| may_be_cluster_member(project, release)),
                 });
             }
         }
@@ -200,6 +203,14 @@ fn with_alias<'a>(
     found
 }
 
-fn is_stateful(release: &Release) -> bool {
-    release.spec.container.has_volume() && release.spec.update.order == Order::StopFirst
+/// Members of a cluster compare addresses, so they get each other's own. A proxy and its app must not, even if both have
+/// volumes: the proxy would keep an address that the app leaves when it moves.
+fn may_be_cluster_member(project: &ProjectSnapshot, release: &Release) -> bool {
+    if !release.spec.container.has_volume() || release.spec.update.order != Order::StopFirst {
+        return false;
+    }
+    let is_peer =
+        |other: &Release| other.service_id != release.service_id && same_application(other, release);
+    let mut running = project.replicas.iter().filter_map(|replica| project.release_of(replica));
+    is_database(&release.spec.container) || running.any(is_peer)
 }

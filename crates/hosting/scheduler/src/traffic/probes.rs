@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use host_proto::desired::Domain;
 use host_proto::id::ServiceId;
 use host_proto::probe::{DomainProbe, MAX_PROBES, ProbeOutcome, ProbeResult, describe_closed_port};
+use host_proto::report::ReplicaState;
 use hosting_model::hosting::ingress::Rules;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
 use model::RunningTime;
@@ -68,8 +69,11 @@ impl<'a> ProjectDomains<'a> {
 fn round(project: &ProjectSnapshot, replica: &Replica) -> Option<String> {
     let needed = dependencies(project, &project.service_of(replica)?.name);
     let services = needed.into_iter().filter_map(|name| project.service(name));
-    let behind: Vec<&Replica> = services.flat_map(|service| serving(project, &service.id)).collect();
-    let newest = behind.iter().map(|other| other.phase_since).max()?;
+    // A proxy can still get answers from a replica that has left the names, until that one is gone.
+    let mut behind: Vec<&Replica> = services.flat_map(|service| project.replicas_of(&service.id)).collect();
+    behind.retain(|other| !other.is_pending() && other.state() != ReplicaState::Removed);
+    let serving = behind.iter().filter(|other| other.phase == Phase::Serving);
+    let newest = serving.map(|other| other.phase_since).max()?;
     Some(format!("{}-{}", newest.0, behind.len()))
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use host_proto::desired::Domain;
 use host_proto::probe::ProbeOutcome;
 use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack};
+use hosting_model::hosting::Phase;
 use hosting_model::service::{Condition, Order};
 use scheduler::readiness::is_opening_port;
 
@@ -95,6 +96,25 @@ fn an_app_behind_an_unchanged_proxy_is_blamed_for_the_proxys_errors() {
         assert!(site.sim.reason().contains(reason), "{}", site.sim.reason());
         assert_eq!(site.sim.images("app"), ["app:1"]);
     }
+}
+
+#[test]
+fn a_proxy_that_reaches_only_the_old_replica_fails_the_deployment_before_it_is_done() {
+    let services = |image| {
+        [
+            ("app", spec(image).with_health_check()),
+            ("web", web("proxy:1").depends_on("app", Condition::Started)),
+        ]
+    };
+    let mut site = established(&services("app:1"), 0.0);
+    let old = site.sim.ids("app");
+    site.sim.deploy(&services("app:2"));
+    while site.sim.phase(&old[0]) == Phase::Serving {
+        site.run_for(1);
+    }
+    site.error_rate = 1.0;
+    site.run_for(180);
+    assert!(site.sim.reason().starts_with("app: the probe of shop.test fails"), "{}", site.sim.reason());
 }
 
 #[test]

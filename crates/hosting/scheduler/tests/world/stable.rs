@@ -40,6 +40,18 @@ fn a_renamed_service_does_not_inherit_an_address_and_a_container_may_take_one() 
 }
 
 #[test]
+fn only_possible_cluster_members_bypass_stable_addresses() {
+    for (images, expected) in
+        [(["nginx:1", "app:1"], 0), (["app:1", "postgres:17"], 1), (["kafka:3", "kafka:4"], 2)]
+    {
+        let mut sim = Sim::new();
+        deploy(&mut sim, &[("a", spec(images[0]).volume("a")), ("b", spec(images[1]).volume("b"))], &[]);
+        let members = sim.desired().dns.service_addresses.iter().filter(|address| address.stateful).count();
+        assert_eq!(members, expected, "{images:?}");
+    }
+}
+
+#[test]
 fn legacy_client_may_hold_replica_address_until_replaced() {
     let mut sim = Sim::new();
     let is_held = |sim: &Sim| {
