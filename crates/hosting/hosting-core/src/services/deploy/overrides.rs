@@ -123,6 +123,12 @@ pub(crate) fn record_decision(
             (Decision::Scale, Some(release)) => {
                 intent.record_scale(&plan.project.name, &service.name, release)
             }
+            // Only its data returns, so it still runs what it did.
+            (Decision::RollBack, Some(target))
+                if snapshot.desired(service).release.is_some_and(|running| running.id == target.id) =>
+            {
+                continue;
+            }
             (Decision::RollBack, Some(target)) => {
                 intent.record_rollback(snapshot, service, target, inputs.origins.get(&target.id));
             }

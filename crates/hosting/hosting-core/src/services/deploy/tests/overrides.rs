@@ -136,3 +136,12 @@ fn files_that_bypass_git_are_an_edit_but_variables_are_not() {
     shop.deploy(&push(1, &[]));
     assert_eq!(shop.runs(), "web:7 a");
 }
+
+#[test]
+fn a_rollback_of_only_the_data_is_no_override() {
+    let mut shop = Shop::after(&[push(1, &["web"]), push(2, &["web"])]);
+    let mut draft = shop.draft_rollback(None).unwrap();
+    draft.plan.planned[0].release = shop.snapshot.desired(&shop.service()).release.cloned();
+    shop.act(draft);
+    assert!(shop.overrides().is_empty());
+}
