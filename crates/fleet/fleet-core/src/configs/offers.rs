@@ -120,6 +120,7 @@ impl Configs {
             }
         }
         let kept = self.kept_offers(agent, &plan, offers);
+        let replaced = packages::replaced(agent, offers, &plan);
         for AssignedSlot { slot, winner, slot_status } in &mut offers.slots {
             let before = slot_status.clone();
             slot_status.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
@@ -127,7 +128,10 @@ impl Configs {
                 slot_status.was_healthy = agent.data().health() != Some(false);
             }
             let statuses = (&offers.settings, &offers.packages);
-            slot_status.record(outcome(agent, &plan, statuses, *slot, slot_status.desired));
+            slot_status.record(match replaced.get(winner) {
+                Some(name) => Outcome::Unsupported(format!("its executable is from package {name}").into()),
+                None => outcome(agent, &plan, statuses, *slot, slot_status.desired),
+            });
             if let (Slot::Package(_), Some(ApplyStatus::Applying)) = (*slot, slot_status.apply_status)
                 && let Some(reason) = agent.data().deferral()
             {

@@ -339,6 +339,30 @@ async fn the_rollback_of_a_first_package_upgrade_restores_the_installed_executab
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_supervised_agent_gets_only_the_executable_of_the_newest_rollout() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = PackageFixture::start(dir.path()).await;
+    let supervised = |number| {
+        let mut agent = Poller::new(&fixture.test_server, number, "amd64", &CAPABILITIES);
+        let capabilities = vec![fleet_model::remote_config::VALIDATE_CAPABILITY.to_owned()];
+        agent.state.custom_capabilities = Some(wire::CustomCapabilities { capabilities });
+        agent
+    };
+    let mut first = supervised(1);
+    first.poll().await;
+    for name in ["otelcol", "collector"] {
+        assert_eq!(fixture.upload(name, "1", name.as_bytes()).await, 200);
+        let assignment = assign(&fixture.operator, &format!("package/{name}"), 1, 100).await;
+        let upgrade = until_some("the upgrade", async || first.poll().await.packages_available).await;
+        assert_eq!(Vec::from_iter(upgrade.packages.keys()), [name]);
+        report(&mut first, &upgrade, Status::Installed).await;
+        until_state(&fixture.operator, &assignment, "done").await;
+    }
+    assert_eq!(Vec::from_iter(offer(&mut supervised(2)).await.packages.keys()), ["collector"]);
+    fixture.test_server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_first_upgrade_is_taken_off_a_supervised_agent() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = PackageFixture::start(dir.path()).await;

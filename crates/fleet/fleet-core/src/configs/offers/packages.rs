@@ -13,7 +13,7 @@ use opamp_proto::server::PackagesOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message, PackageStatusEnum as Status};
 use opamp_server::Transport;
 
-use super::{Offers, Outcome, SharedOfferState};
+use super::{AssignedSlot, Offers, Outcome, SharedOfferState};
 use crate::configs::Plan;
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
@@ -187,6 +187,31 @@ impl Statuses {
     }
 }
 
+/// Muster's supervisor runs one executable, so it gets only the top-level package of the newest assignment that has
+/// reached it. Returns the assignments that give way, each with that package's name.
+pub(super) fn replaced<'p>(
+    agent: &LiveAgent,
+    offers: &Offers,
+    plan: &'p Plan,
+) -> BTreeMap<AssignmentId, &'p str> {
+    if !agent.data().validates.load(Ordering::Relaxed) {
+        return BTreeMap::new();
+    }
+    let executable = |revision: Option<RevisionId>| {
+        let file = &plan.catalogue.build(revision?, &offers.packages.platform)?.row.file;
+        (!file.addon).then_some(file.name.as_str())
+    };
+    let released = |assigned: &AssignedSlot| {
+        let desired = plan.desired(assigned.slot, agent.instance_uid(), Some(assigned.winner));
+        Some((assigned.winner, executable(desired.revision())?))
+    };
+    let slots = offers.slots.iter().filter(|assigned| matches!(assigned.slot, Slot::Package(_)));
+    let Some((newest, name)) = slots.clone().filter_map(released).max() else { return BTreeMap::new() };
+    let older =
+        slots.filter_map(|assigned| plan.assignment(assigned.winner).filter(|other| other.id < newest));
+    older.filter(|other| executable(other.goal()).is_some()).map(|other| (other.id, name)).collect()
+}
+
 /// Gives the session the agent's set of packages.
 pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &SharedOfferState) {
     let offer = compose(agent, offers, plan, common.tls).map(PackagesOffer::new);
@@ -219,6 +244,9 @@ fn compose(
             (None, _) => continue,
         };
         managed = true;
+    }
+    for id in replaced(agent, offers, plan).into_keys() {
+        packages.remove(package_name(plan, id)?);
     }
     managed.then_some(packages)
 }
