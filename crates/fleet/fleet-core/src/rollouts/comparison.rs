@@ -19,6 +19,8 @@ pub(super) struct Comparisons<'p> {
     enlistment: Option<Enlistment>,
     /// Counters need the long soak, so only one stage compares them, unless a listener closes.
     compares_counters: bool,
+    /// Whether the goal has the files of the settled revision, as after `git revert`.
+    repeats_settled: bool,
 }
 
 impl<'p> Comparisons<'p> {
@@ -35,7 +37,10 @@ impl<'p> Comparisons<'p> {
         let edit = is_due.then(|| expectations(plan, assignment).edit);
         let enlistment = edit.map(|edit| Enlistment::new(clock::now().0 as u32, window, known, &edit));
         let compares_counters = !is_later || edit.is_some_and(|edit| edit.closes_listener);
-        Self { plan, assignment, enlistment, compares_counters }
+        let [settled, goal] =
+            [assignment.settled, assignment.goal()].map(|id| plan.revision(id?)?.files.as_ref());
+        let repeats_settled = assignment.settled != assignment.goal() && settled.is_some() && settled == goal;
+        Self { plan, assignment, enlistment, compares_counters, repeats_settled }
     }
 
     /// Marks the baseline of an agent that is about to be released.
@@ -53,6 +58,10 @@ impl<'p> Comparisons<'p> {
         }
         let base = stopped.and_then(|grant| grant.baseline?.comparison);
         baseline.is_compared = self.compares_counters && stopped.is_none();
+        // This agent runs these files already. Without a restart, no result would come.
+        if self.repeats_settled && stopped.is_none() {
+            return baseline;
+        }
         if !self.assignment.slot.is_config() {
             baseline.skipped = Some(Skipped::NoConfiguration);
         } else if stopped.is_some() && base.is_none() {

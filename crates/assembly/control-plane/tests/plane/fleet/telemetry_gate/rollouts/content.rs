@@ -166,3 +166,16 @@ async fn a_plan_names_another_tenant_and_an_undefined_processor() {
         "{impact}"
     );
 }
+
+#[tokio::test]
+async fn a_revision_with_the_settled_files_waits_for_no_comparison() {
+    let mut fleet = Fleet::with_services("good", &SERVICES).await;
+    let requests = |fleet: &Fleet| -> Vec<u32> {
+        fleet.collectors.iter().map(|collector| collector.supervisor.as_ref().unwrap().request.id).collect()
+    };
+    let before = requests(&fleet);
+    revise(&fleet.operator, &format!("{COLLECTOR}# reverted\n")).await;
+    let done = fleet.roll_out_one_by_one(3, "good").await;
+    assert_eq!(done["state"], "done", "{done}");
+    assert_eq!(requests(&fleet), before);
+}
