@@ -70,7 +70,7 @@
     <div class="form">
       <label>Name <input class="field" required maxlength="63" bind:value={form.name} /></label>
       <label>URL <input class="field" type="url" required autocomplete="off" placeholder="your endpoint, or a Slack incoming webhook" bind:value={form.url} /></label>
-      <p class="muted">Events to send. With none selected, all are sent.</p>
+      <p class="muted">Events to send. With none selected, all are sent. Alerts and held changes go to alert channels.</p>
       {#each watched.value?.event_types ?? [] as event (event)}<label><input type="checkbox" value={event} bind:group={form.events} /> {event}</label>{/each}
     </div>
   </ConfirmDialog>

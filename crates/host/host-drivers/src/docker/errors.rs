@@ -62,10 +62,13 @@ fn classify_response(operation: &str, status: u16, message: &str) -> StepError {
     } else {
         format!("{operation}: {message}")
     };
-    let name_conflict = message.contains("already in use by container") || message.contains("already exists");
     match status {
         400 => refused(text),
-        409 if name_conflict => refused(text),
+        // An engine that started on a full disk keeps the names of the containers that it could not load.
+        409 if message.contains("already in use by container") => {
+            refused(format!("{text} If docker ps --all does not list it, restart Docker."))
+        }
+        409 if message.contains("already exists") => refused(text),
         _ => retryable(text),
     }
 }

@@ -16,7 +16,9 @@ impl Tls {
     ) -> Result<Self, String> {
         let Some(offer) = offer else { return Ok(self) };
         if offer.insecure_skip_verify && !self.insecure && !self.insecure_offers {
-            return Err("the agent does not allow insecure_skip_verify".to_owned());
+            return Err(
+                "the agent does not allow insecure_skip_verify; offer a CA certificate instead".to_owned()
+            );
         }
         if offer.include_system_ca_certs_pool && (self.without_system_ca || !self.pins.is_empty()) {
             return Err("the agent is configured not to trust the system's CAs".to_owned());
