@@ -149,6 +149,9 @@ pub(crate) fn reported(agent: &LiveAgent, report: &StatusReport<'_>) {
         && let Some(wire::CustomCapabilities { capabilities }) = report.part(Part::CustomCapabilities)
     {
         let has = |capability| capabilities.iter().any(|name| name == capability);
+        // Either may be switched off.
+        let is_supervised = has(VALIDATE_CAPABILITY) || has(OUTPUT_CAPABILITY);
+        agent.data().is_supervised.store(is_supervised, Ordering::Relaxed);
         agent.data().validates.store(has(VALIDATE_CAPABILITY), Ordering::Relaxed);
         agent.data().relays_metrics.store(has(METRICS_CAPABILITY), Ordering::Relaxed);
         let names = capabilities.iter().filter(|name| name.len() <= MAX_NAME_BYTES).take(MAX_CAPABILITIES);

@@ -176,10 +176,11 @@ impl Handler for Endpoint {
             // Revoked during admission, when the revocation could not see this session yet.
             agent.close(CloseReason::Policy);
         }
+        // The first offers already depend on the agent's custom capabilities.
+        custom_messages::reported(agent, report);
         self.configs.reported(agent, report);
         self.trust.reported(agent, report);
         self.components.reported(agent, report);
-        custom_messages::reported(agent, report);
         self.configs.changes.mark(agent.instance_uid());
         if report.is_first() && state.was_enrolled() {
             return;

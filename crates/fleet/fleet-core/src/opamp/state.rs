@@ -43,6 +43,7 @@ pub struct AgentState {
     has_components: AtomicBool,
     unhealthy_components: AtomicU64,
     /// Whether it has the custom capabilities of Muster's supervisor.
+    pub(crate) is_supervised: AtomicBool,
     pub(crate) validates: AtomicBool,
     pub(crate) relays_metrics: AtomicBool,
     pending: Mutex<Option<Arc<AgentWrite>>>,

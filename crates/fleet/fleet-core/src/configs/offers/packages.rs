@@ -194,7 +194,7 @@ pub(super) fn replaced<'p>(
     offers: &Offers,
     plan: &'p Plan,
 ) -> BTreeMap<AssignmentId, &'p str> {
-    if !agent.data().validates.load(Ordering::Relaxed) {
+    if !agent.data().is_supervised.load(Ordering::Relaxed) {
         return BTreeMap::new();
     }
     let executable = |revision: Option<RevisionId>| {
