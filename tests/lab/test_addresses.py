@@ -92,6 +92,18 @@ def test_a_client_that_resolves_once_keeps_working_through_updates_beside_a_dns_
 
 
 @full_only
+def test_a_proxy_with_a_volume_reaches_its_app_at_the_same_address_after_a_move(world):
+    cluster = Cluster(world, 2)
+    cluster.until_meshed()
+    app = {"image": "lab/web:v1", "stop_grace_period": "0s", "volumes": ["a:/data"]}
+    deploy(cluster, app=app, proxy={**IDLE, "volumes": ["b:/data"]})
+    [address] = resolve(cluster, "proxy", "app")
+    [other] = [host for host in cluster.hosts if host is not cluster.host_of("shop", "app")]
+    cluster.plane.must("services", "move", "shop/app", "--to", other.name, "--yes", seconds=240)
+    wait_for("the moved app", lambda: cluster.attempt("shop", "proxy", "timeout", "3", "wget", "-qO-", f"http://{address}")[1].strip() == "v1", 60)
+
+
+@full_only
 def test_only_a_replica_without_clients_skips_its_drain(world):
     cluster = Cluster(world, 1, flags=["--debug"])
     [host] = cluster.hosts
