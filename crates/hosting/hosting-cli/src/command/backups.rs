@@ -153,8 +153,11 @@ async fn has_backups(client: &Client, project: &str, volume: Option<&str>) -> Re
     }
 }
 
-/// The volumes with this name, and those that a service with this name mounts.
+/// The volume with this ID; or those with this name, and those that a service with this name mounts.
 fn matching(volumes: &[HostVolume], name: &str) -> BTreeSet<String> {
+    if let Some(volume) = volumes.iter().find(|volume| volume.id == name) {
+        return BTreeSet::from([format!("{}/{name}", volume.project)]);
+    }
     let is_meant =
         |volume: &&HostVolume| volume.name == name || volume.services.iter().any(|service| service == name);
     let mut meant: Vec<&HostVolume> = volumes.iter().filter(is_meant).collect();
