@@ -35,17 +35,18 @@ pub(crate) async fn reload(server: &Server<Endpoint>) -> Result<(), StoreError> 
     Ok(())
 }
 
-impl crate::runtime::Runtime {
-    /// Revokes the tokens and agents that this server knows to be revoked, in a database that has lost commits.
-    pub async fn repeat_revocations(&self, store: &fleet_store::Store) -> Result<(), StoreError> {
-        let known = self.credentials.snapshot();
-        for (hash, credential) in store.credential_hashes().await? {
-            if known.get(&hash) == Some(&true) && credential.revoked_at.is_none() {
-                revoke_again(store, credential.id).await?;
-            }
+/// Revokes the tokens that this server knows to be revoked, in a database that has lost commits.
+pub(crate) async fn repeat_revocations(
+    credentials: &Credentials,
+    store: &fleet_store::Store,
+) -> Result<(), StoreError> {
+    let known = credentials.snapshot();
+    for (hash, credential) in store.credential_hashes().await? {
+        if known.get(&hash) == Some(&true) && credential.revoked_at.is_none() {
+            revoke_again(store, credential.id).await?;
         }
-        crate::trust::changes::revoke_again(&self.server, store).await
     }
+    Ok(())
 }
 
 async fn revoke_again(store: &fleet_store::Store, id: CredentialId) -> Result<(), StoreError> {

@@ -28,7 +28,7 @@ use crate::agents::{self};
 use crate::cluster::{calls, invalidation};
 use crate::components::Components;
 use crate::configs::Configs;
-use crate::enrolment::Credentials;
+use crate::enrolment::{self, Credentials};
 use crate::metrics::Metrics;
 use crate::opamp::{AgentQuota, Endpoint, MessageCaptures, WriteBehind};
 use crate::peers::Peers;
@@ -197,6 +197,12 @@ impl Runtime {
     /// Rereads everything that an earlier leader may have changed. Call it before [`Self::lead`].
     pub async fn catch_up(&self) -> Result<(), StoreError> {
         invalidation::catch_up(&self.server, true).await
+    }
+
+    /// Revokes the tokens and agents that this server knows to be revoked, in a database that has lost commits.
+    pub async fn repeat_revocations(&self, store: &Store) -> Result<(), StoreError> {
+        enrolment::repeat_revocations(&self.credentials, store).await?;
+        trust::changes::revoke_again(&self.server, store).await
     }
 
     /// Starts the rollouts and the other tasks that only the leader runs.
