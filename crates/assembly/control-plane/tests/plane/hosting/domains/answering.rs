@@ -134,6 +134,8 @@ async fn neither_a_wrong_port_nor_a_release_that_answers_500_is_ever_routed_to()
     for (compose, cause) in
         [(web("1", "port: 80"), closed), (web("bad", "port: 3000"), "port 3000 answers with a 5xx status")]
     {
+        // The last state of the deployment before must not carry this one's probes.
+        sleep(Duration::from_secs(5)).await;
         let deployment = api.outcome(&start(&api, &compose).await).await;
         assert_eq!(deployment.state, "rolled back");
         assert_eq!(deployment.reason, Some(format!("web: the probe of shop.test fails: {cause}")));

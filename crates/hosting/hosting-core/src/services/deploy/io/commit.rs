@@ -98,6 +98,7 @@ impl Services {
         entry: &AuditEntry,
     ) -> Result<Deployment, DeployError> {
         self.require_no_move(&plan.project.name).await?;
+        let before = self.store.project(plan.project.id.as_str()).await?;
         let new = new_deployment(plan, intent, author, message);
         let deployment = self.store.begin_deployment(new, host_access::audit_entry(entry, plan)).await?;
         let restores_domain =
@@ -109,6 +110,10 @@ impl Services {
         self.enqueue_reconcile(plan.project.id.clone());
         if plan.data.is_pending() {
             self.tasks.changed.send_replace(());
+        }
+        // Probes are derived from the desired releases, and the first step may wait for their results.
+        for host in before.iter().flat_map(|snapshot| snapshot.hosts()) {
+            self.live.state_changed(host);
         }
         for write in &plan.writes {
             if let ProjectWrite::Adoption(Some(adoption)) = write {
