@@ -100,13 +100,15 @@ def test_a_required_rehearsal_survives_a_killed_server_and_a_restored_server_rem
 @full_only
 def test_a_major_upgrade_is_rehearsed_and_wrong_credentials_and_a_full_disk_are_named(world):
     ground = shop(world, "postgres:17", "postgres:18", database=17)
-    plane, starts = ground.plane, ground.starts("shop")
+    plane, starts, volumes = ground.plane, ground.starts("shop"), volumes_of(ground)
     code, said = rehearse(plane, project(2, "psql -Atc 'SHOW server_version' -c 'SELECT count(email) FROM users'", 18))
     check(code == 0 and "db is upgraded by loading the dump" in said, said)
     [job] = plane.table("rehearsals", "list", "shop")[0]["jobs"]
     version, *_, rows = plane.must("jobs", "logs", job["task"]).split()
     equal((version[:3], rows, ground.starts("shop")), ("18.", str(ROWS), starts), "the copy's version and rows, and production")
 
+    # The host deletes the copy's volumes after the command has returned, which would make room again.
+    until_no_copy(ground, volumes)
     free = int(ground.host.run("df", "--output=avail", "-k", "/var/lib/docker")[1].split()[1])
     ground.host.run("fallocate", "-l", f"{free - 30_000}KiB", "/var/lib/docker/filler")
     code, said = rehearse(plane, project(2, database=17))
