@@ -36,6 +36,13 @@ def translate(text: str) -> str:
     return text.replace("}/renamed/", "}/backend/")
 
 
+def as_simulated(line: str) -> str:
+    """Turns the exporters and addresses that a plan quotes back to those of the models."""
+    line = re.sub(rf"http://127\.0\.0\.1:{BACKEND_PORT}/\$\{{env:AGENT\}}/\w+/(\S+\.)?x\b", r"\1backend.example.test:4317", line)
+    line = re.sub(r"http://127\.0\.0\.1:9\b", "nowhere.example.test:4317", line)
+    return line.replace("${env:ADDRESS}:", "0.0.0.0:").replace("otlphttp/", "otlp/")
+
+
 class Backend(http.server.ThreadingHTTPServer):
     """Answers 503 to team `a` during its outage, and 401 to a wrong key."""
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from cluster import Cluster, Json
 from engine import Refused
 from muster import binary
-from replay_agents import Agents, translate
+from replay_agents import Agents, as_simulated, translate
 from replay_hosts import Hosts
 from world import Failed, World, check, equal, full_only, wait_for
 
@@ -22,9 +22,9 @@ PASSWORD = "correct horse battery"
 
 
 def neutral(line: str) -> str:
-    """Without times and what a server chooses at random, and with the models' names of exporters."""
+    """Without times and what a server chooses at random, and with the models' exporters and addresses."""
     line = re.sub(r"\d{4}-\d\d-\d\dT[\d:]+Z|\bbak_\w+", "_", line)
-    return re.sub(r"\b(muster-[\w-]+)-\w+", r"\1", line).replace("otlphttp/", "otlp/")
+    return as_simulated(re.sub(r"\b(muster-[\w-]+)-\w+", r"\1", line))
 
 
 def problems(item: Json) -> str:
