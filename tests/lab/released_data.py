@@ -16,6 +16,16 @@ DATABASES = {
     "mysql": databases.MYSQL, "mongo": databases.MONGO,
 }
 ROWS = 3
+# Shell code that makes the next dump hold less than its manifest lists, and the error of its restore. MongoDB has no counts.
+SHORT_DUMPS = {
+    "postgres": (databases.with_option("pg_dumpall", "--schema-only"), "shop.public.notes has 0 of at least 3 entries"),
+    "mariadb": (databases.with_option("mariadb-dump", "--no-data"), "shop.notes has 0 of at least 3 entries"),
+    "mysql": (databases.with_option("mysqldump", "--no-data"), "shop.notes has 0 of at least 3 entries"),
+    "redis": (
+        """cd /usr/local/bin; printf '#!/bin/sh\\necho "[info] 4 keys read"; echo "[info] 0 expires"' >redis-check-rdb; chmod +x redis-check-rdb""",
+        "the keyspace has 3 of at least 4 entries",
+    ),
+}
 LOG_ARCHIVE = "/var/lib/5050/logs"
 # Longer than the longest chunk. It repeats itself, so that chunks are shared and the fixture stays small.
 UPLOAD = "".join(f"line {number}\n" for number in range(1100, 1600)) * 16
@@ -56,16 +66,25 @@ expect:
 }
 
 
-def record_dumps(ground: OneHost) -> dict[str, str]:
-    """Returns each database's backup. Their images differ between machines, so the project is left without replicas."""
-    plane, backups = ground.plane, {}
+def record_dumps(ground: OneHost) -> tuple[dict[str, str], dict[str, str]]:
+    """Returns each database's whole dump, and its short one, which only a release that reads its manifest refuses.
+    Their images differ between machines, so the project is left without replicas."""
+    plane, whole, short = ground.plane, {}, {}
+
+    def dump(name: str) -> str:
+        return str(json.loads(plane.must("volumes", "backup", f"dumped/{name}", "--mode", "dump", "-o", "json"))["id"])
+
     database_images.load(ground.lab, *(it.image for it in DATABASES.values()))
     plane.must("deploy", "--file", plane.files("dumped", *databases.project(DATABASES, backup=False)), "--yes", seconds=600)
     for name, database in DATABASES.items():
-        databases.Client(ground.host, "dumped", name, database).fill(ROWS)
-        backups[name] = json.loads(plane.must("volumes", "backup", f"dumped/{name}", "--mode", "dump", "-o", "json"))["id"]
+        client = databases.Client(ground.host, "dumped", name, database)
+        client.fill(ROWS)
+        whole[name] = dump(name)
+        if name in SHORT_DUMPS:
+            client.run(SHORT_DUMPS[name][0])
+            short[name] = dump(name)
         plane.must("services", "scale", f"dumped/{name}=0", "--yes")
-    return backups
+    return whole, short
 
 
 def log(plane: Plane) -> list[tuple[str, str]]:

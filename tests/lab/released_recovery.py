@@ -9,6 +9,7 @@ import sys
 import tarfile
 
 import database_images
+import released_data_sets
 import s3
 from continuous import Shop
 from databases import POSTGRES
@@ -40,6 +41,7 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     site = Site(world, start_bucket, hosts=1)
     host, folder = site.hosts[0], world.folder
     between = record_continuous_backup(site)
+    data_sets = released_data_sets.identities(site.plane)
     site.save_file()
     for key, content in site.bucket.objects.copy().items():
         file = folder / f"bucket{key}"
@@ -53,7 +55,7 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     shutil.copytree(host.path(RECORDS), folder / "host/records")
     for name in HOST_FILES:
         shutil.copy(host.path(name), folder / "host")
-    (folder / "expected.json").write_text(json.dumps({"credentials": site.plane.first, "between": between}))
+    (folder / "expected.json").write_text(json.dumps({"credentials": site.plane.first, "between": between, "data_sets": data_sets}))
     with tarfile.open(fixtures / "recovery.tar.gz", "w:gz") as archive:
         for name in (FILE, "bucket", "host", "expected.json"):
             archive.add(folder / name, name)

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 import peers
 import projects
 import released_data
+import released_data_sets
 import released_sources
 import released_stores
 import surface
@@ -84,9 +85,10 @@ def write(file: pathlib.Path, text: str) -> None:
 def record(world: World, fixtures: pathlib.Path) -> None:
     ground = OneHost(world)
     plane = ground.plane
+    lines = released_data_sets.record_lines(ground)
     sample = released_data.record_sample(plane)
     released_data.record_upload_and_log(ground)
-    dumps = released_data.record_dumps(ground)
+    dumps, short_dumps = released_data.record_dumps(ground)
     plane.deployed("shop", projects.shop(), projects.SHOP_FILES)
     agent = start_agent(plane)
     plane.api("POST", "/api/v1/configs", {"name": "web", "message": "first", "files": [{"name": "a.yaml", "body": "level: info\n"}]})
@@ -104,10 +106,14 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     write(fixtures / "openapi.json.gz", json.dumps(plane.api("GET", "/api/v1/openapi.json")))
     expected = {
         "credentials": plane.first,
+        "data_sets": released_data_sets.identities(plane),
         "dumps": dumps,
         "inventory": inventory(plane, LISTS | ROUTES),
+        "lines": lines,
+        "proofs": released_data_sets.record_proofs(ground),
         "revoked_token": revoked_token,
         "sample": sample,
+        "short_dumps": short_dumps,
         "sources": sources,
         "volume_content": ground.inside("shop", "db", "cat", "/data/id"),
     }

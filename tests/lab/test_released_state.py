@@ -14,6 +14,7 @@ import databases
 import high_availability
 import projects
 import released_data
+import released_data_sets as data_sets
 import released_recovery
 import released_sources as sources
 import released_stores as stores
@@ -35,6 +36,8 @@ WITH_SOURCES = surface.RELEASES[2:]
 WITH_DATA = surface.RELEASES[3:]
 # The first four had no recovery file, continuous backups or project records.
 WITH_RECOVERY = surface.RELEASES[4:]
+# The first five had no data sets or manifests in dumps.
+WITH_DATA_SETS = surface.RELEASES[5:]
 # The test of the backups opens the databases of all releases. Running their containers too takes minutes for each.
 WITH_CONTAINERS = surface.RELEASES if FULL else [surface.RELEASES[0], surface.RELEASES[-1]]
 
@@ -60,6 +63,17 @@ def install_host_files(world, host):
         host.run("install", "-Dm", "600", world.folder / "host" / pathlib.Path(file).name, file)
 
 
+def install_proofs(host, proofs):
+    """Creates the volumes without their data. `swapped` also lacks its stamp, as if it had been created again by hand."""
+    for name, proof in proofs["volumes"].items():
+        host.run("docker", "volume", "create", *(f"--label={key}={value}" for key, value in proof["labels"].items()), name)
+        directory = host.run("docker", "volume", "inspect", "--format", "{{.Mountpoint}}", name)[1].strip()
+        for stamp in proof["stamps"] if name != "swapped" else []:
+            host.run("touch", f"{directory}/../{stamp}")
+    host.run("mkdir", "-p", data_sets.MARKERS)
+    host.run("touch", *(f"{data_sets.MARKERS}/{it}" for it in proofs["markers"]))
+
+
 def start_server(world, ground, expected, *flags):
     """Checks the stored objects through the saved context, then the password, the enrolment token and the client's state."""
     plane = Plane(world, ground, ["--agent-expiry", "0", *flags])
@@ -67,10 +81,17 @@ def start_server(world, ground, expected, *flags):
     plane.first = expected["credentials"]
     # The server checks its volume backups in the background.
     wait_for("the stored objects", lambda: equal(inventory(plane, expected["inventory"]), expected["inventory"], "stored objects") or True, 60)
+    if "data_sets" in expected:
+        same_data_sets(plane, expected)
     start_agent(plane)
     agent = plane.until("web", "to reconnect", lambda it: (it["state"], it["config"]["state"]) == ("connected", "in sync"), 60)
     same_identity(agent, expected)
     return plane
+
+
+def same_data_sets(plane, expected):
+    """The server learns those of unknown backup files in the background."""
+    wait_for("the data sets", lambda: equal(data_sets.identities(plane), expected["data_sets"], "the data sets") or True, 60, pause=0.3)
 
 
 def without_backup_files(expected):
@@ -103,6 +124,18 @@ def check_blobs_and_secrets(plane):
     stores.until_loaded(plane.world, "new-supervisor")
     agent.stop()
     supervisor.stop()
+
+
+def check_proofs(plane, host, expected):
+    """The host accepts a released label and stamp, and nothing less."""
+    wait_for("the missing stamp", lambda: "substituted" in data_sets.reasons(plane, "swapped"), 120, pause=0.3)
+    for name in ("own", "stamped"):
+        equal(data_sets.reasons(plane, name) & {"substituted", "not_found"}, set(), f"the faults of {name}")
+    equal(data_sets.identities(plane), expected["data_sets"], "the data sets after the host's report")
+    # An agent that no longer knew the marker of `shop/data` would have written another by now.
+    volume = data_sets.volumes(plane, "shop")["data"]["id"]
+    found = [it.name for it in host.path(data_sets.MARKERS).glob(f"*{volume}*")]
+    equal(found, [it for it in expected["proofs"]["markers"] if volume in it], "the volume's markers")
 
 
 def check_volumes(plane, host, expected):
@@ -196,6 +229,10 @@ def check_dumps(plane, host, expected):
     plane.must("volumes", "restore", *(expected["dumps"][name] for name in chosen), "--project", "loaded", "--yes", seconds=600)
     for name, database in chosen.items():
         equal(databases.Client(host, "loaded", name, database).count(), released_data.ROWS, f"the rows in {name}")
+    for name, backup in expected.get("short_dumps", {}).items():
+        if name in chosen:
+            code, out, err = plane.tool("volumes", "restore", backup, "--project", "loaded", "--yes", seconds=240)
+            check(code == 1 and released_data.SHORT_DUMPS[name][1] in out + err, f"the short dump of {name} ended with {code}: {out}{err}")
 
 
 def check_sample(plane, expected):
@@ -212,6 +249,8 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     install_host_files(world, host)
     if release in WITH_DATA:
         renew_kept_log(world, host)
+    if release in WITH_DATA_SETS:
+        install_proofs(host, expected["proofs"])
 
     def running():
         found = host.engine.containers(label=["muster.kind=replica"], status=["running"])
@@ -238,6 +277,8 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     check_sealed(plane, host)
     released = set((surface.FIXTURES / release / "metrics.txt").read_text().splitlines())
     wait_for("the released metrics", lambda: equal(sorted(released - surface.metrics(plane)), [], "missing") or True, pause=0.5)
+    if release in WITH_DATA_SETS:
+        check_proofs(plane, host, expected)
     if release in WITH_STORES:
         check_volumes(plane, host, expected)
     if release in WITH_SOURCES:
@@ -314,6 +355,16 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
         check_sample(plane, expected)
 
 
+@for_releases(WITH_DATA_SETS)
+def test_compat_released_backup_files_name_their_data_sets(world, release):
+    expected = unpack(world, release)
+    with contextlib.closing(sqlite3.connect(world.folder / "plane-data/muster.db", isolation_level=None)) as database:
+        database.execute("DELETE FROM volume_backup")
+    plane = start_server(world, lab(world, 1, "none"), expected)
+    lines = {name: plane.api("GET", f"/api/v1/backups/{backup}")["line"] for name, backup in expected["lines"].items()}
+    equal(lines, {"earlier": "other_data_set", "current": "current"}, "the lines of the backups")
+
+
 @for_releases(WITH_RECOVERY)
 def test_compat_released_recovery_file_bucket_continuous_backup_and_project_records(world, release):
     site = Site(world, released_recovery.start_bucket, hosts=1, empty=True)
@@ -335,6 +386,8 @@ def test_compat_released_recovery_file_bucket_continuous_backup_and_project_reco
     plane.first = expected["credentials"]
     site.start_as_printed()
     equal([it["name"] for it in plane.table("projects", "list")], ["shop"], "the projects in the bucket")
+    if release in WITH_DATA_SETS:
+        same_data_sets(plane, expected)
 
     world.start("host", host.command(binary(), "agent", "run"))
     wait_for("the project that only the host knows", lambda: plane.services("later"), 240, pause=0.5)
