@@ -46,8 +46,8 @@ struct RestrictedDependency {
 const RESTRICTED: &[RestrictedDependency] = &[
     RestrictedDependency {
         dependency: "rusqlite",
-        crates: &["store", "fleet-store", "hosting-store"],
-        reason: "only store speaks SQL",
+        crates: &["store", "fleet-store", "hosting-store", "host-agent"],
+        reason: "only store speaks SQL, and the host agent reads the schemas of apps",
     },
     RestrictedDependency {
         dependency: "tokio-postgres",

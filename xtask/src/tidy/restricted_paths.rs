@@ -45,7 +45,7 @@ const RESTRICTED_PATHS: &[RestrictedPath] = &[
         allowed: serves_http,
         reason: "HTTP is served by ingress, opamp-server and control-plane",
     },
-    RestrictedPath { name: "rusqlite::", allowed: is_store, reason: "only store speaks SQL" },
+    RestrictedPath { name: "rusqlite::", allowed: speaks_sql, reason: "only store speaks SQL" },
     RestrictedPath {
         name: "std::time::Instant",
         allowed: may_bypass_the_simulation,
@@ -111,8 +111,10 @@ fn serves_http(file: &SourceFile) -> bool {
         || matches!(file.crate_name(), Some("ingress" | "opamp-server" | "control-plane" | "testkit"))
 }
 
-fn is_store(file: &SourceFile) -> bool {
+fn speaks_sql(file: &SourceFile) -> bool {
+    // The agent reads the schemas of users' SQLite files.
     matches!(file.crate_name(), Some("store" | "fleet-store" | "hosting-store" | "store-tests"))
+        || file.path.ends_with("host-agent/src/tasks/backup/schema.rs")
 }
 
 fn is_test(file: &SourceFile) -> bool {

@@ -12,6 +12,7 @@ use host_proto::id::CertificateId;
 use host_proto::message::{IngressStatus, Intervals, Metrics, ServiceTraffic, ToServer};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::handles::LinkHandle;
 use crate::options::Options;
@@ -19,6 +20,8 @@ use crate::options::Options;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Polling starts over with this delay after each state, because a deployment waits to hear that its routes are live.
 const FIRST_POLL_DELAY: Duration = Duration::from_millis(125);
+/// How long after a state the counters are reported with the status. It outlasts the watch of a deployment.
+const TRAFFIC_PERIOD: Duration = Duration::from_mins(6);
 
 pub(crate) struct IngressTask {
     /// The ingress state from the server, never from the cache: cached orders may have moved to another host.
@@ -35,6 +38,7 @@ impl IngressTask {
         let mut reported = None;
         let mut monitor = firewall::Monitor::default();
         let mut poll_delay = POLL_INTERVAL;
+        let mut traffic_until = Instant::now();
         loop {
             let ports = self.desired.borrow().as_ref().map(|ingress| [ingress.http_port, ingress.https_port]);
             let [http_blocked_by, https_blocked_by] =
@@ -48,6 +52,7 @@ impl IngressTask {
                     routes: status.ingress.routes,
                     http_blocked_by,
                     https_blocked_by,
+                    traffic: if Instant::now() < traffic_until { status.ingress.traffic } else { Vec::new() },
                 };
                 if reported.replace(status.clone()).as_ref() != Some(&status) {
                     self.link.send(ToServer::IngressStatus(status));
@@ -60,6 +65,7 @@ impl IngressTask {
                     // previous connection.
                     reported = None;
                     poll_delay = FIRST_POLL_DELAY;
+                    traffic_until = Instant::now() + TRAFFIC_PERIOD;
                     orders.update(self.desired.borrow().as_ref());
                     orders.results.values().flatten().for_each(|result| self.link.send(result.clone()));
                 }

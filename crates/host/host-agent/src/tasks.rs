@@ -193,6 +193,7 @@ async fn run(task: Task, request: ToAgent, builds: Arc<Semaphore>, done: Arc<Onc
             JobKind::Restore { items } => backup::restore(&task, &items).await,
             JobKind::Exchange { items } => backup::exchange::run(&task, &items).await,
             JobKind::Exec { replica_id, command } => backup::exec(&task, &replica_id, &command).await,
+            JobKind::Schema { source } => backup::schema(&task, &source).await,
             JobKind::SyncSend(pass) => backup::sync::send(&task, &pass).await,
             JobKind::SyncReceive(pass) => backup::sync::receive(&task, &pass).await,
             JobKind::Unknown => unknown(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host_proto::id::ReplicaId;
-use host_proto::probe::{DomainProbe, ProbeOutcome, is_own_listener};
+use host_proto::probe::{DomainProbe, ProbeOutcome, ProbeResult, is_own_listener, open_ports};
 use reconcile::domain_probes::{Attempts, Findings, Target};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -26,6 +26,11 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 /// A container opens its ports soon after it starts, so its sockets are read ever less often, between these limits.
 const MIN_SCAN_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_SCAN_INTERVAL: Duration = Duration::from_mins(5);
+/// A deployment may be waiting for the first port of a container up to this age, so it is looked for more often.
+const STARTUP: Duration = Duration::from_mins(10);
+const STARTUP_SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// The state that begins a new round also reroutes the addresses behind a proxy, and that must come first.
+const ROUND_DELAY: Duration = Duration::from_millis(500);
 
 /// Probes a set of containers until it is dropped.
 #[derive(Debug, Default)]
@@ -71,8 +76,10 @@ impl DomainProber {
                 Some(running) => running.findings_for(&target),
                 None => Findings::default(),
             };
+            let was_probed = self.running.get(&id).is_some_and(|running| !running.target.probes.is_empty());
             let (sender, findings) = watch::channel(known);
-            let task = Task { target: target.clone(), findings: sender, changes: self.changes.clone() };
+            let changes = self.changes.clone();
+            let task = Task { target: target.clone(), was_probed, findings: sender, changes };
             let task = tokio::spawn(task.run()).abort_handle();
             self.running.insert(id, Running { target, findings, task });
         }
@@ -87,6 +94,7 @@ impl DomainProber {
 
 struct Task {
     target: Target,
+    was_probed: bool,
     findings: watch::Sender<Findings>,
     changes: Arc<Notify>,
 }
@@ -114,7 +122,9 @@ impl Task {
                     self.changes.notify_one();
                 }
             }
-            sleep((age / 4).clamp(MIN_SCAN_INTERVAL, MAX_SCAN_INTERVAL)).await;
+            let is_starting = age < STARTUP && open_ports(&self.findings.borrow().listeners).is_empty();
+            let longest = if is_starting { STARTUP_SCAN_INTERVAL } else { MAX_SCAN_INTERVAL };
+            sleep((age / 4).clamp(MIN_SCAN_INTERVAL, longest)).await;
         }
     }
 
@@ -127,10 +137,12 @@ impl Task {
 
     async fn repeat(&self, probe: &DomainProbe) {
         let mut attempts = Attempts::default();
+        if self.was_probed && probe.round.is_some() {
+            sleep(ROUND_DELAY).await;
+        }
         loop {
-            let outcome =
-                timeout(TIMEOUT, send(self.target.ip, probe)).await.unwrap_or(ProbeOutcome::TimedOut);
-            let result = probe.result(attempts.record(outcome));
+            let sent = timeout(TIMEOUT, send(self.target.ip, probe)).await;
+            let result = attempts.record(sent.unwrap_or_else(|_| probe.result(ProbeOutcome::TimedOut)));
             let is_known = self.findings.borrow().probes.contains(&result);
             if !is_known {
                 // They explain a closed port, so they must be as recent as the result.
@@ -148,17 +160,18 @@ impl Task {
     }
 }
 
-async fn send(ip: Ipv4Addr, probe: &DomainProbe) -> ProbeOutcome {
-    let Ok(mut stream) = TcpStream::connect((ip, probe.port)).await else { return ProbeOutcome::Refused };
-    let Some(request) = request(probe) else { return ProbeOutcome::Answered };
+async fn send(ip: Ipv4Addr, probe: &DomainProbe) -> ProbeResult {
+    let Ok(mut stream) = TcpStream::connect((ip, probe.port)).await else {
+        return probe.result(ProbeOutcome::Refused);
+    };
+    let Some(request) = request(probe) else { return probe.result(ProbeOutcome::Answered) };
     if stream.write_all(request.as_bytes()).await.is_err() {
-        return ProbeOutcome::NoResponse;
+        return probe.result(ProbeOutcome::NoResponse);
     }
-    let Some(status) = read_status(&mut stream).await else { return ProbeOutcome::NoResponse };
+    let Some(status) = read_status(&mut stream).await else { return probe.result(ProbeOutcome::NoResponse) };
     let mut body = stream.take(MAX_BODY_BYTES);
     let _ = timeout(BODY_TIMEOUT, tokio::io::copy(&mut body, &mut tokio::io::sink())).await;
-    // 501 only says that the app has no use for GET.
-    if status >= 500 && status != 501 { ProbeOutcome::ServerError } else { ProbeOutcome::Answered }
+    probe.response(status)
 }
 
 /// With the ingress's headers, an app runs its own code instead of rejecting the name or redirecting to HTTPS.
@@ -212,8 +225,9 @@ mod tests {
                 stream.read_to_string(&mut request).await.unwrap();
                 request
             };
-            let (outcome, request) = tokio::join!(send(Ipv4Addr::LOCALHOST, &probe), serve);
-            assert_eq!(outcome, expected, "{response}");
+            let (result, request) = tokio::join!(send(Ipv4Addr::LOCALHOST, &probe), serve);
+            assert_eq!(result.outcome, expected, "{response}");
+            assert_eq!(result.status, response.split(' ').nth(1).map(|status| status.parse().unwrap()));
             assert!(request.starts_with("GET /api/ HTTP/1.1\r\nHost: shop.test\r\n"), "{request}");
             assert!(request.contains("\r\nX-Forwarded-Proto: https\r\n"), "{request}");
         }

@@ -45,6 +45,9 @@ pub struct ProbeResult {
     pub domain: String,
     pub port: u16,
     pub outcome: ProbeOutcome,
+    /// The response's HTTP status. Absent if there was none, and from an older agent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round: Option<String>,
 }
@@ -67,7 +70,16 @@ pub enum ProbeOutcome {
 
 impl DomainProbe {
     pub fn result(&self, outcome: ProbeOutcome) -> ProbeResult {
-        ProbeResult { domain: self.domain.clone(), port: self.port, outcome, round: self.round.clone() }
+        let round = self.round.clone();
+        ProbeResult { domain: self.domain.clone(), port: self.port, outcome, status: None, round }
+    }
+
+    /// The result for an HTTP response.
+    pub fn response(&self, status: u16) -> ProbeResult {
+        // 501 only says that the app has no use for GET.
+        let is_error = status >= 500 && status != 501;
+        let outcome = if is_error { ProbeOutcome::ServerError } else { ProbeOutcome::Answered };
+        ProbeResult { status: Some(status), ..self.result(outcome) }
     }
 }
 
@@ -78,6 +90,12 @@ impl ProbeResult {
 
     pub fn has_failed(&self) -> bool {
         self.outcome != ProbeOutcome::Answered
+    }
+
+    /// Whether the status is 4xx. That is no failure by itself: many apps have no public page at `/`.
+    pub fn is_rejected(&self) -> bool {
+        // A rate limit says nothing about the release.
+        self.status.is_some_and(|status| (400..500).contains(&status) && status != 429)
     }
 }
 

@@ -4,6 +4,7 @@
 //! the agent runs a task once, keeps its log and result on disk, and sends them from the offset that the request names.
 
 pub mod backup;
+pub mod schema;
 pub mod sync;
 
 use std::collections::BTreeMap;
@@ -164,6 +165,8 @@ pub enum JobKind {
     Exchange { items: Vec<backup::Exchange> },
     /// Run a shell command in a running replica. Its output is the job's log.
     Exec { replica_id: ReplicaId, command: Secret },
+    /// Log the [`schema`] of the databases among the files of a volume or directory.
+    Schema { source: backup::BackupLocation },
     /// Send the changes of volumes to another host.
     SyncSend(sync::SyncPass),
     /// Apply and verify what another host sends.

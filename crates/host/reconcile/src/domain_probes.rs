@@ -8,7 +8,7 @@ use std::time::Duration;
 use host_proto::DesiredState;
 use host_proto::desired::{DesiredRun, HealthCheck, ReplicaSpec, RouteKind};
 use host_proto::id::ReplicaId;
-use host_proto::probe::{DomainProbe, ProbeOutcome, ProbeResult, describe_closed_port, open_ports};
+use host_proto::probe::{DomainProbe, ProbeResult, describe_closed_port, open_ports};
 
 use crate::actual::{Actual, ContainerState};
 
@@ -64,24 +64,33 @@ pub fn targets(desired: &DesiredState, actual: &Actual) -> BTreeMap<ReplicaId, T
 /// The attempts of one probe.
 #[derive(Debug, Default)]
 pub struct Attempts {
-    has_answered: bool,
+    last_answer: Option<ProbeResult>,
     failures: u32,
+    rejections: u32,
 }
 
 impl Attempts {
-    /// Records an attempt, and returns the outcome to report.
-    pub fn record(&mut self, outcome: ProbeOutcome) -> ProbeOutcome {
-        if outcome == ProbeOutcome::Answered {
-            *self = Self { has_answered: true, failures: 0 };
-            return outcome;
+    /// Records an attempt, and returns the result to report.
+    pub fn record(&mut self, result: ProbeResult) -> ProbeResult {
+        if !result.has_failed() {
+            let rejections = if result.is_rejected() { self.rejections.saturating_add(1) } else { 0 };
+            *self = Self { last_answer: Some(result.clone()), failures: 0, rejections };
+            return result;
         }
         self.failures = self.failures.saturating_add(1);
-        if self.has_answered && self.failures < FAILURE_THRESHOLD { ProbeOutcome::Answered } else { outcome }
+        self.last_answer.clone().filter(|_| self.failures < FAILURE_THRESHOLD).unwrap_or(result)
     }
 
     /// The time until the next attempt. Retries begin quickly, because a deployment may be waiting.
     pub fn delay(&self) -> Duration {
-        if self.failures == 0 { INTERVAL } else { FIRST_RETRY.saturating_mul(self.failures).min(INTERVAL) }
+        if self.failures > 0 {
+            return FIRST_RETRY.saturating_mul(self.failures).min(INTERVAL);
+        }
+        // Some servers answer 404 until their app has loaded. Others do so for good, and get only a few retries.
+        if self.rejections > 0 {
+            return FIRST_RETRY.saturating_mul(2u32.saturating_pow(self.rejections)).min(INTERVAL);
+        }
+        INTERVAL
     }
 }
 
@@ -113,18 +122,38 @@ pub(crate) fn published_port_warning(
 
 #[cfg(test)]
 mod tests {
-    use host_proto::probe::ProbeOutcome::{Answered, ServerError};
-
     use super::*;
+
+    fn answer(attempts: &mut Attempts, status: u16) -> u16 {
+        let replica_id = "rep_1".parse().unwrap();
+        let probe = DomainProbe {
+            replica_id,
+            domain: String::new(),
+            port: 80,
+            path: None,
+            https: false,
+            round: None,
+        };
+        attempts.record(probe.response(status)).status.unwrap()
+    }
 
     #[test]
     fn a_replica_that_has_answered_fails_only_after_three_attempts() {
         let mut attempts = Attempts::default();
-        let reported =
-            [ServerError, Answered, ServerError, ServerError, ServerError].map(|got| attempts.record(got));
-        assert_eq!(reported, [ServerError, Answered, Answered, Answered, ServerError]);
+        let reported = [500, 200, 500, 500, 500].map(|status| answer(&mut attempts, status));
+        assert_eq!(reported, [500, 200, 200, 200, 500]);
         assert!(attempts.delay() < INTERVAL);
-        assert_eq!(attempts.record(Answered), Answered);
+        assert_eq!(answer(&mut attempts, 200), 200);
         assert_eq!(attempts.delay(), INTERVAL);
+    }
+
+    #[test]
+    fn a_rejected_probe_is_retried_a_few_times() {
+        let mut attempts = Attempts::default();
+        let delays = [404; 7].map(|status| {
+            answer(&mut attempts, status);
+            attempts.delay().as_secs()
+        });
+        assert_eq!(delays, [1, 2, 4, 8, 16, 30, 30]);
     }
 }

@@ -213,9 +213,12 @@ pub struct Deployment {
     /// The deployment that it undoes.
     #[serde(default)]
     pub undoes: Option<String>,
+    /// After a failure: which rollback fits.
+    #[serde(default)]
+    pub next_step: Option<String>,
 }
 
-/// A backup that a deployment takes before a migration or a new database image.
+/// A backup from before a deployment that may migrate data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinkedBackup {
     /// The service whose data it holds.
@@ -261,6 +264,9 @@ pub struct DeployedService {
     #[serde(default)]
     #[schema(required)]
     pub old_ready: u32,
+    /// After a failure: how the new release differs from the previous one. Variables are named without their values.
+    #[serde(default)]
+    pub changes: Vec<String>,
 }
 
 /// Response of `GET /deployments`.

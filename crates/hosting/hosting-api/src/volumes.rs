@@ -271,14 +271,14 @@ pub struct SetBackupSchedule {
     /// When a continuous backup takes its bases. Default: `daily`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_schedule: Option<String>,
-    /// An IANA time zone. Default: UTC.
+    /// An IANA time zone. Default: that of the current schedule, or UTC.
     pub time_zone: Option<String>,
-    /// Default: the last 7.
+    /// Default: that of the current schedule, or the last 7.
     pub retention: Option<BackupRetention>,
-    /// Backup mode and target.
+    /// Backup mode and target. Default: those of the current schedule.
     #[serde(default)]
     pub options: BackupOptions,
-    /// When to test the latest backup. Default: never.
+    /// When to test the latest backup. Default: as in the current schedule, or never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_test: Option<RestoreTestSchedule>,
 }

@@ -230,8 +230,12 @@ impl Ingress {
         self.update(|rows| Ok(certificates::complete_order(rows, &self.sealer, host, result))).await
     }
 
-    pub fn handle_status(&self, host: &HostId, status: IngressStatus) {
+    pub fn handle_status(&self, host: &HostId, mut status: IngressStatus) {
+        let traffic = std::mem::take(&mut status.traffic);
         lock(&self.reports).insert(host.clone(), status);
+        if !traffic.is_empty() {
+            self.handle_traffic(host, &traffic);
+        }
     }
 
     /// The names of the reachable ingress hosts whose agent or netd predates access rules.

@@ -14,6 +14,7 @@ mod job_runs;
 pub mod logs;
 pub mod rehearsal;
 mod reports;
+mod schemas;
 pub mod state;
 pub mod tasks;
 mod topology;
@@ -25,9 +26,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::BoxFuture;
 use host_proto::id::{HostId, ProjectId, ServiceId};
 use hosting_model::hosting::{DeploymentState, Host, Subnet};
 use hosting_store::Store;
+use scheduler::data_steps::EarlierBackup;
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
 use server_base::{clock, lock};
@@ -60,6 +63,8 @@ pub struct Services {
     pub mesh: Subnet,
     pub topology: topology::TopologyCache,
     pub tasks: tasks::Dispatcher,
+    /// Set by the data features, which own the backups.
+    pub latest_backups: std::sync::OnceLock<LatestBackups>,
     /// The default epoch, for hosts that have none of their own (R31).
     epoch: String,
     /// What each service is waiting for, as of the last reconcile.
@@ -72,6 +77,10 @@ pub struct Services {
     /// Locked by the controller while it runs.
     queue: tokio::sync::Mutex<ReconcileQueue>,
 }
+
+/// Finds the latest backup of each volume of a project.
+pub type LatestBackups =
+    for<'a> fn(&'a Store, &'a str) -> BoxFuture<'a, Result<BTreeMap<String, EarlierBackup>, StoreError>>;
 
 /// Address ranges to allocate from.
 #[derive(Debug, Clone, Copy)]
@@ -139,6 +148,7 @@ impl Services {
             networks: ranges.networks,
             mesh: ranges.mesh,
             topology: topology::TopologyCache::default(),
+            latest_backups: std::sync::OnceLock::new(),
             tasks: tasks::Dispatcher::default(),
             epoch,
             pending_reasons: Mutex::default(),

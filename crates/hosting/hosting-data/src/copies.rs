@@ -20,7 +20,7 @@ use hosting_model::hosting::copy::{CopyRecord, CopyState, CopyStep, Purpose};
 use hosting_store::backups::Filter;
 pub(crate) use routes::router;
 use scheduler::HostView;
-use scheduler::copy::Blueprint;
+use scheduler::copy::{Blueprint, Test};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -57,7 +57,12 @@ pub(crate) async fn test_restore(context: &Context, test: RestoreTest) -> Result
     let RestoreTest { project, service, backups, load_command, check, created_by } = test;
     let snapshot = context.services.project_or_empty(&project).await?;
     let hosts = all_hosts(context, &snapshot).await?;
-    let blueprint = scheduler::copy::restore_test(&snapshot, &hosts, &service)
+    let kind = match (&load_command, &check) {
+        (Some(_), _) => Test::Load,
+        (None, Some(_)) => Test::Check,
+        (None, None) => Test::Start,
+    };
+    let blueprint = scheduler::copy::restore_test(&snapshot, &hosts, &service, kind)
         .map_err(|refusal| ApiError::conflict(refusal.to_string()))?;
     let purpose = Purpose::RestoreTest { service, load_command, check };
     let record = CopyRecord { backups, ..new_record(context, &project, purpose, &created_by)? };

@@ -82,6 +82,7 @@ impl Runtime {
     pub fn start(&self, base: &server_base::Context) {
         let context = self.data_context(base.clone());
         context.assess_data.get_or_init(|| recovery::hosts::stranded::assess);
+        context.services.latest_backups.get_or_init(|| undo::latest_backups);
         self.hosting.start(base);
         volumes::watch(&context, recovery::subjects);
         base.supervise("recovery", &context, recovery::run);

@@ -1,12 +1,14 @@
 //! Undo that includes data: the backups that a deployment waits for, its reloads, and the route that undoes it.
 //! `scheduler::data_steps` chooses the steps and holds the services meanwhile.
 
+mod precaution;
 mod retention;
 mod routes;
 mod steps;
 
 use std::time::Duration;
 
+pub(crate) use precaution::latest_backups;
 pub(crate) use routes::router;
 use server_base::http::problem::ApiError;
 use server_base::tasks::workflow::{Periodic, Runner, Wake, Workflow};

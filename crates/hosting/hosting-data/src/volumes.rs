@@ -257,9 +257,11 @@ pub(crate) fn launch(
     host: &HostId,
     work: JobKind,
 ) -> Result<Vec<TaskWrite>, ApiError> {
-    let timeout_ms = TIMEOUT.as_secs() * 1000;
+    if task.details.timeout_ms == 0 {
+        task.details.timeout_ms = TIMEOUT.as_secs() * 1000;
+    }
+    let timeout_ms = task.details.timeout_ms;
     task.host_id = Some(host.clone());
-    task.details.timeout_ms = timeout_ms;
     let start = context
         .services
         .start_task(&task.id, &Job { id: task.id.clone(), log_offset: 0, timeout_ms, work })?;

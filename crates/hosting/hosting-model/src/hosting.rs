@@ -9,6 +9,7 @@ mod effect;
 mod host;
 pub mod ingress;
 mod mesh;
+mod migration;
 mod project;
 mod project_snapshot;
 mod registry_grant;
@@ -25,6 +26,7 @@ pub use deployment::{
 pub use effect::Effect;
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
 pub use mesh::{MeshHost, MeshSettings, Segment};
+pub use migration::{Migration, Reading, SchemaCheck, SchemaSource};
 pub use project::{
     FileKind, FileVersion, InvalidSubnet, NetworkPlacement, Project, RegistryCredential, Release, Service,
     Subnet, VolumePlacement,

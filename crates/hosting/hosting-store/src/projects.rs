@@ -132,6 +132,18 @@ impl Store {
         .await
     }
 
+    /// Returns a release with its secrets.
+    pub async fn release(&self, id: ReleaseId) -> Result<Option<Release>, StoreError> {
+        let vault = self.vault();
+        self.read_snapshot(move |reader| {
+            let mut statement = reader
+                .conn
+                .prepare_cached(&format!("SELECT {RELEASE} FROM service_release WHERE id = ?1"))?;
+            json::first(&mut statement, [id.as_str()], |row| release(row, Some(&vault)))
+        })
+        .await
+    }
+
     /// Returns the releases of a service that were deployed successfully.
     pub async fn successful_releases(&self, service: ServiceId) -> Result<BTreeSet<ReleaseId>, StoreError> {
         self.read_snapshot(move |reader| {

@@ -21,6 +21,8 @@ const MAX_MARKS: u32 = 500;
 #[derive(Debug, Clone)]
 pub enum MarkSubject {
     Service(ServiceId),
+    /// Only the deployments of a service that another one needs.
+    Dependency(ServiceId),
     Host(HostId),
 }
 
@@ -64,7 +66,7 @@ fn deployments(
     calendar: &Calendar,
 ) -> Result<Vec<Mark>, StoreError> {
     let (id, condition) = match subject {
-        MarkSubject::Service(id) => (id.as_str(), "i.service_id = ?1"),
+        MarkSubject::Service(id) | MarkSubject::Dependency(id) => (id.as_str(), "i.service_id = ?1"),
         MarkSubject::Host(id) => (
             id.as_str(),
             "i.to_release IN (SELECT release_id FROM replica WHERE host_id = ?1
@@ -100,6 +102,7 @@ fn events(
     let (id, column) = match subject {
         MarkSubject::Service(id) => (id.as_str(), "service_id"),
         MarkSubject::Host(id) => (id.as_str(), "host_id"),
+        MarkSubject::Dependency(_) => return Ok(Vec::new()),
     };
     // Kills sort first, so that the restarts of a crash loop cannot displace them.
     let sql = format!(

@@ -45,7 +45,9 @@ async fn list(
         ["project", "service", "name", "before"].map(|it| parameters.get(it).map(str::to_owned));
     let limit = parameters.limit()?;
     let filter = TaskFilter {
-        kinds: kinds.unwrap_or_default(),
+        // Every deployment reads schemas, which would crowd out what people have started.
+        kinds: kinds
+            .unwrap_or_else(|| TaskKind::ALL.into_iter().filter(|kind| *kind != TaskKind::Schema).collect()),
         without_copies: project.is_none(),
         project,
         scope: caller.scope().cloned(),

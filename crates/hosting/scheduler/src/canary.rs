@@ -13,8 +13,8 @@ use model::RunningTime;
 use model::stages::Approval;
 
 use self::gate::{Failure, Finding};
-use crate::readiness::{Verdict, evaluate};
 use crate::step::{Change, Step, running_deployment};
+use crate::verdict::{Evidence, Verdict};
 
 /// Interval at which a stage's traffic is evaluated.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
@@ -108,7 +108,10 @@ impl<'a> Canary<'a> {
 
     fn is_ready(&self, now: RunningTime) -> bool {
         let has_replicas = self.replicas().next().is_some();
-        has_replicas && self.replicas().all(|replica| evaluate(replica, self.release, now) == Verdict::Ready)
+        has_replicas
+            && self
+                .replicas()
+                .all(|replica| Evidence::of(self.snapshot, now).replica(replica) == Verdict::Works)
     }
 
     fn needs_approval(&self) -> bool {

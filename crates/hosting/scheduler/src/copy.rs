@@ -5,19 +5,21 @@ mod findings;
 mod isolate;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 pub use findings::{CopyNote, CopyRefusal, Exclusion, FailingService};
 use hosting_model::database::Database;
-use hosting_model::hosting::{HostMode, ProjectSnapshot, Release, Replica};
-use hosting_model::service::{ANY_HOST, HostAccess, JobSpec, Rehearse};
+use hosting_model::hosting::{HostMode, ProjectSnapshot, Release};
+use hosting_model::service::{ANY_HOST, Check, ContainerSpec, Health, HostAccess, JobSpec, Rehearse};
 use isolate::{Isolated, isolate};
 use model::RunningTime;
 use model::scope::COPY_INFIX;
 
 use crate::hash::spec_hash;
 use crate::host_view::{HostView, Presence, find_view};
-use crate::readiness::failure_reason;
 use crate::storage::current_release;
+use crate::verdict::limits::{self, MIN_READY_MS};
+use crate::verdict::{Evidence, Verdict, failure_reason};
 
 /// Hexadecimal digits in the random part of a copy's name, and in its checksum.
 const RANDOM_LEN: usize = 6;
@@ -153,11 +155,49 @@ fn usable_host_of<'a>(
     find_view(hosts, &first.host_id).filter(|view| is_usable(view))
 }
 
+/// What a restore test needs of its service's container.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Test {
+    /// It loads a dump.
+    Load,
+    /// A command checks the files.
+    Check,
+    /// Only that it starts.
+    Start,
+}
+
+/// Whether a service names another that keeps running, so that it may not start alone.
+fn needs_others(snapshot: &ProjectSnapshot, own: &Release) -> bool {
+    let words: BTreeSet<&str> = own
+        .spec
+        .container
+        .env
+        .values()
+        .flat_map(|value| value.split(['/', ':', '@', ',', '=', ';']))
+        .collect();
+    snapshot.services.iter().filter(|other| other.id != own.service_id).any(|other| {
+        let is_declared = own.spec.depends_on.iter().any(|dependency| dependency.service == other.name);
+        current_release(snapshot, other).is_some_and(|release| {
+            let is_database = Database::of(&release.spec.container).is_some();
+            !release.spec.one_shot && (is_declared || (is_database && words.contains(other.name.as_str())))
+        })
+    })
+}
+
+/// Lets a container wait for commands, instead of running its app.
+fn idle(container: &mut ContainerSpec) {
+    let script = "trap exit TERM; while :; do sleep 1; done";
+    container.entrypoint = Some(["sh", "-c", script].map(str::to_owned).into());
+    container.command = Some(Vec::new());
+    container.health = Some(Health::new(Check::None));
+}
+
 /// A copy of one service, without its dependencies.
 pub fn restore_test(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     name: &str,
+    test: Test,
 ) -> Result<Blueprint, CopyRefusal> {
     let Some(current) = snapshot.service(name).and_then(|service| current_release(snapshot, service)) else {
         return Err(CopyRefusal::UnknownService {
@@ -174,6 +214,16 @@ pub fn restore_test(
     release.spec.jobs.clear();
     let mut copy = Blueprint { started: [name.to_owned()].into(), ..Blueprint::default() };
     copy.note_removed_access(name, removed_access);
+    if test != Test::Load
+        && Database::of(&current.spec.container).is_none()
+        && needs_others(snapshot, current)
+    {
+        copy.notes.push(CopyNote::FilesOnly { service: name.to_owned() });
+        idle(&mut release.spec.container);
+        if test == Test::Start {
+            copy.started.clear();
+        }
+    }
     copy.current.insert(name.to_owned(), release);
     Ok(copy)
 }
@@ -338,20 +388,34 @@ impl Blueprint {
     }
 }
 
-/// The first service of a copy that has no replica which works, and has not restarted since this time.
-pub fn failing_service(snapshot: &ProjectSnapshot, since: RunningTime) -> Option<FailingService> {
-    let is_steady = |replica: &Replica| {
-        snapshot.is_working(replica) && replica.last_restart().is_none_or(|restart| restart < since)
-    };
-    for service in &snapshot.services {
-        if snapshot.desired(service).count == 0 || snapshot.replicas_of(&service.id).any(is_steady) {
-            continue;
-        }
-        let mut active = snapshot.replicas_of(&service.id).filter(|replica| replica.is_active());
-        let report = active.find_map(|replica| replica.report.as_ref());
-        return Some(FailingService { service: service.name.clone(), reported: report.map(failure_reason) });
+/// Whether the services of a copy work, including those that its change did not touch. They have been watched `since`
+/// this time.
+pub fn observe(snapshot: &ProjectSnapshot, since: RunningTime, now: RunningTime) -> Observation {
+    let evidence = Evidence { uptime_ms: Some(MIN_READY_MS), ..Evidence::of(snapshot, now) };
+    let mut is_pending = now.since(since) < Duration::from_millis(MIN_READY_MS);
+    for service in snapshot.services.iter().filter(|service| snapshot.desired(service).count > 0) {
+        let replicas = || snapshot.replicas_of(&service.id).filter(|replica| replica.is_active());
+        // A start has its own limit. Nothing else takes long.
+        let has_time = now.since(since) < limits::HOST || replicas().any(|it| it.starting_since().is_some());
+        let reported = match evidence.service(service) {
+            Verdict::Works => continue,
+            Verdict::Unknown(_) if has_time => {
+                is_pending = true;
+                continue;
+            }
+            Verdict::Unknown(_) => replicas().find_map(|replica| replica.report.as_ref()).map(failure_reason),
+            Verdict::Broken(fault) => Some(fault.evidence),
+        };
+        return Observation::Failing(FailingService { service: service.name.clone(), reported });
     }
-    None
+    if is_pending { Observation::Pending } else { Observation::Working }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Observation {
+    Working,
+    Pending,
+    Failing(FailingService),
 }
 
 #[cfg(test)]

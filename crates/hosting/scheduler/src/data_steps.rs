@@ -3,6 +3,7 @@
 
 mod findings;
 mod plan;
+mod way_back;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +17,11 @@ use hosting_model::hosting::{
 use model::RunningTime;
 use model::alert::event::ReasonNote;
 pub use plan::{DataInputs, DataPlan, VersionCorrection, plan, reload_of};
+pub use way_back::{EarlierBackup, QUICK};
 
 use crate::mobility::uses_volume;
-use crate::readiness::{Verdict, evaluate, evaluate_prepared};
 use crate::step::{Change, Step};
+use crate::verdict::{Evidence, Verdict};
 
 /// A wait for data has no deadline, and a step with a timer does not count as stalled.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -60,16 +62,14 @@ pub fn isolated_replica<'a>(
     let replica =
         snapshot.replicas_of(&service.id).find(|replica| replica.host_id == *host && replica.is_active());
     let Some(replica) = replica else { return IsolatedReplica::Waiting };
-    let Some(release) = snapshot.release_of(replica) else { return IsolatedReplica::Waiting };
-    let is_started = replica.phase != Phase::Preparing;
-    let verdict =
-        if is_started { evaluate(replica, release, now) } else { evaluate_prepared(replica, release, now) };
-    match verdict {
-        Verdict::Ready if is_started => IsolatedReplica::Ready(replica),
-        // Its health check may need data or a network that it does not have.
-        Verdict::Failed(_) if replica.state() == ReplicaState::Unhealthy => IsolatedReplica::Ready(replica),
-        Verdict::Failed(reason) => IsolatedReplica::Failed(reason),
-        Verdict::Ready | Verdict::Pending { .. } => IsolatedReplica::Waiting,
+    // Its health check may need data or a network that it does not have.
+    if replica.state() == ReplicaState::Unhealthy {
+        return IsolatedReplica::Ready(replica);
+    }
+    match Evidence::of(snapshot, now).replica(replica) {
+        Verdict::Works if replica.phase != Phase::Preparing => IsolatedReplica::Ready(replica),
+        Verdict::Broken(fault) => IsolatedReplica::Failed(fault.evidence),
+        Verdict::Works | Verdict::Unknown(_) => IsolatedReplica::Waiting,
     }
 }
 
@@ -113,10 +113,11 @@ fn is_reloaded(deployment: &Deployment, service: &ServiceId) -> bool {
 /// What a deployment's data steps are doing. Continues "waiting for".
 pub(crate) fn describe(deployment: &Deployment) -> String {
     let data = &deployment.data;
-    let unfinished = data.backups.iter().filter(|backup| backup.taken_at.is_none() && backup.error.is_none());
+    let unfinished = data.backups.iter().filter(|backup| backup.is_pending());
     let backups = unfinished.map(|backup| backup.volume.as_str()).collect::<Vec<_>>().join(", ");
     let reloads = data.reloads.iter().map(|reload| reload.service.as_str()).collect::<Vec<_>>().join(", ");
     match data.stage {
+        DataStage::Inspecting => "its schemas to be read".to_owned(),
         DataStage::Preparing => format!("the container of {reloads} to be made"),
         DataStage::BackingUp if backups.is_empty() => "its backups".to_owned(),
         DataStage::BackingUp => format!("the backup of {backups}"),

@@ -119,8 +119,3 @@ pub(crate) fn offline_host<'a>(hosts: &'a [HostView], replica: &Replica) -> Opti
     let view = find_view(hosts, &replica.host_id)?;
     (view.presence == Presence::Offline).then_some(view.host.name.as_str())
 }
-
-/// Returns the milliseconds elapsed since `then`, or 0 if it is in the future.
-pub(crate) fn age_ms(now: RunningTime, then: RunningTime) -> u64 {
-    u64::try_from(now.0.saturating_sub(then.0)).unwrap_or(0)
-}

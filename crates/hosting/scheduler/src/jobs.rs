@@ -18,8 +18,8 @@ use model::{Calendar, RunningTime};
 
 pub(crate) use self::pre_deploy::is_required;
 use crate::host_view::{HostView, offline_host};
-use crate::readiness::{Verdict, evaluate_prepared};
 use crate::step::{Change, Step, service_name};
+use crate::verdict::{Verdict, created};
 
 /// Delay before checking again for a host that may be reconnecting.
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -216,10 +216,10 @@ impl<'a> JobInputs<'a> {
         // The service's update deadline does not apply to its jobs.
         let mut release = release.clone();
         release.spec.update.deadline_ms = None;
-        match evaluate_prepared(container, &release, self.now) {
-            Verdict::Ready => step.changes.push(JobChange::Start(run.id.clone(), container.id.clone())),
-            Verdict::Failed(cause) => step.finish(run, Status::Failed, &cause),
-            Verdict::Pending { recheck_at } => step.requeue_by(recheck_at),
+        match created(container, &release, self.now) {
+            Verdict::Works => step.changes.push(JobChange::Start(run.id.clone(), container.id.clone())),
+            Verdict::Broken(fault) => step.finish(run, Status::Failed, &fault.evidence),
+            Verdict::Unknown(wait) => step.requeue_by(wait.until),
         }
     }
 }

@@ -2,8 +2,9 @@
 //! stores and sends these decisions. They depend only on stored state and on the hosts' latest reports.
 //!
 //! Reading order: `host_view` (inputs), `place` (host selection), `leftover` (existing data for new volumes), `spread`
-//! (spreading replicas), `readiness` (replica readiness), `step` (a project's next changes), `watch` (failures of
-//! ready replicas), `address` (address allocation), `blocks` (subnet conflicts), `desired` (a host's desired state),
+//! (spreading replicas), `verdict` (whether a release works), `step` (a project's next changes), `watch` (failures
+//! of ready replicas), `migration` (whether data allows a rollback),
+//! `address` (address allocation), `blocks` (subnet conflicts), `desired` (a host's desired state),
 //! `hash`.
 
 pub mod access;
@@ -28,6 +29,7 @@ pub mod ingress;
 pub mod jobs;
 pub mod leftover;
 pub mod mesh;
+pub mod migration;
 pub mod mobility;
 pub mod moves;
 pub mod place;
@@ -43,6 +45,7 @@ pub mod storage;
 pub mod telemetry;
 pub mod traffic;
 pub mod trash;
+pub mod verdict;
 pub mod watch;
 
 pub use blocks::{HostSubnets, OccupiedSubnet};

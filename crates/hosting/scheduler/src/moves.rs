@@ -19,8 +19,8 @@ use model::RunningTime;
 
 use crate::HostView;
 use crate::desired::route_of;
-use crate::readiness::{Verdict, evaluate_prepared};
 use crate::restore::{self, ServiceRelease, is_anonymous, services_using, users};
+use crate::verdict::{Evidence, Fault, FaultKind, Verdict};
 
 /// How long a host may take to confirm that it has opened the ports of a prepared replica.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -169,13 +169,9 @@ pub fn evaluate_target(
     target: &HostView,
     now: RunningTime,
 ) -> Verdict {
-    let Some((service, release)) = snapshot.service_of(replica).zip(snapshot.release_of(replica)) else {
-        return Verdict::Failed("its release is no longer deployed".to_owned());
-    };
-    let verdict = evaluate_prepared(replica, release, now);
-    if verdict != Verdict::Ready {
-        return verdict;
-    }
+    let verdict = Evidence::of(snapshot, now).replica(replica);
+    let known = snapshot.service_of(replica).zip(snapshot.release_of(replica));
+    let Some((service, release)) = known.filter(|_| verdict == Verdict::Works) else { return verdict };
     for route in release.spec.ports.iter().filter_map(|port| route_of(service, port)) {
         let item =
             target.items.iter().find(|item| item.section == Section::Routes && item.id == route.as_str());
@@ -183,12 +179,13 @@ pub fn evaluate_target(
             && matches!(item.state, ItemState::Failed | ItemState::Refused)
         {
             let error = item.error.as_deref().unwrap_or("cannot open it");
-            return Verdict::Failed(format!("{}: {error}", item.name));
+            let evidence = format!("{}: {error}", item.name);
+            return Verdict::Broken(Fault { kind: FaultKind::Answer, evidence, since: now });
         }
         let recheck_at = replica.state_since().after(PORTS_TIMEOUT);
         if !target.routes.contains_key(&route) && now < recheck_at {
-            return Verdict::Pending { recheck_at };
+            return Verdict::unknown("its published ports", recheck_at);
         }
     }
-    Verdict::Ready
+    Verdict::Works
 }

@@ -96,6 +96,10 @@ pub enum Change {
     },
     /// Updates the deployment's watch.
     Watch(hosting_model::hosting::Watch),
+    /// Updates the deployment's data steps.
+    Data(Box<hosting_model::hosting::DataSteps>),
+    /// Keeps a service on this release, although the deployment that would have changed it has taken effect.
+    Keep { service_id: ServiceId, release_id: Option<ReleaseId> },
     /// Moves the deployment to another state. With `DeploymentState::Done`, its target releases become the current
     /// ones. A deployment that rolls back after that makes the previous ones current again.
     Deployment {

@@ -1,14 +1,17 @@
 //! The evidence for whether a domain answers: the requests that ingress hosts count, here, and the results of
 //! [`probes`]. Errors come in bursts, so a finding needs both enough of them and several windows that have them.
 
+mod first_requests;
+pub mod fronts;
 pub mod probes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+pub(crate) use first_requests::FirstRequests;
 use host_proto::id::ServiceId;
 use host_proto::limits::METRICS_INTERVAL;
-use hosting_model::hosting::traffic::Requests;
+use hosting_model::hosting::traffic::{Baseline, Requests};
 use model::RunningTime;
 
 use crate::canary::gate::error_rate_bounds;
@@ -17,6 +20,8 @@ use crate::canary::gate::error_rate_bounds;
 const WINDOW: Duration = METRICS_INTERVAL.saturating_sub(Duration::from_secs(2));
 /// Only windows with requests are kept, so a quiet site has a baseline too.
 const MAX_WINDOWS: usize = 30;
+/// During a deployment, each ingress host reports every second.
+const MAX_REPORTS: usize = 256;
 /// Fewer errors never count.
 const MIN_ERRORS: u64 = 5;
 /// A window with at least this error rate is failing.
@@ -39,6 +44,8 @@ pub type ProjectTraffic = BTreeMap<ServiceId, BTreeMap<String, History>>;
 pub struct History {
     /// Oldest first.
     windows: Vec<Window>,
+    /// The latest reports, one by one.
+    reports: VecDeque<Window>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -57,6 +64,10 @@ impl History {
         if requests.total == 0 {
             return;
         }
+        if self.reports.len() == MAX_REPORTS {
+            self.reports.pop_front();
+        }
+        self.reports.push_back(Window { reported_at: now, requests });
         if let Some(open) = self.windows.last_mut().filter(|last| now.since(last.reported_at) < WINDOW) {
             open.requests = open.requests.plus(requests);
             return;
@@ -101,24 +112,41 @@ impl History {
     }
 
     /// What a new release is compared with. A failure that has just begun is not diluted by the good time before it.
-    pub(crate) fn baseline(&self, from: RunningTime) -> Requests {
-        let windows = self.since(from);
-        let streak = sum(failing_streak(windows));
-        if streak.errors >= MIN_ERRORS { streak } else { sum(windows) }
+    pub(crate) fn baseline(&self, from: RunningTime) -> Baseline {
+        let mut windows = self.since(from);
+        let streak = failing_streak(windows);
+        if sum(streak).errors >= MIN_ERRORS {
+            return measure(streak, METRICS_INTERVAL);
+        }
+        // A release that is replaced within a minute has no whole window.
+        let reports = self.reports_since(from);
+        let mut length = METRICS_INTERVAL;
+        if windows.is_empty() && reports.len() > 1 {
+            windows = &reports[1..];
+            length = Duration::from_secs(1);
+        }
+        measure(windows, length)
     }
 
-    /// The requests that show an error rate clearly above `baseline`, if that rate goes on.
+    /// The requests that show a release to be clearly worse than the one `before`, if that goes on.
     pub(crate) fn regression(
+        &self,
+        before: &Baseline,
+        from: RunningTime,
+        now: RunningTime,
+    ) -> Option<Requests> {
+        self.failing_from_start(before, from, now)
+            .or_else(|| self.lasting_regression(before.requests, from, now))
+    }
+
+    fn lasting_regression(
         &self,
         baseline: Requests,
         from: RunningTime,
         now: RunningTime,
     ) -> Option<Requests> {
         let windows = self.since(from);
-        let old_rate = baseline.error_rate();
-        // Where errors are common their rate wanders, so it must double, or the answers must halve.
-        let doubled = (2.0 * old_rate).min(f64::midpoint(old_rate, 1.0));
-        let limit = doubled.max(error_rate_bounds(baseline).end + TOLERANCE);
+        let limit = error_rate_limit(baseline);
         let is_worse = |window: &Window| window.requests.error_rate() > limit;
         let latest = windows.last()?;
         if !is_worse(latest) || now.since(latest.reported_at) > EVIDENCE_LIFETIME {
@@ -138,6 +166,21 @@ impl History {
         }
         None
     }
+}
+
+/// The highest error rate that is no worse than the baseline's.
+fn error_rate_limit(baseline: Requests) -> f64 {
+    let old_rate = baseline.error_rate();
+    // Where errors are common their rate wanders, so it must double, or the answers must halve.
+    let doubled = (2.0 * old_rate).min(f64::midpoint(old_rate, 1.0));
+    doubled.max(error_rate_bounds(baseline).end + TOLERANCE)
+}
+
+/// The requests in windows of this `length`, and the time that they span.
+fn measure(windows: &[Window], length: Duration) -> Baseline {
+    let ends = windows.first().zip(windows.last());
+    let span = ends.map(|(first, last)| last.reported_at.since(first.reported_at) + length);
+    Baseline { requests: sum(windows), seconds: span.unwrap_or_default().as_secs(), ..Baseline::default() }
 }
 
 /// The failing windows at the end.

@@ -10,30 +10,23 @@ pub mod rollback;
 use std::time::Duration;
 
 use host_proto::id::ReleaseId;
-use host_proto::report::ReplicaState;
 use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, HostMode, ItemOutcome, Phase, ProjectSnapshot, Release,
     Replica, Service, WATCH_PERIOD, Watch,
 };
 use model::RunningTime;
-use model::alert::event::ReasonNote;
 
 use crate::canary::Canary;
 use crate::host_view::{HostView, Presence, find_view};
 use crate::jobs::dependencies;
-use crate::readiness::{ERROR_GRACE_MS, failure_reason};
 use crate::step::Change;
+use crate::verdict::limits::RECOVERY;
+use crate::verdict::{Evidence, Verdict};
 
 /// How long after the end of a watch a failure that began during it is still judged.
 pub const OVERTIME: Duration = Duration::from_mins(5);
-/// How long a replica may be unhealthy. It equals Docker's default health check interval.
-const UNHEALTHY_GRACE: Duration = Duration::from_secs(30);
-/// Time for a replica to recover from a crash loop, or once its host or dependency is back.
-const RECOVERY_GRACE: Duration = Duration::from_secs(30);
 /// Interval at which an excuse is checked and renewed.
 const EXCUSE_INTERVAL: Duration = Duration::from_secs(10);
-/// The exit codes after SIGKILL, SIGTERM and a power loss.
-const EXTERNAL_STOPS: [i64; 3] = [137, 143, 255];
 
 /// Inputs for judging one deployment.
 #[derive(Debug, Clone, Copy)]
@@ -58,20 +51,16 @@ pub enum Finding<'a> {
     Recheck(RunningTime),
     /// The watch has changed, or a failed deployment has recovered.
     Changed(Vec<Change>),
-    /// A service has failed, for this reason. See [`WatchInputs::fail`].
+    /// A service has failed, for this reason. See [`WatchInputs::conclude`].
     Failed(&'a DeploymentItem, String),
-}
-
-/// A replica's current failure.
-struct Failure {
-    began_at: RunningTime,
-    /// When it fails the deployment, unless the replica has recovered.
-    counts_at: RunningTime,
 }
 
 impl<'a> WatchInputs<'a> {
     /// Judges the deployment.
     pub fn judge(&self) -> Finding<'a> {
+        if let Some((item, cause)) = self.deployment.undecided_failure() {
+            return Finding::Failed(item, cause.to_owned());
+        }
         let until = match (self.deployment.state, self.deployment.watch.until) {
             (DeploymentState::Running, _) => RunningTime(i64::MAX),
             (DeploymentState::Done, Some(until)) if self.now < until.after(OVERTIME) => until,
@@ -88,24 +77,22 @@ impl<'a> WatchInputs<'a> {
             rechecks.push(self.now.after(EXCUSE_INTERVAL));
             let excused_until = watch.excused.get(&item.service_id).copied().unwrap_or(RunningTime(0));
             if self.is_transferring || self.has_failing_dependency(item) || self.has_outage(item) {
-                let renewed = self.now.after(RECOVERY_GRACE);
+                let renewed = self.now.after(RECOVERY);
                 if excused_until.after(EXCUSE_INTERVAL) <= renewed {
                     watch.excused.insert(item.service_id.clone(), renewed);
                 }
                 continue;
             }
             for replica in troubled {
-                let judged_from = self.ready_at(item, replica).max(excused_until);
-                let Some(failure) = self.failure(replica, judged_from) else { continue };
-                let Some(report) = &replica.report else { continue };
-                // The overtime is only for failures that began during the watch.
-                if failure.began_at >= until {
-                    continue;
+                let from = self.ready_at(item, replica).max(excused_until);
+                match (Evidence { from, ..self.evidence() }).with_traffic(replica) {
+                    // The overtime is only for failures that began during the watch.
+                    Verdict::Broken(fault) if fault.since < until => {
+                        return self.failed(item, &fault.evidence);
+                    }
+                    Verdict::Unknown(wait) => rechecks.push(wait.until),
+                    Verdict::Works | Verdict::Broken(_) => {}
                 }
-                if self.now >= failure.counts_at {
-                    return Finding::Failed(item, failure_reason(report));
-                }
-                rechecks.push(failure.counts_at);
             }
         }
         if self.deployment.state == DeploymentState::Running {
@@ -122,13 +109,19 @@ impl<'a> WatchInputs<'a> {
         rechecks.into_iter().min().map_or(Finding::Quiet, Finding::Recheck)
     }
 
-    /// Returns the changes that fail the deployment. It rolls back unless there is a `blocker`.
-    pub fn fail(&self, item: &DeploymentItem, cause: &str, blocker: Option<&str>) -> Vec<Change> {
-        let cause = match self.deployment.finished_at {
-            Some(done) => format!("{} s after it was deployed, {cause}", self.now.since(done).as_secs()),
-            None => cause.to_owned(),
+    fn evidence(&self) -> Evidence<'a> {
+        let before = Some(&self.deployment.watch.baselines);
+        Evidence { before, traffic: Some(self.traffic), ..Evidence::of(self.snapshot, self.now) }
+    }
+
+    fn failed(&self, item: &'a DeploymentItem, evidence: &str) -> Finding<'a> {
+        let Some(done_at) = self.deployment.finished_at else {
+            return Finding::Failed(item, evidence.to_owned());
         };
-        failure(item, cause, blocker)
+        Finding::Failed(
+            item,
+            format!("{} s after it was deployed, {evidence}", self.now.since(done_at).as_secs()),
+        )
     }
 
     /// A failed deployment is done again once its replicas have worked for a whole watch period. Its watch ends when
@@ -136,22 +129,25 @@ impl<'a> WatchInputs<'a> {
     fn recovery(&self) -> Finding<'a> {
         let items = &self.deployment.items;
         let failed = items.iter().find(|item| matches!(item.outcome, ItemOutcome::Failed(_)));
-        let Some(failed) = failed.filter(|item| !self.watched(item).is_empty()) else {
+        let Some(failed) = failed.filter(|item| self.watched_release(item).is_some()) else {
             return match self.snapshot.deployment {
                 // That deployment may roll back to the release.
                 Some(_) => Finding::Quiet,
                 None => Finding::Changed(vec![Change::Watch(Watch::default())]),
             };
         };
+        if self.watched(failed).is_empty() {
+            return Finding::Recheck(self.now.after(WATCH_PERIOD));
+        }
         let mut due = RunningTime(0);
         for replica in items.iter().flat_map(|item| self.watched(item)) {
-            if !self.is_up(replica) || replica.crash_loop_since(self.now).is_some() {
+            if !self.works(replica) {
                 return Finding::Recheck(self.now.after(WATCH_PERIOD));
             }
             due = due.max(replica.state_since().after(WATCH_PERIOD));
         }
         if self.has_failing_domain() {
-            return Finding::Recheck(self.now.after(RECOVERY_GRACE));
+            return Finding::Recheck(self.now.after(RECOVERY));
         }
         // Replicas that fail their visitors have been up all along, so the period begins with the failure.
         if !self.deployment.watch.baselines.is_empty()
@@ -223,41 +219,17 @@ impl<'a> WatchInputs<'a> {
     /// The watched replicas that are down, or have restarted since they became ready.
     fn troubled(&self, item: &'a DeploymentItem) -> Vec<&'a Replica> {
         let mut replicas = self.watched(item);
-        replicas.retain(|replica| !self.is_up(replica) || has_restarted_since(replica, replica.phase_since));
+        replicas.retain(|replica| {
+            let has_restarted = replica.last_restart().is_some_and(|at| at >= replica.phase_since);
+            has_restarted || self.evidence().with_traffic(replica) != Verdict::Works
+        });
         replicas
     }
 
-    /// Whether a replica is ready, or has completed and was meant to.
-    fn is_up(&self, replica: &Replica) -> bool {
-        if replica.is_ready() {
-            return true;
-        }
-        let Some(release) = self.snapshot.release_of(replica) else { return false };
-        replica.is_completed(release) && !release.spec.update.replaces_running
-    }
-
-    /// Anything before `from` is ignored.
-    fn failure(&self, replica: &Replica, from: RunningTime) -> Option<Failure> {
-        if let Some(began_at) = replica.crash_loop_after(from, self.now) {
-            // A burst of restarts, as after a reboot or a brief outage elsewhere, is over by then.
-            let counts_at = began_at.after(RECOVERY_GRACE);
-            if replica.state() == ReplicaState::Restarting || has_restarted_since(replica, counts_at) {
-                return Some(Failure { began_at, counts_at });
-            }
-        }
-        if self.is_up(replica) {
-            return None;
-        }
-        let report = replica.report.as_ref()?;
-        let exited_by_itself =
-            report.oom_killed || report.exit_code.is_some_and(|code| !EXTERNAL_STOPS.contains(&code));
-        let grace = match report.state {
-            ReplicaState::Unhealthy => UNHEALTHY_GRACE,
-            ReplicaState::Exited if exited_by_itself => Duration::from_millis(ERROR_GRACE_MS),
-            _ => return None,
-        };
-        let began_at = replica.state_since().max(from);
-        Some(Failure { began_at, counts_at: began_at.after(grace) })
+    /// A crash loop that has paused is not over yet.
+    fn works(&self, replica: &Replica) -> bool {
+        replica.crash_loop_since(self.now).is_none()
+            && self.evidence().with_traffic(replica) == Verdict::Works
     }
 
     fn is_host_up(&self, replica: &Replica) -> bool {
@@ -274,7 +246,7 @@ impl<'a> WatchInputs<'a> {
     /// Whether a service that this one needs is down. One that is watched is judged by itself instead.
     fn has_failing_dependency(&self, item: &DeploymentItem) -> bool {
         let mut needed = self.snapshot.services.iter().filter(|other| self.needs(item, other));
-        needed.any(|other| !self.works(other) && !self.is_judged(other))
+        needed.any(|other| !self.has_working_replica(other) && !self.is_judged(other))
     }
 
     fn needs(&self, item: &DeploymentItem, other: &Service) -> bool {
@@ -300,10 +272,9 @@ impl<'a> WatchInputs<'a> {
         self.deployment.items.iter().find(|item| item.service_id == service.id)
     }
 
-    fn works(&self, service: &Service) -> bool {
+    fn has_working_replica(&self, service: &Service) -> bool {
         let mut reachable = self.snapshot.replicas_of(&service.id).filter(|replica| self.is_host_up(replica));
-        reachable
-            .any(|replica| self.snapshot.is_working(replica) && replica.crash_loop_since(self.now).is_none())
+        reachable.any(|replica| replica.phase == Phase::Serving && self.works(replica))
     }
 
     fn is_judged(&self, service: &Service) -> bool {
@@ -312,27 +283,9 @@ impl<'a> WatchInputs<'a> {
     }
 }
 
-/// The changes that fail a deployment for one of its services. It rolls back unless there is a `blocker`.
-pub(crate) fn failure(item: &DeploymentItem, cause: String, blocker: Option<&str>) -> Vec<Change> {
-    let mut reason = format!("{}: {cause}", item.service_name);
-    let mut state = DeploymentState::RollingBack;
-    if let Some(blocker) = blocker {
-        ReasonNote::NotRolledBack.append(&mut reason, blocker);
-        state = DeploymentState::Failed;
-    }
-    vec![
-        Change::Item { service_id: item.service_id.clone(), outcome: ItemOutcome::Failed(cause) },
-        Change::Deployment { state, reason: Some(reason) },
-    ]
-}
-
 fn is_host_up(hosts: &[HostView], replica: &Replica) -> bool {
     let Some(view) = find_view(hosts, &replica.host_id) else { return false };
     view.presence == Presence::Online && !view.engine_down && view.host.mode != HostMode::Maintenance
-}
-
-fn has_restarted_since(replica: &Replica, since: RunningTime) -> bool {
-    replica.last_restart().is_some_and(|restart| restart >= since)
 }
 
 /// Whether a service writes to a volume or a host directory.

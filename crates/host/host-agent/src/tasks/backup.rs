@@ -6,6 +6,7 @@ mod databases;
 pub(super) mod exchange;
 mod loader;
 mod replay;
+mod schema;
 pub(super) mod sync;
 mod transfer;
 mod xattrs;
@@ -46,6 +47,38 @@ pub(super) async fn exec(task: &Task, replica: &ReplicaId, command: &Secret) -> 
     run_once(task, command::run_to_exit(task, replica, &command, tokio::io::empty(), tokio::io::sink())).await
 }
 
+/// Logs the fingerprints of the databases and version files in a volume or directory.
+pub(super) async fn schema(task: &Task, source: &BackupLocation) -> Outcome {
+    let read = async {
+        let tree = file_tree(&*task.engine().await, source).await?;
+        let spool = task.directory.clone();
+        let found = tokio::task::spawn_blocking(move || schema::fingerprints(&tree.root, &spool));
+        let fingerprints = found.await.map_err(|error| error.to_string())?;
+        for (name, fingerprint) in fingerprints.map_err(|error| format!("cannot read its files: {error}"))? {
+            task.log.line(&host_proto::task::schema::line(&name, &fingerprint));
+        }
+        Ok(Outcome::default())
+    };
+    run_once(task, read).await
+}
+
+async fn file_tree(engine: &Engine, source: &BackupLocation) -> Result<archive::FileTree, String> {
+    let (root, except) = match source {
+        BackupLocation::Volume(name) => {
+            let (root, _) = engine.volume_directory(name).await.map_err(|error| error.text)?;
+            (root.canonicalize().unwrap_or(root), Vec::new())
+        }
+        BackupLocation::Directory(directory) => {
+            let root = engine.directory_path(directory).await.map_err(|error| error.text)?;
+            (root, directory.except.iter().map(PathBuf::from).collect())
+        }
+        BackupLocation::Command { .. } | BackupLocation::Loader { .. } => {
+            return Err("a command has no files".to_owned());
+        }
+    };
+    Ok(archive::FileTree { root, except, spool: None })
+}
+
 /// Runs `work` unless the task was resumed: a partial stream cannot be continued, and a restore command must not run
 /// twice.
 async fn run_once(task: &Task, work: impl Future<Output = Result<Outcome, String>>) -> Outcome {
@@ -63,24 +96,19 @@ async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
     task.log.line(&format!("Sending backup {}", job.backup_id));
     let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
     let upload = transfer::upload(identity, &job.backup_id, reader);
-    let (root, except) = match &job.source {
-        BackupLocation::Command { replica_id, command } | BackupLocation::Loader { replica_id, command } => {
-            let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
-            let ((digest, size), ()) = join_transfer(upload, dump).await?;
-            return (size > 0)
-                .then(|| Outcome { digest: Some(digest), ..Outcome::default() })
-                .ok_or_else(|| "the dump command wrote nothing to standard output".into());
-        }
-        BackupLocation::Volume(name) => {
-            let (root, _) = engine.volume_directory(name).await.map_err(|error| error.text)?;
-            (root.canonicalize().unwrap_or(root), Vec::new())
-        }
-        BackupLocation::Directory(directory) => {
-            let root = engine.directory_path(directory).await.map_err(|error| error.text)?;
-            (root, directory.except.iter().map(PathBuf::from).collect())
-        }
-    };
-    let mut source = archive::FileTree { root, except, spool: None };
+    if let BackupLocation::Command { replica_id, command } | BackupLocation::Loader { replica_id, command } =
+        &job.source
+    {
+        let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
+        let ((digest, size), ()) = join_transfer(upload, dump).await?;
+        return (size > 0)
+            .then(|| Outcome { digest: Some(digest), ..Outcome::default() })
+            .ok_or_else(|| "the dump command wrote nothing to standard output".into());
+    }
+    let mut source = file_tree(&engine, &job.source).await?;
+    if job.fail_if_stop_needed && database_needing_stop(source.clone()).await?.is_some() {
+        return Err("it has a database that cannot be copied while it runs".to_owned());
+    }
     let stopped = match job.stop && (!job.only_if_needed || needs_stop(task, source.clone()).await?) {
         true => Some(engine.stop_users(&job.source).await.map_err(|error| error.text)?),
         false => None,
@@ -103,9 +131,13 @@ async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
     })
 }
 
-async fn needs_stop(task: &Task, source: archive::FileTree) -> Result<bool, String> {
+async fn database_needing_stop(source: archive::FileTree) -> Result<Option<PathBuf>, String> {
     let found = tokio::task::spawn_blocking(move || databases::needing_stop(&source.root, &source.except));
-    let Some(path) = found.await.map_err(|error| error.to_string())? else { return Ok(false) };
+    found.await.map_err(|error| error.to_string())
+}
+
+async fn needs_stop(task: &Task, source: archive::FileTree) -> Result<bool, String> {
+    let Some(path) = database_needing_stop(source).await? else { return Ok(false) };
     task.log.line(&format!("Stopping its containers, because of the database at {}", path.display()));
     Ok(true)
 }

@@ -1,9 +1,10 @@
 //! The parts of a create request that depend on what the engine has: the image, and existing volumes.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bollard::models::{ContainerCreateBody, ImageConfig, Mount, MountType};
+use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig, Mount, MountType, MountVolumeOptions};
 use host_proto::DesiredState;
 use host_proto::desired::{MountSource, ReplicaSpec, Volume, is_sha256};
 use reconcile::StepError;
@@ -15,6 +16,44 @@ use super::{ApiVersion, Engine, spec};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Entrypoints that refuse to run unless they are process 1: s6-overlay and systemd.
 const INIT_SYSTEMS: [&str; 3] = ["init", "s6-init", "systemd"];
+/// Where a container mounts the volumes that it only holds.
+pub(super) const HELD_VOLUMES: &str = "/dev/.muster";
+/// What Docker 20.10 to 25 hide from a container, unless the request has a list of its own.
+const MASKED_PATHS: [&str; 11] = [
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/sys/devices/virtual/powercap",
+    "/sys/firmware",
+];
+
+/// A bind mount of a directory in a volume does not count as a use of that volume, so `docker volume prune` would delete
+/// it under the running container. A mount of the whole volume counts. It is hidden, because it has other services' files.
+fn hold_volumes(names: &BTreeSet<&str>, host: &mut HostConfig) {
+    if names.is_empty() {
+        return;
+    }
+    for name in names {
+        host.mounts.get_or_insert_default().push(Mount {
+            typ: Some(MountType::VOLUME),
+            source: Some((*name).to_owned()),
+            target: Some(format!("{HELD_VOLUMES}/{name}")),
+            read_only: Some(true),
+            volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..MountVolumeOptions::default() }),
+            ..Mount::default()
+        });
+    }
+    let defaults: &[&str] = if host.privileged == Some(true) { &[] } else { &MASKED_PATHS };
+    let masked =
+        host.masked_paths.get_or_insert_with(|| defaults.iter().map(|&path| path.to_owned()).collect());
+    masked.push(HELD_VOLUMES.to_owned());
+}
 
 fn has_init_system(image: &ImageConfig, spec: &ReplicaSpec) -> bool {
     // An entrypoint script can start s6-overlay without naming it.
@@ -62,6 +101,7 @@ impl Engine {
         spec: &ReplicaSpec,
         body: &mut ContainerCreateBody,
     ) -> Result<(), StepError> {
+        let mut bound = BTreeSet::new();
         let requests = body.host_config.iter_mut().flat_map(|it| it.mounts.iter_mut().flatten());
         for (mount, request) in spec.mounts.iter().zip(requests) {
             let MountSource::Volume { volume_id } = &mount.source else { continue };
@@ -78,8 +118,10 @@ impl Engine {
                 request.source = Some(self.bind_source(volume, subpath).await?);
                 request.typ = Some(MountType::BIND);
                 request.volume_options = None;
+                bound.insert(volume.name.as_str());
             }
         }
+        hold_volumes(&bound, body.host_config.get_or_insert_default());
         Ok(())
     }
 

@@ -84,6 +84,7 @@ pub(super) fn storage(mounts: &[MountPoint]) -> Vec<StorageMount> {
         Some(StorageMount { storage, target: mount.destination.clone()?, read_only: mount.rw == Some(false) })
     };
     let mut mounts: Vec<StorageMount> = mounts.iter().filter_map(read).collect();
+    mounts.retain(|mount| !mount.target.starts_with(super::create::HELD_VOLUMES));
     mounts.sort_by(|a, b| a.target.cmp(&b.target));
     mounts
 }

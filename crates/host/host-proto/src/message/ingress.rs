@@ -83,6 +83,10 @@ pub struct IngressStatus {
     /// The same for the HTTPS port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub https_blocked_by: Option<HostFirewall>,
+    /// The proxy's counters, as in `metrics`. For some minutes after each desired state, they are sent every second in
+    /// which they change, so that a bad release is found in seconds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub traffic: Vec<ServiceTraffic>,
 }
 
 /// A firewall that the host's administrator manages.
@@ -165,6 +169,8 @@ impl Trim for CertFailed {
 
 impl Trim for IngressStatus {
     fn trim(&mut self) {
+        self.traffic.truncate(MAX_BACKENDS);
+        self.traffic.iter_mut().for_each(Trim::trim);
         while self.backends.len() > MAX_BACKENDS {
             self.backends.pop_last();
         }

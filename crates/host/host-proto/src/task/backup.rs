@@ -39,6 +39,9 @@ pub struct Backup {
     /// With `stop`: only if the files include a database that cannot be copied while it runs. Older agents always stop.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_if_needed: bool,
+    /// Fail if the files include such a database. Older agents copy it as it is.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fail_if_stop_needed: bool,
 }
 
 /// Restore one backup.

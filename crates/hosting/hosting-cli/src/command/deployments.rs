@@ -100,9 +100,21 @@ fn details(deployment: &Deployment) -> String {
     lines.extend(deployment.backups.iter().map(|it| ("backup", backup_line(it))));
     let reason = deployment.reason.as_deref().map(sanitize_lines);
     lines.extend(reason.map(|reason| ("reason", reason)));
+    lines.extend(deployment.next_step.as_deref().map(|next_step| ("next step", sanitize(next_step))));
     let services =
         deployment.services.iter().map(|service| format!("\n  {}", service_line(service, &deployment.state)));
-    key_value_lines(&lines) + "\n\nservices" + &services.collect::<String>()
+    key_value_lines(&lines) + "\n\nservices" + &services.collect::<String>() + &differences(deployment)
+}
+
+/// What a failed deployment has changed, as further lines.
+fn differences(deployment: &Deployment) -> String {
+    let mut lines = String::new();
+    for service in &deployment.services {
+        for change in &service.changes {
+            lines.push_str(&format!("\n  {}", sanitize(&format!("{}: {change}", service.name))));
+        }
+    }
+    if lines.is_empty() { lines } else { format!("\nIt differs from the last good state in:{lines}") }
 }
 
 fn backup_line(backup: &LinkedBackup) -> String {
@@ -257,14 +269,12 @@ fn final_result(deployment: &Deployment) -> Option<Result<(), Failure>> {
             let outcome = if state == "failed" { state } else { "was rolled back" };
             let detail =
                 deployment.reason.as_deref().map_or_else(|| "unknown reason".to_owned(), sanitize_lines);
-            let failure =
-                Failure::new(Kind::Failed, format!("deployment {} {outcome}: {detail}", deployment.id));
-            let hint = format!(
-                "To return the data to its state before it: muster deployments undo {}",
-                deployment.id
-            );
-            let has_backup = deployment.backups.iter().any(|it| it.taken_at.is_some());
-            Some(Err(if has_backup { failure.hint(hint) } else { failure }))
+            let text = format!("deployment {} {outcome}: {detail}{}", deployment.id, differences(deployment));
+            let failure = Failure::new(Kind::Failed, text);
+            Some(Err(match &deployment.next_step {
+                Some(next_step) => failure.hint(sanitize(next_step)),
+                None => failure,
+            }))
         }
         "superseded" => failed(
             Kind::Partial,
@@ -284,7 +294,7 @@ fn progress(deployment: &Deployment) -> Vec<String> {
 
 /// One line of progress for a service, given the deployment's state.
 fn service_line(service: &DeployedService, deployment: &str) -> String {
-    let DeployedService { name, from, to, state, reason, waits_for, ready, wanted, old_ready } = service;
+    let DeployedService { name, from, to, state, reason, waits_for, ready, wanted, old_ready, .. } = service;
     // No service is waiting in a finished deployment.
     let final_state = match deployment {
         "rolled back" if state == "done" => Some("rolled back"),
@@ -374,6 +384,7 @@ mod tests {
     #[test]
     fn service_line_shows_what_it_waits_for_or_why_it_failed() {
         let service = DeployedService {
+            changes: Vec::new(),
             name: "web".to_owned(),
             from: Some(3),
             to: Some(4),

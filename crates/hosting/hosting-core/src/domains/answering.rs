@@ -15,6 +15,7 @@ use scheduler::conditions::answering::{self, AnsweringFacts, Blockage, Entrance}
 use scheduler::ingress::gate::{Gate, IngressView, is_gated};
 use scheduler::mesh::Topology;
 use scheduler::traffic::probes::ProjectDomains;
+use scheduler::verdict::Probing;
 use scheduler::{HostView, Step};
 use server_base::{clock, lock};
 use store::StoreError;
@@ -40,6 +41,13 @@ impl Ingress {
         self.live.has_feature(host, probe::FEATURE) != Some(false)
     }
 
+    /// The probes whose results can be expected for a project.
+    pub fn probing<'a>(&self, snapshot: &'a Snapshot, project: &'a ProjectSnapshot) -> Probing<'a> {
+        let hosts = project.replicas.iter().map(|replica| &replica.host_id);
+        let hosts = hosts.filter(|id| self.live.is_reachable(id) && self.may_probe(id)).collect();
+        Probing { domains: snapshot.domains_of(project), hosts }
+    }
+
     /// Applies `scheduler::ingress::gate` to a step.
     pub(crate) async fn gate_step(
         &self,
@@ -54,17 +62,15 @@ impl Ingress {
             return Ok(());
         }
         let snapshot = self.snapshot().await?;
-        if !snapshot.rows.domains.projects.iter().any(|other| other.project.id == project.project.id) {
-            return Ok(());
-        }
-        let replica_hosts = project.replicas.iter().map(|replica| &replica.host_id);
-        let probing = replica_hosts.filter(|id| snapshot.is_reachable(id) && self.may_probe(id)).collect();
+        let probing = self.probing(&snapshot, project);
         let domains = snapshot.rows.domains.of_project(&Arc::new(project.clone()));
-        let mut awaited = self.awaited_hosts(&snapshot);
+        let has_domains = !domains.claims().is_empty();
+        let mut awaited = if has_domains { self.awaited_hosts(&snapshot) } else { Vec::new() };
         // The outage of a host is often the very cause of a rollback.
         if deployment.state == DeploymentState::RollingBack {
             awaited.retain(|host| snapshot.is_reachable(&host.id));
         }
+        let traffic = &self.traffic_of(project);
         let reports = lock(&self.reports);
         let mut ingress = Vec::new();
         for host in awaited {
@@ -79,7 +85,7 @@ impl Ingress {
                 status: reports.get(&host.id),
             });
         }
-        Gate { domains: snapshot.domains_of(project), deployment, hosts, probing, ingress, now }.apply(step);
+        Gate { probing, deployment, hosts, traffic, ingress, now }.apply(step);
         Ok(())
     }
 

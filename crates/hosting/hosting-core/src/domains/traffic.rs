@@ -18,6 +18,9 @@ use super::{Ingress, Snapshot};
 /// After a longer silence, it is not known when the requests in a report were made.
 const MAX_REPORT_GAP: Duration = METRICS_INTERVAL.saturating_mul(3);
 
+/// Counters that fall within this time were read earlier, rather than reset.
+const OVERTAKING: Duration = Duration::from_millis(500);
+
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     /// Has an entry for each domain that is routed. Reports add none, so hosts cannot make it grow.
@@ -73,11 +76,16 @@ impl Traffic {
         for service in reported.iter().filter(|service| service.requests > 0) {
             let id = &service.service_id;
             let Some(histories) = self.histories.get_mut(id) else { continue };
-            for (domain, counted) in by_domain(service) {
+            for (domain, mut counted) in by_domain(service) {
                 let Some(history) = histories.get_mut(&domain) else { continue };
                 if let Some(previous) = &previous {
                     let earlier = previous.counters.get(id).and_then(|counters| counters.get(&domain));
-                    history.record(increase(earlier.copied().unwrap_or_default(), counted), now);
+                    let earlier = earlier.copied().unwrap_or_default();
+                    // A status can overtake the metrics that were read just before it.
+                    if counted.total < earlier.total && now.since(previous.at) < OVERTAKING {
+                        counted = earlier;
+                    }
+                    history.record(increase(earlier, counted), now);
                 }
                 reading.counters.entry(id.clone()).or_default().insert(domain, counted);
             }
@@ -90,25 +98,32 @@ fn by_domain(service: &ServiceTraffic) -> Vec<(String, Requests)> {
     if service.domains.is_empty() {
         return vec![(
             service.service_id.to_string(),
-            Requests { total: service.requests, errors: service.errors },
+            Requests { total: service.requests, errors: service.errors, rejected: service.client_errors },
         )];
     }
     let domains = service.domains.iter();
     domains
-        .map(|(name, counted)| (name.clone(), Requests { total: counted.requests, errors: counted.errors }))
+        .map(|(name, counted)| {
+            (
+                name.clone(),
+                Requests { total: counted.requests, errors: counted.errors, rejected: counted.client_errors },
+            )
+        })
         .collect()
 }
 
 fn increase(earlier: Requests, later: Requests) -> Requests {
     match (later.total.checked_sub(earlier.total), later.errors.checked_sub(earlier.errors)) {
-        (Some(total), Some(errors)) => Requests { total, errors },
+        (Some(total), Some(errors)) => {
+            Requests { total, errors, rejected: later.rejected.saturating_sub(earlier.rejected) }
+        }
         // netd has restarted.
         _ => later,
     }
 }
 
 impl Ingress {
-    /// Handles the request counters in a host's metrics.
+    /// Handles the request counters in a host's metrics or status.
     pub fn handle_traffic(&self, host: &HostId, reported: &[ServiceTraffic]) {
         // Only a host that runs the ingress sends its status.
         if lock(&self.reports).contains_key(host) {

@@ -166,6 +166,8 @@ impl Allocator<'_> {
             Change::Deployment { state, reason } => {
                 deployment.map(|id| ProjectWrite::Deployment(id, state, reason))
             }
+            Change::Data(data) => deployment.map(|id| ProjectWrite::Data(id, data)),
+            Change::Keep { service_id, release_id } => Some(ProjectWrite::SetCurrent(service_id, release_id)),
             Change::Watch(watch) => deployment.map(|id| ProjectWrite::Watch(id, watch)),
         };
         self.writes.extend(write);

@@ -10,7 +10,7 @@ use hosting_model::hosting::{DeploymentState, ProjectSnapshot};
 use hosting_store::ProjectWrite;
 use model::RunningTime;
 use scheduler::jobs::{JobStep, gated_step};
-use scheduler::{Change, HostView, Step};
+use scheduler::{Change, HostView, Step, migration};
 use serde_json::json;
 use server_base::clock;
 use server_base::error_chain;
@@ -175,6 +175,11 @@ impl Services {
                 return self.commit(&watched, &changes, writes, now).await;
             }
         };
+        // Nothing moves until it is known whether the failure can be rolled back.
+        if let Some(reasons) = migration::await_decision(snapshot, now) {
+            self.set_pending_reasons(&[], reasons);
+            return Ok(StepResult::Wait(Some(migration::POLL_INTERVAL)));
+        }
         let mut step = gated_step(snapshot, &hosts, jobs, now);
         if step.needs_all_hosts {
             hosts = self.host_views(&host_query.all_hosts()).await?;
@@ -184,6 +189,9 @@ impl Services {
         self.ingress.advance_canaries(&mut step, snapshot, now).await?;
         self.ingress.hold_stops(&mut step, snapshot, now).await?;
         self.ingress.gate_step(&mut step, snapshot, &hosts, &self.topology.get(), now).await?;
+        if let Some(deployment) = &snapshot.deployment {
+            migration::defer_rollback(deployment, &mut step.changes);
+        }
         let writes = self.writes_for_step(&mut step, snapshot, &hosts, jobs, now).await?;
 
         let services: Vec<_> = snapshot.services.iter().map(|service| service.id.clone()).collect();
@@ -250,6 +258,7 @@ impl Services {
                 affected_hosts.insert(volume.host_id.clone());
             }
         }
+        let starts_task = writes.iter().any(|write| matches!(write, ProjectWrite::Task(_)));
         let expected = Expected::OneOf(vec![snapshot.project.version]);
         match self.store.write_steps(id.clone(), expected, writes, entries, now).await {
             Ok(()) => {}
@@ -257,6 +266,9 @@ impl Services {
             Err(error) => return Err(error),
         }
         self.ingress.project_changed(id);
+        if starts_task {
+            self.tasks.changed.send_replace(());
+        }
         let new_state = changes.iter().find_map(|change| match change {
             Change::Deployment { state, .. } => Some(*state),
             _ => None,
@@ -330,7 +342,14 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
     let mut hosts = BTreeSet::new();
     for change in changes {
         match change {
-            Change::Add { host_id, .. } | Change::RecordVolume { host_id, .. } => {
+            Change::Add { host_id, service_id, .. } => {
+                hosts.insert(host_id.clone());
+                // The replicas that it replaces are probed, to compare it with.
+                if snapshot.deployment.is_some() {
+                    hosts.extend(snapshot.replicas_of(service_id).take(1).map(|old| old.host_id.clone()));
+                }
+            }
+            Change::RecordVolume { host_id, .. } => {
                 hosts.insert(host_id.clone());
             }
             Change::Phase { replica_id, .. }
@@ -342,11 +361,12 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
                 let placement = snapshot.networks.iter().find(|placement| placement.id == *network_id);
                 hosts.extend(placement.map(|placement| placement.host_id.clone()));
             }
-            Change::Item { .. } | Change::Canary { .. } | Change::Watch(_) => {}
+            Change::Item { .. } | Change::Canary { .. } | Change::Watch(_) | Change::Data(_) => {}
             // Open ports are derived from the desired releases.
-            Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
-                hosts.extend(snapshot.hosts().into_iter().cloned())
-            }
+            Change::PinImage { .. }
+            | Change::Keep { .. }
+            | Change::Deployment { .. }
+            | Change::EndAdoption { .. } => hosts.extend(snapshot.hosts().into_iter().cloned()),
         }
     }
     hosts

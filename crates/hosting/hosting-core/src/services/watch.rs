@@ -4,14 +4,16 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use hosting_model::hosting::{
-    Deployment, DeploymentItem, DeploymentState, Effect, ProjectSnapshot, Task, TaskKind,
+    Deployment, DeploymentItem, DeploymentState, Effect, ItemOutcome, ProjectSnapshot, Replica, Task,
+    TaskKind,
 };
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskFilter;
 use model::RunningTime;
+use scheduler::verdict::{Evidence, Verdict};
 use scheduler::watch::rollback::{RollbackInputs, name_jobs};
 use scheduler::watch::{Finding, OVERTIME, WatchInputs};
-use scheduler::{Change, HostView};
+use scheduler::{Change, HostView, migration};
 use store::StoreError;
 
 use super::Services;
@@ -20,7 +22,7 @@ use super::Services;
 pub(super) enum WatchStep {
     /// Nothing to do until a report arrives, or until this time.
     Wait(Option<RunningTime>),
-    /// Changes to the deployment of this snapshot, which may have finished before, and the effects that they confirm.
+    /// Changes to the deployment of this snapshot, which may have finished before, and the writes that go with them.
     Change(Box<ProjectSnapshot>, Vec<Change>, Vec<ProjectWrite>),
 }
 
@@ -41,6 +43,11 @@ impl Services {
         let snapshot = &*snapshot;
         let mut rechecks = Vec::new();
         for deployment in snapshot.deployment.iter().chain(&watched) {
+            let with_deployment =
+                || Box::new(ProjectSnapshot { deployment: Some(deployment.clone()), ..snapshot.clone() });
+            if let Some((change, tasks)) = self.read_schemas(snapshot, deployment, now).await? {
+                return Ok(WatchStep::Change(with_deployment(), vec![change], tasks));
+            }
             let traffic = &self.ingress.traffic_of(snapshot);
             let mut inputs =
                 WatchInputs { snapshot, deployment, hosts, is_transferring: false, traffic, now };
@@ -61,22 +68,30 @@ impl Services {
                     continue;
                 }
                 Finding::Changed(changes) => (changes, Vec::new()),
-                Finding::Failed(item, cause) if deployment.state == DeploymentState::Running => {
-                    (inputs.fail(item, &cause, None), Vec::new())
+                Finding::Failed(item, cause) if migration::looks_first(deployment) => {
+                    if deployment.undecided_failure().is_some() {
+                        rechecks.push(now.after(migration::POLL_INTERVAL));
+                        continue;
+                    }
+                    let outcome = ItemOutcome::Failed(cause);
+                    (vec![Change::Item { service_id: item.service_id.clone(), outcome }], Vec::new())
                 }
-                Finding::Failed(item, cause) => match self.rollback_blocker(&inputs, item).await? {
-                    Some(blocker) => (inputs.fail(item, &cause, Some(&blocker)), Vec::new()),
-                    None => (inputs.fail(item, &cause, None), confirm_removals(deployment)),
-                },
+                Finding::Failed(item, cause) => {
+                    let blocker = self.rollback_blocker(&inputs, item).await?;
+                    let reverts_current = blocker.is_none() && deployment.state == DeploymentState::Done;
+                    let confirmations =
+                        if reverts_current { confirm_removals(deployment) } else { Vec::new() };
+                    (inputs.conclude(item, &cause, blocker.as_deref()), confirmations)
+                }
             };
-            let snapshot = ProjectSnapshot { deployment: Some(deployment.clone()), ..snapshot.clone() };
+            let snapshot = with_deployment();
             self.name_jobs(&snapshot, &mut changes).await?;
-            return Ok(WatchStep::Change(Box::new(snapshot), changes, confirmations));
+            return Ok(WatchStep::Change(snapshot, changes, confirmations));
         }
         Ok(WatchStep::Wait(rechecks.into_iter().min()))
     }
 
-    /// Explains why a done deployment must not be rolled back without a person.
+    /// Explains why a deployment must not be rolled back without a person.
     async fn rollback_blocker(
         &self,
         inputs: &WatchInputs<'_>,
@@ -95,12 +110,35 @@ impl Services {
         if let Some(blocker) = inputs.rollback_blocker(failed, &past) {
             return Ok(Some(blocker.to_string()));
         }
+        if deployment.state == DeploymentState::Running {
+            return Ok(None);
+        }
         let snapshot = ProjectSnapshot { deployment: Some(deployment.clone()), ..snapshot.clone() };
         let plan = self.plan_revert(snapshot).await?;
         if let Some(refusal) = plan.refusals.first() {
             return Ok(Some(format!("the rollback would be refused: {refusal}")));
         }
         Ok(plan.destructive.first().map(|risk| format!("a person must approve this: {risk}")))
+    }
+
+    /// Whether a replica that has started again, after a move or a restore, serves its visitors.
+    pub async fn verdict_after_return(
+        &self,
+        snapshot: &ProjectSnapshot,
+        replica: &Replica,
+        now: RunningTime,
+    ) -> Result<Verdict, StoreError> {
+        let ingress = self.ingress.snapshot().await?;
+        let probing = self.ingress.probing(&ingress, snapshot);
+        // A site that lacks one of its services cannot be expected to answer.
+        let is_whole = snapshot
+            .services
+            .iter()
+            .all(|service| snapshot.desired(service).count > 0 || service.current.is_none());
+        let evidence = Evidence { probing: is_whole.then_some(&probing), ..Evidence::of(snapshot, now) };
+        let fronts =
+            || snapshot.service_of(replica).map_or(Verdict::Works, |service| evidence.fronts(service, None));
+        Ok(evidence.replica(replica).and_then(fronts))
     }
 
     /// Names the jobs that have run for a deployment in the reason why it fails or is rolled back.

@@ -142,7 +142,8 @@ fn blocks_backups(restore: &RestoreRecord, original: &ProjectSnapshot) -> bool {
 
 async fn start_backup(run: &Run<'_>, volume: &VolumePlacement) -> FreshBackup {
     let entry = audit_entry(run.record, "backup.create");
-    match backup::start_online(run.context, run.original, volume, entry).await {
+    match backup::start_online(run.context, run.original, volume, entry, backup::Trigger::IsolatedCopy).await
+    {
         Ok(Some(_)) => FreshBackup::Started,
         Ok(None) => FreshBackup::Unavailable(NoFreshBackup::NeedsStop),
         Err(error) => FreshBackup::Unavailable(NoFreshBackup::Refused(error)),

@@ -11,8 +11,8 @@ use hosting_model::hosting::{Deployment, DeploymentState, ItemOutcome, ProjectSn
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::{TaskFilter, TaskWrite};
 use scheduler::Presence;
+use scheduler::copy::Observation;
 use scheduler::copy::Proposal;
-use scheduler::readiness::{MIN_DEADLINE_MS, MIN_READY_MS};
 use scheduler::storage::directories::with_directories;
 use serde_json::json;
 use server_base::clock;
@@ -235,18 +235,11 @@ impl Run<'_> {
 
     /// Passes once every service has worked for a while, including those that the change did not touch.
     async fn observe(&self) -> Result<Next, ApiError> {
-        let now = clock::now();
-        let steady = Duration::from_millis(MIN_READY_MS);
         let (_, entered_at) = self.record.step();
-        let elapsed = now.since(entered_at);
-        if let Some(failing) = scheduler::copy::failing_service(&self.copy, now.before(steady)) {
-            if elapsed < Duration::from_millis(MIN_DEADLINE_MS) {
-                return Ok(Next::Wait);
-            }
-            return Ok(Next::Fail(Failure::Service(failing)));
-        }
-        if elapsed < steady {
-            return Ok(Next::Wait);
+        match scheduler::copy::observe(&self.copy, entered_at, clock::now()) {
+            Observation::Working => {}
+            Observation::Pending => return Ok(Next::Wait),
+            Observation::Failing(failing) => return Ok(Next::Fail(Failure::Service(failing))),
         }
         self.pin_images().await?;
         Ok(Next::Pass)

@@ -9,7 +9,7 @@ use hosting_model::hosting::{Replica, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use scheduler::Presence;
 use scheduler::moves::{Group, evaluate_target};
-use scheduler::readiness::{Verdict, evaluate, is_opening_port};
+use scheduler::verdict::{FaultKind, Verdict};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::StoreError;
@@ -225,10 +225,10 @@ impl Change<'_> {
         for replica in &replicas {
             let service = self.name_of(replica).to_owned();
             match evaluate_target(&self.snapshot, replica, target, self.now) {
-                Verdict::Ready => {}
-                Verdict::Pending { .. } => return Target::Waiting(WaitingFor::Container { host, service }),
-                Verdict::Failed(report) => {
-                    return Target::Failed(Failure::NotCreated { host, service, report });
+                Verdict::Works => {}
+                Verdict::Unknown(_) => return Target::Waiting(WaitingFor::Container { host, service }),
+                Verdict::Broken(fault) => {
+                    return Target::Failed(Failure::NotCreated { host, service, report: fault.evidence });
                 }
             }
         }
@@ -340,14 +340,13 @@ impl Change<'_> {
             return self.await_new_host().await;
         }
         if let Some(reason) = self.record.return_reason.clone() {
-            self.await_return(&reason);
-            return Ok(());
+            return self.await_return(&reason).await;
         }
         if self.record.cancellation.is_some() {
             self.record.is_cancelled = true;
             return self.return_or_stay(&Failure::Cancelled).await;
         }
-        match self.readiness() {
+        match self.readiness().await? {
             Progress::Pending => {}
             Progress::Failed(failure) => self.return_or_stay(&failure).await?,
             Progress::Complete => {
@@ -371,16 +370,17 @@ impl Change<'_> {
     }
 
     /// The way back ends the move, whether or not the services start.
-    fn await_return(&mut self, reason: &str) {
+    async fn await_return(&mut self, reason: &str) -> Result<(), StoreError> {
         let service = &self.record.service;
         let host = &self.record.leg.to.name;
-        let place = match self.readiness() {
-            Progress::Pending => return,
+        let place = match self.readiness().await? {
+            Progress::Pending => return Ok(()),
             Progress::Complete => format!("{service} is back on {host} with all its data"),
             Progress::Failed(_) => format!("{service} is back on {host}, but is not ready"),
         };
         self.keep_replaced_if_history_lost();
         self.fail(reason, &place);
+        Ok(())
     }
 
     async fn return_or_stay(&mut self, failure: &Failure) -> Result<(), StoreError> {
@@ -409,29 +409,29 @@ impl Change<'_> {
         Some(ready_at.since(self.record.leg.stopped_at?).as_millis() as u64)
     }
 
-    /// Whether the services that worked on the old host are ready on the new one.
-    fn readiness(&self) -> Progress {
+    /// Whether the services that worked on the old host work on the new one.
+    async fn readiness(&self) -> Result<Progress, StoreError> {
         let mut progress = Progress::Complete;
         for replica in &self.new_replicas() {
             let service = self.name_of(replica);
             if self.snapshot.is_completed(replica) || !self.record.awaited.contains(service) {
                 continue;
             }
-            let Some(release) = self.snapshot.release_of(replica) else { continue };
-            match evaluate(replica, release, self.now) {
-                Verdict::Ready if !is_opening_port(replica, release, self.now) => {}
-                Verdict::Ready | Verdict::Pending { .. } => progress = Progress::Pending,
-                Verdict::Failed(report) => {
-                    let host = self.record.leg.to.name.clone();
-                    return Progress::Failed(Failure::NotStarted {
+            match self.context.services.verdict_after_return(&self.snapshot, replica, self.now).await? {
+                Verdict::Unknown(_) => progress = Progress::Pending,
+                Verdict::Broken(fault) if fault.kind == FaultKind::Container => {
+                    let (host, service) = (self.record.leg.to.name.clone(), service.to_owned());
+                    return Ok(Progress::Failed(Failure::NotStarted {
                         host,
-                        service: service.to_owned(),
-                        report,
-                    });
+                        service,
+                        report: fault.evidence,
+                    }));
                 }
+                // Nothing shows that it answered better before, and its domain's condition reports the rest.
+                Verdict::Works | Verdict::Broken(_) => {}
             }
         }
-        progress
+        Ok(progress)
     }
 
     async fn return_obstacle(&self) -> Option<ReturnObstacle> {

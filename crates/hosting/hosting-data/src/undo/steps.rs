@@ -17,6 +17,7 @@ use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected, StoreError};
 
+use super::precaution;
 use crate::Context;
 use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord};
 use crate::volumes::{backup, restore};
@@ -117,10 +118,6 @@ fn fail_if_refused(error: ApiError) -> Result<Next, ApiError> {
     Err(error)
 }
 
-const fn is_pending(linked: &LinkedBackup) -> bool {
-    linked.taken_at.is_none() && linked.error.is_none()
-}
-
 fn record_failed_attempt(linked: &mut LinkedBackup, cause: String) {
     linked.id = None;
     if linked.attempts >= MAX_ATTEMPTS {
@@ -216,8 +213,12 @@ impl Steps<'_> {
 
     async fn back_up(&self) -> Result<Next, ApiError> {
         let mut data = self.deployment.data.clone();
-        for linked in &mut data.backups {
-            if !is_pending(linked) {
+        let mut empty = Vec::new();
+        for linked in data.backups.iter_mut().filter(|linked| linked.is_pending()) {
+            if linked.is_quick {
+                if !precaution::advance(self.context, self.snapshot, self.deployment, linked).await? {
+                    empty.push(linked.volume.clone());
+                }
                 continue;
             }
             if let Some(id) = &linked.id {
@@ -234,13 +235,14 @@ impl Steps<'_> {
             }
             self.attempt_backup(linked).await?;
         }
+        data.backups.retain(|linked| !empty.contains(&linked.volume));
         if data != self.deployment.data {
             return Ok(Next::Save(data));
         }
         if let Some(failure) = failed_required_backup(&data) {
             return Ok(Next::Fail(failure));
         }
-        if data.backups.iter().any(is_pending) {
+        if data.backups.iter().any(LinkedBackup::is_pending) {
             return Ok(Next::Wait);
         }
         Ok(Next::Enter(after_backups(&data)))

@@ -21,6 +21,7 @@ use request::{
     database_on, dump_replica, find_volume, find_volume_for_mode, is_automatic_dump, require_commands,
     resolve,
 };
+use scheduler::data_steps::QUICK;
 use scheduler::desired::engine_volume_name;
 use scheduler::storage::directories::{locate, with_directories};
 use serde_json::json;
@@ -40,6 +41,8 @@ use crate::Context;
 pub(crate) enum Trigger {
     /// A person or a deployment.
     Request,
+    /// A deployment that does without it, unless it is quick.
+    Precaution,
     /// A schedule, whose retention applies to it.
     Schedule,
     /// A continuous schedule whose bases fail. Its retention applies too.
@@ -94,6 +97,7 @@ pub(crate) fn record(
         scheduled: trigger.is_scheduled(),
         is_fallback: trigger == Trigger::Fallback,
         temporary: trigger == Trigger::IsolatedCopy,
+        is_quick: trigger == Trigger::Precaution,
         lost_at: context.history.lost_at(),
         created_by: entry.actor.name.clone(),
         created_at: clock::to_wall(entry.at),
@@ -176,17 +180,17 @@ pub(crate) async fn start_full_dump(
     Ok(dispatch(context, snapshot, &request, backup, entry).await?.id)
 }
 
-/// Starts a temporary backup that stops no container. Returns `None` if only stopping a database would be consistent.
+/// Starts a backup that stops no container. Returns `None` if only stopping a database would be consistent.
 pub(crate) async fn start_online(
     context: &Context,
     snapshot: &ProjectSnapshot,
     volume: &VolumePlacement,
     entry: AuditEntry,
+    trigger: Trigger,
 ) -> Result<Option<BackupRecord>, ApiError> {
     let project = &snapshot.project.name;
     if let Some(name) = volume.spec.name.as_live()
-        && let Some(point) =
-            continuous::restore_point(context, project, name, &entry, Trigger::IsolatedCopy).await?
+        && let Some(point) = continuous::restore_point(context, project, name, &entry, trigger).await?
     {
         return Ok(Some(point));
     }
@@ -195,7 +199,7 @@ pub(crate) async fn start_online(
     let Some(options) = method::online(snapshot, volume, scheduled) else { return Ok(None) };
     let request =
         NewBackup { project: snapshot.project.name.clone(), volume: volume.id.to_string(), options };
-    let backup = record(context, &request, &entry, Trigger::IsolatedCopy)?;
+    let backup = record(context, &request, &entry, trigger)?;
     dispatch(context, snapshot, &request, backup, entry).await.map(Some)
 }
 
@@ -209,9 +213,8 @@ async fn stops_if_needed(
     if !declarations.get(name).is_some_and(|declaration| declaration.stops_if_needed()) {
         return Ok(false);
     }
-    // A schedule that was set by command replaces the declaration.
-    let overridden = context.store.volumes_scheduled_by_command(&snapshot.project.name).await?;
-    Ok(!overridden.contains(name))
+    let schedule = declared::schedule_of(context, snapshot, name).await?;
+    Ok(schedule.is_none_or(|schedule| schedule.declared_by.is_some() || schedule.keeps_declared_mode))
 }
 
 async fn scheduled_options(
@@ -283,7 +286,16 @@ async fn dispatch(
     let stop = only_if_needed || backup.mode == BackupMode::Stop;
     task.details.stops_volume = stop.then(|| engine_volume_name(snapshot, volume));
     backup.task = Some(HostTask { id: task.id.clone(), host: volume.host_id.clone() });
-    let work = JobKind::Backup(Backup { backup_id: backup.id.clone(), source, stop, only_if_needed });
+    let work = JobKind::Backup(Backup {
+        backup_id: backup.id.clone(),
+        source,
+        stop,
+        only_if_needed,
+        fail_if_stop_needed: backup.is_quick && !stop,
+    });
+    if backup.is_quick {
+        task.details.timeout_ms = QUICK.as_secs() * 1000;
+    }
     let writes = super::launch(context, task, &volume.host_id, work)?;
     let after = json!({ "backup": backup.id, "options": request.options });
     let entry =

@@ -54,6 +54,7 @@ fn record(
         // Adding the line must not stop a service.
         starts_early: mode != BackupMode::Stop && declaration.max_log_mib().is_none(),
         max_log_mib: declaration.max_log_mib(),
+        keeps_declared_mode: false,
         restore_test: restore_test(declaration),
     }
 }

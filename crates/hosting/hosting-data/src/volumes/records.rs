@@ -47,6 +47,9 @@ pub(crate) struct BackupRecord {
     pub(crate) engine: Option<Engine>,
     /// Whether it was taken for an isolated copy, and is deleted with it.
     pub(crate) temporary: bool,
+    /// Whether it is given up if it takes long or needs a stop, which is no failure to report.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_quick: bool,
     /// The deployment that it was taken before.
     pub(crate) deployment: Option<i64>,
     pub(crate) target: String,
@@ -224,6 +227,9 @@ pub(crate) struct ScheduleRecord {
     /// The service whose `x-muster.backup` it mirrors; `None` if it was set by command.
     #[serde(default)]
     pub(crate) declared_by: Option<String>,
+    /// Whether it was set by command, and has left the mode to `x-muster.backup`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_declared_mode: bool,
     /// Whether its first backup is due without waiting for an occurrence.
     #[serde(default)]
     pub(crate) starts_early: bool,
@@ -286,7 +292,7 @@ pub(super) enum BackupWarning {
     )]
     LiveDatabase { service: String },
     #[error(
-        "this replaces x-muster.backup of {service}, with its restore test, until muster backups unschedule {schedule}"
+        "later changes to x-muster.backup of {service} have no effect until muster backups unschedule {schedule}"
     )]
     ReplacesDeclaration { service: String, schedule: String },
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hosting::context::scope::require_no_host_access;
 use hosting_api::volumes::{
     BackupMode, BackupOptions, BackupRetention, BackupSchedule, NewBackup, RestoreTestSchedule,
-    SetBackupSchedule,
+    SERVER_TARGET, SetBackupSchedule,
 };
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::{InvalidSchedule, Schedule};
@@ -40,19 +40,32 @@ const FIRST_DELAY: Duration = Duration::from_mins(1);
 /// How long a due backup waits for other work on its project.
 const MAX_WAIT: Duration = Duration::from_hours(1);
 
-/// Adds or replaces a volume's schedule.
+/// Adds or replaces a volume's schedule. What the request does not name stays as it is.
 pub(super) async fn set(
     context: &Context,
     mut request: SetBackupSchedule,
     entry: AuditEntry,
 ) -> Result<BackupSchedule, ApiError> {
     let is_continuous = request.cron == CONTINUOUS;
+    let snapshot = with_directories(&super::project(context, &request.project).await?);
+    let name = find_volume_for_mode(&snapshot, &request.volume, request.options.mode).ok();
+    let name = name.map_or(&request.volume, |volume| &volume.spec.name.base);
     let mut defaults = BackupOptions::default();
+    let mut keeps_declared_mode = false;
+    if let Some(current) = super::declared::schedule_of(context, &snapshot, name).await? {
+        let was_declared = current.declared_by.is_some() || current.keeps_declared_mode;
+        keeps_declared_mode = was_declared && request.options.mode.is_none();
+        request.time_zone = request.time_zone.or(Some(current.time_zone));
+        request.retention = request.retention.or(Some(current.retention));
+        request.restore_test = request.restore_test.or(current.restore_test);
+        defaults = current.options;
+    }
     if is_continuous {
         // The defaults are those of `x-muster.backup`.
         request.cron = request.base_schedule.take().unwrap_or_else(|| "daily".to_owned());
-        defaults.mode = Some(BackupMode::Dump);
-        defaults.target = super::target::offsite_name(context).await?;
+        let bucket = defaults.target.filter(|target| target != SERVER_TARGET);
+        let target = bucket.or(super::target::offsite_name(context).await?);
+        defaults = BackupOptions { mode: Some(BackupMode::Dump), target, ..BackupOptions::default() };
     } else if request.base_schedule.is_some() {
         return Err(BackupRefusal::UnusedBaseSchedule.into());
     }
@@ -72,7 +85,6 @@ pub(super) async fn set(
     let options = resolve(request.options, defaults)?;
     let _changes = context.backups.changes.lock().await;
     backup::target_location(context, options.target.as_deref().unwrap_or_default()).await?;
-    let snapshot = with_directories(&super::project(context, &request.project).await?);
     let max_log_mib =
         is_continuous.then(|| continuous_max_log(&snapshot, &request.volume, &options)).transpose()?;
     let volume = schedulable_volume(&snapshot, &request.volume, &options)?;
@@ -89,6 +101,7 @@ pub(super) async fn set(
         set_at: entry.at,
         lost_at: context.history.lost_at(),
         declared_by: None,
+        keeps_declared_mode,
         starts_early: false,
         max_log_mib,
         restore_test,

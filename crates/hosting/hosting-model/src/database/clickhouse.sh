@@ -137,3 +137,11 @@ dump() {
 check() {
   for_tables 'SELECT count() FROM' 'WHERE NOT ignore(*)' "match(engine, 'MergeTree\$|^(Tiny|Stripe)?Log\$')" | summary
 }
+
+schema() {
+  version=$(query 'SELECT version()') || exit
+  fingerprint 'the version of its files' "$version"
+  columns=$(query "SELECT database, table, name, type FROM system.columns WHERE $own ORDER BY database, table, name") || exit
+  history=$(for_tables 'SELECT count() FROM' '' "match(lower(name), '${migration_tables:?}') AND NOT match(lower(name), '${lock_tables:?}')" | sort) || exit
+  fingerprint 'its schema' "$columns$history"
+}

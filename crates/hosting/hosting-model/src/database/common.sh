@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# What the engines' scripts share. Each of those defines `connect`, `dump`, `check` and, if it can, `load`.
+# What the engines' scripts share. Each of those defines `connect`, `dump`, `check`, `schema` and, if it can, `load`.
 # The SQL engines define `import`, `admits`, `begin_load` and `end_load` for the `load` here.
 #
 # A manifest has a line `COUNT NAME` for each table. The count is a lower bound that holds whatever the app wrote during
@@ -126,6 +126,13 @@ $third"
 }
 
 admits_restored() { admits; }
+
+# Prints the fingerprint of the text $2 under the name $1. `schema` prints one for all that a migration or an upgrade
+# changes, and ordinary use does not. The names of migration tables match $migration_tables, and not $lock_tables.
+fingerprint() {
+  sum=$(printf %s "$2" | md5sum) || exit
+  printf 'schema %.16s %s\n' "$sum" "$1"
+}
 
 # Sums up one row count per line.
 summary() {

@@ -132,3 +132,19 @@ check() {
   report=$(run mongodump --archive 2>&1 >/dev/null) || fail "$report"
   inventory | awk '{ documents += $1 } END { printf "read %.0f documents in %d collections\n", documents, NR }'
 }
+
+# Apps create collections as they write, so only the records of their migration tools count.
+schema() {
+  compatibility=$(javascript "var reply = must(db.adminCommand({getParameter: 1, featureCompatibilityVersion: 1}));
+    result = JSON.stringify(reply.featureCompatibilityVersion)") || exit
+  fingerprint 'the version of its files' "$compatibility"
+  history=$(javascript "for (var entry of must(db.adminCommand({listDatabases: 1})).databases) {
+    if (/^(admin|config|local)\$/.test(entry.name)) continue;
+    var database = db.getSiblingDB(entry.name);
+    for (var name of database.getCollectionNames().sort()) {
+      if (!/${migration_tables:?}|^changelog\$/i.test(name) || /${lock_tables:?}/i.test(name)) continue;
+      result += entry.name + name + JSON.stringify(database.getCollection(name).find().sort({_id: 1}).toArray());
+    }
+  }") || exit
+  fingerprint 'the history of its migrations' "$history"
+}

@@ -38,7 +38,7 @@ connect() {
   if [ -n "$root" ] && login "$root" "$(variable MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)" &&
     sql -e 'SELECT 1 FROM mysql.user' >/dev/null 2>&1; then return; fi
   login root "$(variable MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)" && return
-  case $answer in *'Access denied'*) ;; *) return 1 ;; esac
+  case $answer in *'ERROR 1524'*) refused_login ;; *'Access denied'*) ;; *) return 1 ;; esac
   login root '' && return
   other=$(variable MARIADB_USER MYSQL_USER) is_root=false
   # If root's password is given but wrong, a dump of one user's databases would pass for a full one.
@@ -222,8 +222,15 @@ admits() {
   [ -n "$account" ] && [ -n "$secret" ] || account=$user secret=$MYSQL_PWD
   answer=$(MYSQL_PWD=$secret "$client" --protocol=tcp --host=127.0.0.1 --port="$(sql -e 'SELECT @@port')" \
     --user="$account" -e 'SELECT 1' 2>&1) && return
-  case $answer in *'Access denied'*) return 1 ;; esac
+  case $answer in *'Access denied'* | *'ERROR 1524'*) return 1 ;; esac
 }
+
+refused_login() {
+  case $answer in *'ERROR 1524'*native*) answer="$answer; on MySQL 8.4, add --mysql-native-password=ON to the command" ;; esac
+  fail "the database refuses the service's login: $answer"
+}
+
+try_login() { admits || refused_login; }
 
 # Sets a global variable until `end_load`, if the server and the account allow that. No file records it.
 override() {
@@ -270,4 +277,22 @@ check() {
   sql -e 'SELECT CONCAT("SELECT COUNT(*) FROM `", REPLACE(table_schema, "`", "``"), "`.`", REPLACE(table_name, "`", "``"), "`;")
     FROM information_schema.tables WHERE table_type = "BASE TABLE" AND table_schema NOT IN ('"$system)" |
     sql | summary
+}
+
+# A server converts its files for each new version, and an older one may not start on them.
+schema() {
+  version=$(sql -e 'SELECT VERSION()') || exit
+  fingerprint 'the version of its files' "${version%%-*}"
+  databases=$(sql -e "SELECT HEX(schema_name), schema_name FROM information_schema.schemata WHERE schema_name NOT IN ($system)") || exit
+  printf '%s\n' "$databases" | while read -r hex name; do
+    [ -n "$hex" ] || continue
+    columns=$(sql -e "SELECT table_name, column_name, column_type, is_nullable FROM information_schema.columns
+      WHERE HEX(table_schema) = '$hex' ORDER BY 1, 2; SELECT table_name, constraint_name, constraint_type
+      FROM information_schema.table_constraints WHERE HEX(table_schema) = '$hex' ORDER BY 1, 2" </dev/null) || exit
+    history=$(sql -e "SELECT CONCAT('SET lock_wait_timeout = 5; SELECT * FROM \`', REPLACE(table_schema, '\`', '\`\`'), '\`.\`',
+      REPLACE(table_name, '\`', '\`\`'), '\`;') FROM $own_tables AND HEX(table_schema) = '$hex'
+      AND LOWER(table_name) REGEXP '${migration_tables:?}' AND LOWER(table_name) NOT REGEXP '${lock_tables:?}'" </dev/null |
+      sql | tr -d '\000' | sort) || exit
+    fingerprint "the schema of $name" "$columns$history"
+  done
 }

@@ -299,3 +299,24 @@ WHERE relkind = 'r' AND nspname !~ '^(pg_|information_schema$)' AND has_table_pr
 SQL
   done | summary
 }
+
+# Partitions come and go by themselves. Nothing here waits for a lock, except the rows of the migration tables.
+schema() {
+  databases=$(list_databases 'NOT datistemplate') || exit
+  printf '%s\n' "$databases" | while IFS= read -r PGDATABASE; do
+    text=$(
+      sql -v pattern="${migration_tables:?}" -v locks="${lock_tables:?}" <<'SQL'
+SET lock_timeout = 5000; SET search_path = pg_catalog;
+\set own 'pg_class c JOIN pg_namespace n ON n.oid = relnamespace AND nspname !~ ''^(pg_|information_schema$|_timescaledb)'' AND c.oid NOT IN (SELECT inhrelid FROM pg_inherits)'
+SELECT nspname, relname, attname, format_type(atttypid, atttypmod), attnotnull FROM :own JOIN pg_attribute ON attrelid = c.oid
+WHERE relkind IN ('r', 'p', 'v', 'm') AND attnum > 0 AND NOT attisdropped ORDER BY 1, 2, 3;
+SELECT nspname, relname, conname, contype FROM :own JOIN pg_constraint ON conrelid = c.oid ORDER BY 1, 2, 3;
+SELECT typname, enumlabel FROM pg_enum JOIN pg_type t ON t.oid = enumtypid ORDER BY 1, 2;
+SELECT format('SELECT md5(string_agg(entry::text, '','' ORDER BY entry::text)) FROM %I.%I entry', nspname, relname) FROM :own
+WHERE relkind = 'r' AND lower(relname) ~ :'pattern' AND lower(relname) !~ :'locks' AND has_table_privilege(c.oid, 'SELECT')
+ORDER BY 1 \gexec
+SQL
+    ) || exit
+    fingerprint "the schema of $PGDATABASE" "$text"
+  done
+}

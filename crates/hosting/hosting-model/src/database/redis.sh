@@ -92,3 +92,9 @@ check() {
   for count in $counts; do keys=$((keys + count)); done
   echo "loaded $keys keys"
 }
+
+# It has no schema, but a new release series may write files that an older one cannot read.
+schema() {
+  series=$(cli INFO server | sed -n 's/^[a-z]*_version:\([0-9]*[.][0-9]*\).*/\1/p' | head -n 1) || exit
+  fingerprint 'the version of its files' "$series"
+}

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use host_proto::task::schema::{LOCK_SUFFIX, migration_table_pattern};
+
 use super::detect::{image_family, is_auxiliary, last_segment};
 use super::libc::Libc;
 use super::{Engine, LOAD, Profile, options, profiles};
@@ -114,6 +116,25 @@ impl Database {
     /// A command that reads every table, and prints a summary.
     pub fn check_command(&self) -> String {
         self.engine.script(&self.variables, "await 300; check")
+    }
+
+    /// A command that prints the fingerprints of `host_proto::task::schema`.
+    pub fn schema_command(&self) -> String {
+        let tables = quote(&migration_table_pattern());
+        let variables =
+            format!("{}migration_tables={tables}\nlock_tables='{LOCK_SUFFIX}$'\n", self.variables);
+        self.engine.script(&variables, "await 10; schema")
+    }
+
+    /// Whether apps migrate it. Otherwise only a new version of the server changes its fingerprints.
+    pub const fn has_schema(&self) -> bool {
+        !matches!(self.engine, Engine::Redis | Engine::Valkey)
+    }
+
+    /// A command that logs in as the service's app does, for an engine whose upgrades in place can lock accounts out.
+    pub fn login_command(&self) -> Option<String> {
+        let upgrades_accounts = matches!(self.engine, Engine::MySql | Engine::MariaDb);
+        upgrades_accounts.then(|| self.engine.script(&self.variables, "await 45; try_login"))
     }
 
     /// A command that compares a server on an unpacked dump with that dump's manifest, and then runs `next`.

@@ -1,10 +1,10 @@
-//! What a deployment does to data before its services change: it takes the backups that an undo needs, and replaces
-//! volumes, as an undo and a major upgrade do.
+//! What a deployment does to data before its services change: it reads the schemas, takes the backups that an undo
+//! needs, and replaces volumes, as an undo and a major upgrade do.
 
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
-use super::DeploymentId;
+use super::{DeploymentId, Migration, SchemaCheck};
 
 /// A deployment's data steps. It is stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,12 +15,19 @@ pub struct DataSteps {
     pub reloads: Vec<Reload>,
     /// The deployment that this one undoes.
     pub undoes: Option<DeploymentId>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub schemas: Vec<SchemaCheck>,
+    /// What those checks found after a failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Migration>,
 }
 
 /// The stages, in order. Until `Switched`, a failure leaves the services on the volumes that they had.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DataStage {
+    /// Hosts read the schemas, to compare them with after a failure.
+    Inspecting,
     /// The reloaded services' containers are created but not started, so a missing image stops nothing.
     Preparing,
     BackingUp,
@@ -45,6 +52,9 @@ pub struct LinkedBackup {
     pub volume: String,
     /// Whether the deployment fails without it.
     pub is_required: bool,
+    /// Whether it is taken only if that is quick and stops nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_quick: bool,
     /// The backup of the latest attempt.
     pub id: Option<String>,
     pub attempts: u32,
@@ -52,6 +62,13 @@ pub struct LinkedBackup {
     pub taken_at: Option<RunningTime>,
     /// Why the last attempt failed.
     pub error: Option<String>,
+}
+
+impl LinkedBackup {
+    /// Whether it has been neither taken nor given up.
+    pub const fn is_pending(&self) -> bool {
+        self.taken_at.is_none() && self.error.is_none()
+    }
 }
 
 /// A volume that is replaced by a new one with a backup's data.
@@ -70,6 +87,25 @@ impl DataSteps {
     /// Whether the deployment's services still wait for them.
     pub const fn is_pending(&self) -> bool {
         !matches!(self.stage, DataStage::Switched | DataStage::Done)
+    }
+
+    /// The first stage that has something to do.
+    pub fn first_stage(&self) -> DataStage {
+        if self.schemas.iter().any(|check| check.before.is_pending()) {
+            return DataStage::Inspecting;
+        }
+        if !self.reloads.is_empty() {
+            return DataStage::Preparing;
+        }
+        if self.backups.iter().any(LinkedBackup::is_pending) {
+            return DataStage::BackingUp;
+        }
+        DataStage::Done
+    }
+
+    /// Whether there is a backup for an undo to return to.
+    pub fn has_backup(&self) -> bool {
+        self.backups.iter().any(|backup| backup.taken_at.is_some())
     }
 
     /// Whether a volume of this service is replaced.

@@ -46,6 +46,17 @@ impl Deployment {
         matches!(self.state, DeploymentState::Done | DeploymentState::Failed)
     }
 
+    /// The item that has failed, with the cause, while it is not yet decided whether the deployment rolls back.
+    pub fn undecided_failure(&self) -> Option<(&DeploymentItem, &str)> {
+        if !matches!(self.state, DeploymentState::Running | DeploymentState::Done) {
+            return None;
+        }
+        self.items.iter().find_map(|item| match &item.outcome {
+            ItemOutcome::Failed(cause) => Some((item, cause.as_str())),
+            ItemOutcome::Waiting | ItemOutcome::Done => None,
+        })
+    }
+
     /// The item that removes the service which `item` renames.
     pub fn replaced_item(&self, item: &DeploymentItem) -> Option<&DeploymentItem> {
         let replaced = item.replaces.as_ref()?;
@@ -79,9 +90,9 @@ pub struct Watch {
     pub until: Option<RunningTime>,
     /// Until when each service's failures are blamed on a host, a backup or a dependency.
     pub excused: BTreeMap<ServiceId, RunningTime>,
-    /// How each domain of the project answered before the deployment changed what serves it.
+    /// How the project's domains and services answered before the deployment changed what serves them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub baselines: BTreeMap<String, super::traffic::Baseline>,
+    pub baselines: super::traffic::Baselines,
 }
 
 /// One service's release change.

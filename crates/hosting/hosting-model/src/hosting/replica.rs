@@ -1,11 +1,11 @@
 //! A replica's desired state and its host's last report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
-use host_proto::probe::{ProbeResult, route_key};
+use host_proto::probe::{ProbeResult, open_ports, route_key};
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState, latest_oom_kills};
 use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,9 @@ pub struct Replica {
 pub struct ReplicaHistory {
     state_since: Option<RunningTime>,
     down_since: Option<RunningTime>,
+    /// When its container started, if it has not been ready since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    starting_since: Option<RunningTime>,
     /// The latest restarts by the engine, oldest first.
     restarted_at: Vec<RunningTime>,
     /// The first restart of the latest crash loop.
@@ -55,7 +58,7 @@ pub struct ReplicaHistory {
     /// When the last of them was reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oom_reported_at: Option<RunningTime>,
-    /// Since when each failing probe has failed, by domain and port.
+    /// Since when each probe has failed or been rejected, by domain and port.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     probes_failing_since: BTreeMap<String, RunningTime>,
 }
@@ -65,6 +68,7 @@ impl ReplicaHistory {
     pub fn record(&mut self, previous: Option<&ReplicaReport>, report: &ReplicaReport, now: RunningTime) {
         self.record_crashes(previous, report, now);
         self.record_probes(report, now);
+        self.record_start(previous, report, now);
         let oom_kills = latest_oom_kills(self.oom_kills.iter().chain(&report.oom_kills).cloned());
         if oom_kills != self.oom_kills {
             self.oom_kills = oom_kills;
@@ -81,9 +85,23 @@ impl ReplicaHistory {
         }
     }
 
+    fn record_start(&mut self, previous: Option<&ReplicaReport>, report: &ReplicaReport, now: RunningTime) {
+        use ReplicaState::{Creating, Exited, Held, Running, Starting, Unhealthy};
+        if is_ready(report) || !matches!(report.state, Starting | Running | Unhealthy) {
+            self.starting_since = None;
+            return;
+        }
+        let was_running = |previous: &ReplicaReport| {
+            is_same_run(previous, report) && !matches!(previous.state, Creating | Held | Exited)
+        };
+        if !previous.is_some_and(was_running) {
+            self.starting_since = Some(now);
+        }
+    }
+
     fn record_probes(&mut self, report: &ReplicaReport, now: RunningTime) {
         let before = std::mem::take(&mut self.probes_failing_since);
-        for result in report.probes.iter().filter(|result| result.has_failed()) {
+        for result in report.probes.iter().filter(|result| result.has_failed() || result.is_rejected()) {
             let key = route_key(&result.domain, result.port);
             let since = before.get(&key).copied().unwrap_or(now);
             self.probes_failing_since.insert(key, since);
@@ -135,8 +153,11 @@ impl ReplicaHistory {
 
 /// Whether two reports show the same state and health, in the same run of the container.
 fn is_same_state(previous: &ReplicaReport, report: &ReplicaReport) -> bool {
-    let is_same_run = previous.restarts == report.restarts && previous.started_at == report.started_at;
-    is_same_run && previous.state == report.state && previous.health == report.health
+    is_same_run(previous, report) && previous.state == report.state && previous.health == report.health
+}
+
+fn is_same_run(previous: &ReplicaReport, report: &ReplicaReport) -> bool {
+    previous.restarts == report.restarts && previous.started_at == report.started_at
 }
 
 /// A host reports `Starting` instead of `Running` until the replica's `ready_ports` accept connections.
@@ -152,7 +173,7 @@ pub struct Address {
 }
 
 stored_states! {
-    /// A replica's lifecycle phase. Phases only advance.
+    /// A replica's lifecycle phase. Phases only advance, except that a rollback lets a draining replica serve again.
     ///
     /// ```text
     /// Preparing ── predecessor removed ──▶ Starting ── ready ──▶ Serving
@@ -196,6 +217,16 @@ impl Replica {
             return None;
         }
         self.history.down_since.or(self.reported_since)
+    }
+
+    /// When its container started, if it runs and has not been ready since.
+    pub const fn starting_since(&self) -> Option<RunningTime> {
+        self.history.starting_since
+    }
+
+    /// The TCP ports on which its container accepts connections from outside.
+    pub fn open_ports(&self) -> BTreeSet<u16> {
+        self.report.as_ref().map(|report| open_ports(&report.listeners)).unwrap_or_default()
     }
 
     /// When the engine last restarted it after a crash.

@@ -63,6 +63,8 @@ states! {
         Backup = "backup",
         /// A volume restore.
         Restore = "restore",
+        /// A look at a database's schema, before a deployment or after its failure.
+        Schema = "schema",
     }
 }
 

@@ -111,8 +111,7 @@ pub struct Update {
     /// See [`Self::batch`]. 0 means all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parallelism: Option<u32>,
-    /// Timeout for a new replica to become ready. `None` derives it from the health check, with a minimum of one
-    /// minute.
+    /// Timeout for a new replica to become ready. `None` allows five minutes, and what its health check needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_ms: Option<u64>,
     /// Whether it replaces replicas that kept running. Exiting with 0 at startup is then a failure, not completion.

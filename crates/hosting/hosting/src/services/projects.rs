@@ -410,6 +410,7 @@ async fn deployment_json(
 ) -> Result<DeploymentJson, ApiError> {
     let ids = deployment.items.iter().flat_map(|item| item.from.iter().chain(&item.to));
     let releases = context.store.releases_without_secrets(ids.cloned().collect()).await?;
+    let has_failed = deployment.items.iter().any(|item| matches!(item.outcome, ItemOutcome::Failed(_)));
     let mut services = Vec::new();
     for item in &deployment.items {
         let number = |id: &Option<host_proto::id::ReleaseId>| {
@@ -440,15 +441,6 @@ async fn deployment_json(
         };
         let pending_reason =
             (!deployment.state.is_finished()).then(|| context.services.waits_for(&item.service_id)).flatten();
-        // Include the cause of the delay, such as an unresponsive registry. It may still resolve.
-        let last_error = new
-            .iter()
-            .filter(|replica| !replica.is_ready())
-            .find_map(|replica| replica.report.as_ref()?.last_error.as_deref());
-        let pending_reason = pending_reason.map(|description| match last_error {
-            Some(last_error) => format!("{description}: {last_error}"),
-            None => description,
-        });
         services.push(DeployedService {
             name: item.service_name.clone(),
             from: number(&item.from),
@@ -456,6 +448,7 @@ async fn deployment_json(
             state: state.into(),
             reason,
             waits_for: pending_reason,
+            changes: if has_failed { context.services.changes_of(item).await? } else { Vec::new() },
             ready: working(&new),
             old_ready: working(&old),
             wanted: target.map_or(0, |release| snapshot.replica_count(release)),
@@ -474,6 +467,7 @@ async fn deployment_json(
         watched_until: deployment.watched_until(server_base::clock::now()).map(rfc3339),
         backups: deployment.data.backups.iter().map(service_json::linked_backup).collect(),
         aborted: deployment.aborted,
+        next_step: scheduler::migration::advice(&snapshot.project.name, deployment),
         undoes: deployment.data.undoes.map(|id| id.0.to_string()),
     })
 }

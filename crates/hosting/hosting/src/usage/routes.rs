@@ -6,10 +6,12 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use hosting_api::availability::{Usage, UsageMark, UsagePoint};
+use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::domain;
 use hosting_model::usage::{Point, RETENTION, Tier};
 use hosting_store::usage_marks::{Mark, MarkSubject};
 use model::WallTime;
+use scheduler::traffic::fronts::is_behind;
 use server_base::charts::TOTAL;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -40,7 +42,7 @@ async fn total_usage(
     caller: Caller,
     query: Parameters,
 ) -> Result<Json<Usage>, ApiError> {
-    chart(&context, &caller, &query, TOTAL, None).await
+    chart(&context, &caller, &query, TOTAL, Vec::new()).await
 }
 
 /// Shows a host's resource usage over time.
@@ -56,7 +58,7 @@ async fn host_usage(
     query: Parameters,
 ) -> Result<Json<Usage>, ApiError> {
     let id = find_host(&context, &name).await?.id;
-    chart(&context, &caller, &query, id.as_str(), Some(MarkSubject::Host(id.clone()))).await
+    chart(&context, &caller, &query, id.as_str(), vec![MarkSubject::Host(id.clone())]).await
 }
 
 /// Shows a service's resource usage over time, summed over its replicas.
@@ -72,12 +74,11 @@ async fn service_usage(
     PathParams((project, name)): PathParams<(String, String)>,
     query: Parameters,
 ) -> Result<Json<Usage>, ApiError> {
-    let (_, service) = find_service(&context, &project, &name).await?;
-    chart(&context, &caller, &query, service.id.as_str(), Some(MarkSubject::Service(service.id.clone())))
-        .await
+    let (snapshot, service) = find_service(&context, &project, &name).await?;
+    chart(&context, &caller, &query, service.id.as_str(), with_those_behind(&snapshot, &service)).await
 }
 
-/// Shows a domain's requests and errors over time, with the marks of its service.
+/// Shows a domain's requests and errors over time, with the marks of its service and the deployments behind it.
 #[utoipa::path(get, path = "/domains/{name}/usage", operation_id = "domain_usage", tag = "ingress",
     params(("name" = String, Path, description = "The DNS name."),
         ("path" = Option<String>, Query, description = "The path prefix, if the domain has one."),
@@ -102,8 +103,16 @@ async fn domain_usage(
     // Teams can share a name by path. Another team's domain looks like one that does not exist.
     claims.retain(|claim| caller.can_access_project(&claim.project.project.name));
     let claim = claims.iter().rfind(|claim| claim.domain.key() == wanted.key()).ok_or_else(missing)?;
-    let subject = MarkSubject::Service(claim.service.id.clone());
-    chart(&context, &caller, &query, &super::domain_series(claim), Some(subject)).await
+    let subjects = with_those_behind(claim.project, claim.service);
+    chart(&context, &caller, &query, &super::domain_series(claim), subjects).await
+}
+
+/// A service, and those whose releases can cause its errors.
+fn with_those_behind(project: &ProjectSnapshot, front: &Service) -> Vec<MarkSubject> {
+    let behind =
+        project.services.iter().filter(|other| other.id != front.id && is_behind(project, other, front));
+    let deployments = behind.map(|other| MarkSubject::Dependency(other.id.clone()));
+    std::iter::once(MarkSubject::Service(front.id.clone())).chain(deployments).collect()
 }
 
 async fn chart(
@@ -111,14 +120,17 @@ async fn chart(
     caller: &Caller,
     query: &Parameters,
     series: &str,
-    subject: Option<MarkSubject>,
+    subjects: Vec<MarkSubject>,
 ) -> Result<Json<Usage>, ApiError> {
     let (tier, range) = requested_range(query, clock::wall())?;
     let points = super::points(&context.services, series, tier, &range).await?;
-    let mut marks = match subject {
-        Some(subject) => context.store.usage_marks(subject, tier, range, clock::now()).await?,
-        None => Vec::new(),
-    };
+    let mut marks: Vec<Mark> = Vec::new();
+    for subject in subjects {
+        let found = context.store.usage_marks(subject, tier, range.clone(), clock::now()).await?;
+        let known: Vec<_> = marks.iter().filter_map(|mark| mark.deployment).collect();
+        marks.extend(found.into_iter().filter(|mark| mark.deployment.is_none_or(|id| !known.contains(&id))));
+    }
+    marks.sort_by_key(|mark| mark.at);
     // Teams can share a host.
     marks.retain(|mark| caller.can_access_project(&mark.project));
     Ok(Json(Usage {

@@ -11,7 +11,7 @@ use model::condition::Condition;
 
 use super::service::is_updating;
 use crate::traffic::History;
-use crate::traffic::probes::{self, Probed};
+use crate::traffic::probes::best_answer;
 
 const RULE: Rule = Rule::DomainFailing;
 
@@ -67,8 +67,8 @@ pub fn condition(facts: &AnsweringFacts<'_>) -> Option<Condition> {
     let domain = facts.claim.domain.to_string();
     let owner = facts.claim.owner();
     let is_answering_since = |from| facts.history.is_some_and(|history| history.is_answering(from));
-    let probed = probes::judge(facts.claim.project, &facts.backends, &domain);
-    if let Probed::Failing(failed) = probed {
+    let probed = best_answer(facts.claim.project, &facts.backends, &domain);
+    if let Some(failed) = probed.filter(|answer| answer.result.has_failed()) {
         let message = format!("Domain {domain} fails: in service {owner}, {}.", failed.describe());
         if failed.result.outcome == ProbeOutcome::Refused {
             let closed = Condition::unmet(RULE, "port_closed", message);
@@ -76,6 +76,9 @@ pub fn condition(facts: &AnsweringFacts<'_>) -> Option<Condition> {
         }
         // An API may fail on a page that none of its clients asks for.
         if !is_answering_since(failed.since()) {
+            let message = format!(
+                "{message} If only the probed page fails, set the domain's option `probe` to another."
+            );
             let failing = Condition::unmet(RULE, "probe_failed", message);
             return Some(failing.since(failed.since()).next_step(format!("muster logs {owner}")));
         }
@@ -86,7 +89,7 @@ pub fn condition(facts: &AnsweringFacts<'_>) -> Option<Condition> {
         let counts = format!("{} of the last {} requests failed", requests.errors, requests.total);
         return Some(failing.detail(counts).next_step(format!("muster logs {owner}")));
     }
-    if !matches!(probed, Probed::Unknown) || is_answering_since(serving_since) {
+    if probed.is_some() || is_answering_since(serving_since) {
         return Some(Condition::met(RULE));
     }
     facts

@@ -12,7 +12,7 @@ use model::RunningTime;
 
 use crate::desired::engine_volume_name;
 use crate::mobility::{is_stoppable, uses, uses_volume};
-use crate::readiness::{Verdict, deadline_ms, evaluate, evaluate_prepared};
+use crate::verdict::{Evidence, Verdict, limits};
 use crate::{Presence, moves};
 
 /// How long a host's maintenance suppresses alerts.
@@ -201,7 +201,7 @@ impl DownReplica<'_> {
     }
 
     fn start_timeout(&self) -> Duration {
-        Duration::from_millis(deadline_ms(self.release))
+        limits::to_start(self.replica, self.release)
     }
 
     fn is_crash_looping(&self) -> bool {
@@ -214,7 +214,8 @@ impl DownReplica<'_> {
 
     /// A leaving replica explains a gap for as long as it may take to stop and its successor to start.
     fn replacement_outage(&self) -> Option<Outage> {
-        let limit = self.start_timeout() + Duration::from_millis(self.release.spec.container.stop.grace_ms);
+        let limit = limits::to_progress(self.release)
+            + Duration::from_millis(self.release.spec.container.stop.grace_ms);
         let is_stopping = self.host.is_known() && is_within(self.replica.phase_since, limit, self.now);
         is_stopping.then(|| Outage::expected("replacing", "a replica is being replaced", self.show_command()))
     }
@@ -262,20 +263,22 @@ impl DownReplica<'_> {
     }
 
     fn start_outage(&self) -> Option<Outage> {
-        let Self { replica, release, now, .. } = *self;
+        let Self { snapshot, replica, now, .. } = *self;
         let starting = Outage::expected("starting", "a replica is starting", self.show_command());
         let is_recent = is_within(replica.state_since(), self.start_timeout(), now);
-        let verdict = match replica.phase {
-            Phase::Serving if is_recent && self.was_started_on_purpose() => return Some(starting),
-            Phase::Serving => return Some(self.failure()),
-            Phase::Preparing => evaluate_prepared(replica, release, now),
-            _ => evaluate(replica, release, now),
-        };
-        match verdict {
+        if replica.phase == Phase::Serving && !self.was_started_on_purpose() {
+            return Some(self.failure());
+        }
+        match Evidence::of(snapshot, now).replica(replica) {
+            Verdict::Unknown(wait) if wait.is_overdue => {
+                let text = "its new image is still starting, and may be upgrading its data";
+                Some(Outage::fault("slow_upgrade", text, format!("muster logs {}", self.subject)))
+            }
             // It has started, and waits for its turn.
-            Verdict::Ready if !is_recent => None,
-            Verdict::Ready | Verdict::Pending { .. } => Some(starting),
-            Verdict::Failed(_) => Some(self.failure()),
+            Verdict::Works if !is_recent => None,
+            Verdict::Unknown(_) if replica.phase == Phase::Serving && !is_recent => Some(self.failure()),
+            Verdict::Works | Verdict::Unknown(_) => Some(starting),
+            Verdict::Broken(_) => Some(self.failure()),
         }
     }
 
@@ -317,7 +320,8 @@ impl DownReplica<'_> {
     /// Whether it starts after a stop or a reboot, rather than after a crash.
     fn was_started_on_purpose(&self) -> bool {
         use ReplicaState::{Creating, Held, Starting};
-        if !matches!(self.replica.state(), Creating | Held | Starting) {
+        let is_starting = self.replica.starting_since().is_some();
+        if !is_starting && !matches!(self.replica.state(), Creating | Held | Starting) {
             return false;
         }
         let Some(crashed_at) = self.replica.last_restart() else { return true };

@@ -259,12 +259,8 @@ impl ServiceFacts<'_> {
         let because = culprit.map(|name| format!(", because {name} failed")).unwrap_or_default();
         let id = deployment.id.0;
         let mut message = format!("Deployment {id} of {subject} {outcome}{because}{remedy}.");
-        // No rollback of the code undoes a migration.
-        if deployment.state.is_finished()
-            && deployment.data.backups.iter().any(|backup| backup.taken_at.is_some())
-        {
-            let project = &self.snapshot.project.name;
-            message.push_str(&format!(" If it broke the data, run muster rollback {project} --data."));
+        if let Some(advice) = crate::migration::advice(&self.snapshot.project.name, deployment) {
+            message.push_str(&format!(" {advice}"));
         }
         // Further lines are logs, which not every role may read.
         let cause = deployment.reason.as_deref().and_then(|reason| reason.lines().next());

@@ -39,6 +39,8 @@ pub enum CopyNote {
     Reloaded { service: String },
     #[error("{service} is down, so its current release is not started")]
     Down { service: String },
+    #[error("{service} needs other services, so its files are tested without starting its app")]
+    FilesOnly { service: String },
 }
 
 /// A service of a copy that should work and does not.

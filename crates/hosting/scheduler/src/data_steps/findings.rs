@@ -17,6 +17,10 @@ pub enum DataWarning {
          volume with x-muster.backup, or set x-muster.backup_before_deploy: false"
     )]
     NotBackedUp { service: String },
+    #[error(
+        "`{volume}` is not backed up first, which would take long or need a stop; an undo would use {id} from {date}"
+    )]
+    EarlierBackup { volume: String, id: String, date: String },
     #[error("{service}: cannot tell whether {from} to {to} is a major upgrade; use tags with a version")]
     UnknownVersion { service: String, from: String, to: String },
     #[error(

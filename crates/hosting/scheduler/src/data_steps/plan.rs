@@ -1,18 +1,18 @@
 //! Chooses a deployment's data steps: which volumes are backed up first, and which are replaced.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::ReleaseId;
 use hosting_model::database::{
     Database, data_target, format_change, is_client, is_libc_unknown, is_version_unknown, mount_at,
 };
 use hosting_model::hosting::{
-    DataStage, DataSteps, LinkedBackup, ProjectSnapshot, Release, Reload, Risk, RiskKind, Service,
+    DataSteps, LinkedBackup, ProjectSnapshot, Release, Reload, Risk, RiskKind, Service,
 };
 use hosting_model::service::backup::{BackupPolicy, Mode};
-use hosting_model::service::{Pull, Scale, bind};
+use hosting_model::service::{Pull, Scale, ServiceSpec, bind};
 
-use super::{DataRefusal, DataWarning, ReloadObstacle};
+use super::{DataRefusal, DataWarning, EarlierBackup, ReloadObstacle};
 use crate::anonymous;
 use crate::storage::directories::with_directories;
 use crate::storage::major_version::{MajorChange, major_change_of};
@@ -32,6 +32,8 @@ pub struct DataInputs<'a> {
     pub deployed: &'a BTreeSet<ReleaseId>,
     /// The volumes that have a backup schedule.
     pub scheduled: &'a BTreeSet<String>,
+    /// The latest backup of each volume.
+    pub latest: &'a BTreeMap<String, EarlierBackup>,
 }
 
 /// A deployment's data steps, and what its plan says about them.
@@ -58,7 +60,7 @@ impl DataPlan {
     }
 
     /// Whether a volume is already backed up or replaced.
-    fn has_step_for(&self, volume: &str) -> bool {
+    pub(super) fn has_step_for(&self, volume: &str) -> bool {
         self.steps.backups.iter().any(|backup| backup.volume == volume)
             || self.steps.reloads.iter().any(|reload| reload.into == volume)
     }
@@ -82,27 +84,22 @@ pub fn plan(inputs: &DataInputs<'_>, steps: DataSteps) -> DataPlan {
         }
     }
     inputs.plan_backups(&mut plan);
-    plan.steps.stage = first_stage(&plan.steps);
+    inputs.plan_way_back(&mut plan);
+    plan.steps.stage = plan.steps.first_stage();
     plan
 }
 
-fn first_stage(steps: &DataSteps) -> DataStage {
-    if !steps.reloads.is_empty() {
-        return DataStage::Preparing;
-    }
-    if !steps.backups.is_empty() {
-        return DataStage::BackingUp;
-    }
-    DataStage::Done
-}
-
-fn may_change_image(from: &Release, to: &Release) -> bool {
+pub(super) fn may_change_image(from: &Release, to: &Release) -> bool {
     if from.container_hash == to.container_hash {
         return false;
     }
     // A release without pins resolves its tag again when it is pulled.
     let is_pulled = to.spec.container.pull == Pull::Always && to.spec.image_pins.is_empty();
     is_pulled || !has_same_image(from, to)
+}
+
+pub(super) fn allows_backup(spec: &ServiceSpec) -> bool {
+    spec.update.backup.unwrap_or(spec.backup != Some(BackupPolicy::Off))
 }
 
 fn has_one_replica(release: &Release) -> bool {
@@ -136,13 +133,13 @@ fn volume_at(service: &Service, release: &Release, target: &str) -> Option<Strin
 }
 
 impl<'a> DataInputs<'a> {
-    fn target(&self, service: &Service) -> Option<&'a Release> {
+    pub(super) fn target(&self, service: &Service) -> Option<&'a Release> {
         let &(_, release) = self.targets.iter().find(|(changed, _)| changed.id == service.id)?;
         Some(release)
     }
 
     /// Whether a release runs a pre-deploy job, or is a one-shot service, which is how Compose files run migrations.
-    fn migrates(&self, service: &Service, to: &Release) -> bool {
+    pub(super) fn migrates(&self, service: &Service, to: &Release) -> bool {
         let current = current_release(self.snapshot, service);
         let has_new_container = current.is_none_or(|current| current.container_hash != to.container_hash);
         if to.spec.one_shot && to.spec.scale.count() > 0 && has_new_container {
@@ -159,7 +156,7 @@ impl<'a> DataInputs<'a> {
         volumes.iter().any(|volume| database_service(self.snapshot, volume) == Some(&service.name))
     }
 
-    fn is_working(&self, service: &Service) -> bool {
+    pub(super) fn is_working(&self, service: &Service) -> bool {
         self.snapshot.replicas_of(&service.id).any(|replica| self.snapshot.is_working(replica))
     }
 
@@ -175,8 +172,7 @@ impl<'a> DataInputs<'a> {
             }
             let to = self.target(service);
             let spec = &to.unwrap_or(from).spec;
-            let allows_backup = spec.update.backup.unwrap_or(spec.backup != Some(BackupPolicy::Off));
-            if !allows_backup {
+            if !allows_backup(spec) {
                 continue;
             }
             let is_database = self.is_database(service, from);
@@ -219,7 +215,7 @@ impl<'a> DataInputs<'a> {
     }
 
     /// A schedule may cover all relative bind mounts at once, under the name of their common volume.
-    fn scheduled_name(&self, volume: String) -> String {
+    pub(super) fn scheduled_name(&self, volume: String) -> String {
         let is_relative = bind::is_directory(&volume) && !volume.starts_with('/');
         if is_relative && !self.scheduled.contains(&volume) && self.scheduled.contains(bind::DATA_VOLUME) {
             return bind::DATA_VOLUME.to_owned();

@@ -1,32 +1,34 @@
 //! Holds back the changes of a deployment step that visitors would suffer from. A new replica gets traffic only once it
-//! answers the domains that answered before, a domain moves to another port only once that port answers, and a
-//! deployment is done or rolled back only once the ingress hosts have its routes.
+//! answers as the release before did, the last old one stops only once visitors are served without it, and a deployment
+//! is done or rolled back only once the ingress hosts have its routes.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use host_proto::desired::HttpRoute;
-use host_proto::id::{HostId, ReplicaId};
+use host_proto::id::ReplicaId;
 use host_proto::message::IngressStatus;
-use host_proto::probe::{DomainProbe, ProbeOutcome, route_key};
-use hosting_model::hosting::{Deployment, DeploymentItem, DeploymentState, Phase, Release, Replica, Service};
+use host_proto::probe::{ProbeOutcome, route_key};
+use hosting_model::hosting::{
+    Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica, Service,
+};
 use model::RunningTime;
 
 use crate::host_view::HostView;
-use crate::jobs::dependencies;
-use crate::readiness::{ERROR_GRACE_MS, deadline_ms};
-use crate::step::{Change, Step};
-use crate::traffic::probes::{FailedProbe, ProjectDomains, serving};
+use crate::step::{Change, Step, find_service, runs_container_of};
+use crate::traffic::ProjectTraffic;
+use crate::traffic::fronts::fronts;
+use crate::traffic::probes::{Answer, serving};
+use crate::verdict::limits::{self, ERROR_GRACE, FIRST_RESULT};
+use crate::verdict::{Evidence, Probing, Verdict};
 use crate::watch::domains::backing_services_settled;
-use crate::watch::rollback::{RollbackBlocker, has_same_image};
-use crate::watch::{failure, stores_data};
+use crate::watch::stores_data;
 
 /// How long a deployment waits for an ingress host.
 const ROUTE_TIMEOUT: Duration = Duration::from_mins(3);
 /// A rollback waits less, because it has no alternative.
 const ROLLBACK_ROUTE_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long a deployment waits for the first probe results. They take 10 s if the app hangs.
-const RESULT_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a proxy may fail after the switch, while the old replica behind it could take over at once.
+const SWITCH_GRACE: Duration = Duration::from_secs(10);
 /// An ingress host's status does not wake the controller.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const DONE: Change = Change::Deployment { state: DeploymentState::Done, reason: None };
@@ -54,11 +56,10 @@ impl IngressView<'_> {
 /// The inputs for gating one step of a deployment.
 #[derive(Debug)]
 pub struct Gate<'a> {
-    pub domains: ProjectDomains<'a>,
+    pub probing: Probing<'a>,
     pub deployment: &'a Deployment,
     pub hosts: &'a [HostView],
-    /// The hosts that can be expected to report probe results.
-    pub probing: BTreeSet<&'a HostId>,
+    pub traffic: &'a ProjectTraffic,
     pub ingress: Vec<IngressView<'a>>,
     pub now: RunningTime,
 }
@@ -66,7 +67,16 @@ pub struct Gate<'a> {
 enum Obstacle {
     Wait { until: RunningTime, description: String },
     Fail(String),
-    FailWithoutRollback(String, RollbackBlocker),
+}
+
+impl Obstacle {
+    fn of(verdict: Verdict) -> Option<Self> {
+        match verdict {
+            Verdict::Works => None,
+            Verdict::Unknown(wait) => Some(Self::Wait { until: wait.until, description: wait.awaited }),
+            Verdict::Broken(fault) => Some(Self::Fail(fault.evidence)),
+        }
+    }
 }
 
 /// Whether the gate has a say in this change of a deployment.
@@ -74,7 +84,8 @@ pub fn is_gated(deployment: &Deployment, change: &Change) -> bool {
     if deployment.state != DeploymentState::Running {
         return ends_rollback(change);
     }
-    matches!(change, Change::Phase { phase: Phase::Serving, .. } | Change::Adopt { .. }) || *change == DONE
+    matches!(change, Change::Phase { phase: Phase::Serving | Phase::Removing, .. } | Change::Adopt { .. })
+        || *change == DONE
 }
 
 impl<'a> Gate<'a> {
@@ -89,10 +100,6 @@ impl<'a> Gate<'a> {
                 Obstacle::Fail(cause) => {
                     step.changes.clear();
                     return step.roll_back(&item.service_id, &item.service_name, cause);
-                }
-                Obstacle::FailWithoutRollback(cause, blocker) => {
-                    step.changes.retain(|other| !finishes(other, item));
-                    step.changes.extend(failure(item, cause, Some(&blocker.to_string())));
                 }
                 Obstacle::Wait { until, description } => {
                     step.changes.retain(|other| *other != change && !finishes(other, item));
@@ -146,15 +153,19 @@ impl<'a> Gate<'a> {
                 let (item, replica) = self.probed_replica(replica_id)?;
                 Some((item, self.before_promotion(item, replica)?))
             }
+            Change::Phase { replica_id, phase: Phase::Removing } => {
+                let (item, replica) = self.probed_replica(replica_id)?;
+                Some((item, self.before_stop(item, replica)?))
+            }
             Change::Adopt { replica_id, .. } => {
                 let (item, replica) = self.probed_replica(replica_id)?;
                 Some((item, self.before_adoption(item, replica)?))
             }
             // An earlier obstacle has already removed it.
             _ if *change == DONE && step.changes.contains(&DONE) => {
-                // A service that can be rolled back is blamed first.
+                // An app is blamed before the database behind it.
                 let mut items: Vec<_> = self.deployment.items.iter().collect();
-                items.sort_by_key(|item| self.is_upgraded_store(item));
+                items.sort_by_key(|item| self.replaces_store(item));
                 items.into_iter().find_map(|item| Some((item, self.before_done(item, step)?)))
             }
             _ => None,
@@ -162,151 +173,138 @@ impl<'a> Gate<'a> {
     }
 
     fn probed_replica(&self, id: &ReplicaId) -> Option<(&'a DeploymentItem, &'a Replica)> {
-        let replica = self.domains.project.replica(id).filter(|replica| self.is_probed(replica))?;
+        let replica = self.project().replica(id).filter(|replica| self.is_probed(replica))?;
         Some((self.deployment.items.iter().find(|item| item.service_id == replica.service_id)?, replica))
     }
 
     fn is_probed(&self, replica: &Replica) -> bool {
-        replica.is_ready() && self.probing.contains(&replica.host_id)
+        replica.is_ready() && self.probing.hosts.contains(&replica.host_id)
     }
 
-    fn target(&self, item: &DeploymentItem) -> Option<&'a Release> {
-        self.domains.project.releases.get(item.to.as_ref()?)
+    const fn project(&self) -> &'a ProjectSnapshot {
+        self.probing.domains.project
     }
 
-    fn answered_before(&self, probe: &DomainProbe) -> bool {
-        self.deployment.watch.baselines.get(&probe.domain).is_some_and(|baseline| baseline.answered)
+    /// The evidence about a service; `None` while one that it needs is down, and the old release would do no better.
+    fn evidence(&self, service: &str) -> Option<Evidence<'_>> {
+        let from = backing_services_settled(self.project(), self.deployment, self.hosts, service)?;
+        Some(Evidence { from, ..self.all_evidence() })
     }
 
-    /// An app may answer with errors while it warms up, so it has its whole deadline.
-    fn before_promotion(&self, item: &DeploymentItem, replica: &'a Replica) -> Option<Obstacle> {
-        let allowed = Duration::from_millis(deadline_ms(self.target(item)?));
-        let mut required =
-            self.domains.probes(replica).into_iter().filter(|probe| self.answered_before(probe));
-        let probe = required.find(|probe| outcome(replica, probe) != Some(ProbeOutcome::Answered))?;
-        let ready_at = replica.state_since();
-        let project = self.domains.project;
-        match backing_services_settled(project, self.deployment, self.hosts, &item.service_name) {
-            Some(settled_at) => {
-                // A neighbour that keeps restarting extends the deadline only once.
-                let start = settled_at.clamp(ready_at, ready_at.after(allowed));
-                Some(self.await_answer(replica, &probe, start.after(allowed)))
-            }
-            // While its database is down, the old release would do no better.
-            None if self.now >= ready_at.after(allowed) => None,
-            None => Some(self.await_answer(replica, &probe, ready_at.after(allowed))),
+    fn all_evidence(&self) -> Evidence<'_> {
+        Evidence {
+            probing: Some(&self.probing),
+            before: Some(&self.deployment.watch.baselines),
+            traffic: Some(self.traffic),
+            ..Evidence::of(self.project(), self.now)
         }
+    }
+
+    fn before_promotion(&self, item: &DeploymentItem, replica: &'a Replica) -> Option<Obstacle> {
+        let evidence = self.evidence(&item.service_name);
+        let verdict = evidence.unwrap_or_else(|| self.all_evidence()).replica(replica);
+        Obstacle::of(verdict)
+            .filter(|obstacle| evidence.is_some() || matches!(obstacle, Obstacle::Wait { .. }))
+    }
+
+    /// The last old replicas are the way back, so they stay until visitors have been served without them.
+    fn before_stop(&self, item: &DeploymentItem, old: &Replica) -> Option<Obstacle> {
+        let project = self.project();
+        let service = find_service(project, &item.service_id)?;
+        let target = project.releases.get(item.to.as_ref()?)?;
+        let is_new = |replica: &Replica| runs_container_of(project, replica, target);
+        let others = serving(project, &service.id);
+        if old.phase != Phase::Draining || is_new(old) || others.is_empty() || !others.into_iter().all(is_new)
+        {
+            return None;
+        }
+        let evidence = self.evidence(&service.name)?;
+        let evidence = Evidence { from: evidence.from.max(old.phase_since), ..evidence };
+        let fronts = fronts(&self.probing.domains, service);
+        // Otherwise, errors may be those of another service that is being replaced.
+        if !self.deployment.items.iter().all(|other| other == item || self.has_settled(other, &fronts)) {
+            return None;
+        }
+        let visitors = || {
+            Verdict::all(fronts.iter().chain([&service]).map(|entrance| evidence.first_visitors(entrance)))
+        };
+        Obstacle::of(evidence.fronts(service, Some(SWITCH_GRACE)).and_then(visitors))
+    }
+
+    /// Whether another item of the deployment cannot be why the visitors of `fronts` get errors.
+    fn has_settled(&self, item: &DeploymentItem, fronts: &[&Service]) -> bool {
+        let is_front = fronts.iter().any(|front| front.id == item.service_id);
+        !self.replaces_store(item) && (!is_front || item.outcome == ItemOutcome::Done)
+    }
+
+    fn replaces_store(&self, item: &DeploymentItem) -> bool {
+        let project = self.project();
+        let target = item.to.as_ref().and_then(|id| project.releases.get(id)).filter(|to| !to.spec.one_shot);
+        find_service(project, &item.service_id)
+            .zip(target)
+            .is_some_and(|(service, to)| stores_data(project, service, to))
     }
 
     /// The container is already running, so a port that is closed will stay closed.
     fn before_adoption(&self, item: &DeploymentItem, replica: &'a Replica) -> Option<Obstacle> {
-        let in_use = self.domains.of_release(self.domains.project.release_of(replica)?);
-        for probe in self.domains.probes(replica) {
+        let domains = &self.probing.domains;
+        let in_use = domains.of_release(self.project().release_of(replica)?);
+        for probe in domains.probes(replica) {
             if in_use.iter().any(|domain| domain.port == probe.port && domain.to_string() == probe.domain) {
                 continue;
             }
-            let until = match replica.probes().find(|result| result.is_of(&probe)) {
-                None => self.last_progress().after(Duration::from_millis(deadline_ms(self.target(item)?))),
-                Some(result) if !result.has_failed() => continue,
-                // A new domain has nothing to lose, and its condition shows the error.
-                Some(result) if result.outcome != ProbeOutcome::Refused && !self.answered_before(&probe) => {
-                    continue;
-                }
-                Some(result) => {
-                    replica.probe_failing_since(result).after(Duration::from_millis(ERROR_GRACE_MS))
-                }
+            let description = format!("replica {} to answer for {}", replica.number, probe.domain);
+            let Some(result) = replica.probes().find(|result| result.is_of(&probe)) else {
+                let target = self.project().releases.get(item.to.as_ref()?)?;
+                let until = self.last_progress().after(limits::to_progress(target));
+                let cause = format!("its host did not report whether it answers for {}", probe.domain);
+                return Some(self.fail_at(until, description, cause));
             };
-            return Some(self.await_answer(replica, &probe, until));
+            // A new domain has nothing to lose, and its condition shows the error.
+            let has_answered =
+                self.deployment.watch.baselines.get(&probe.domain).is_some_and(|before| before.answered);
+            if result.outcome == ProbeOutcome::Refused || (result.has_failed() && has_answered) {
+                let answer = Answer { replica, result };
+                let description = format!("{description} ({})", answer.describe());
+                return Some(self.fail_at(answer.since().after(ERROR_GRACE), description, answer.as_cause()));
+            }
         }
         None
     }
 
-    fn await_answer(&self, replica: &Replica, probe: &DomainProbe, until: RunningTime) -> Obstacle {
-        let failed =
-            replica.probes().find(|result| result.is_of(probe)).map(|result| FailedProbe { replica, result });
-        if self.now < until {
-            let so_far = failed.map(|failed| format!(" ({})", failed.describe())).unwrap_or_default();
-            let description = format!("replica {} to answer for {}{so_far}", replica.number, probe.domain);
-            return Obstacle::Wait { until, description };
-        }
-        Obstacle::Fail(match failed {
-            Some(failed) => failed.as_cause(),
-            None => format!("its host did not report whether it answers for {}", probe.domain),
-        })
+    fn fail_at(&self, until: RunningTime, description: String, cause: String) -> Obstacle {
+        if self.now < until { Obstacle::Wait { until, description } } else { Obstacle::Fail(cause) }
     }
 
     fn before_done(&self, item: &DeploymentItem, step: &Step) -> Option<Obstacle> {
-        if let Some(obstacle) = self.await_routes(item, step).or_else(|| self.await_proxies(item)) {
+        if let Some(obstacle) = self.await_routes(item, step).or_else(|| self.await_fronts(item)) {
             return Some(obstacle);
         }
         // Whoever sees "done" looks at the domain's condition next.
-        let until = self.last_progress().after(RESULT_TIMEOUT);
-        let mut replicas = serving(self.domains.project, &item.service_id).into_iter();
-        let lacks_result = replicas.any(|replica| {
+        let until = self.last_progress().after(FIRST_RESULT);
+        let lacks_result = serving(self.project(), &item.service_id).into_iter().any(|replica| {
+            let probes = self.probing.domains.probes(replica);
             self.is_probed(replica)
-                && self.domains.probes(replica).iter().any(|probe| outcome(replica, probe).is_none())
+                && probes.iter().any(|probe| !replica.probes().any(|result| result.is_of(probe)))
         });
         (lacks_result && self.now < until)
             .then(|| Obstacle::Wait { until, description: "its domains to be probed".to_owned() })
     }
 
-    /// An app behind a proxy has no domain of its own, so only the proxy's probes show that its new replicas fail. Once
-    /// the deployment is done, a migration would keep it from rolling back.
-    fn await_proxies(&self, item: &DeploymentItem) -> Option<Obstacle> {
-        let project = self.domains.project;
-        let target = self.target(item).filter(|release| !release.spec.one_shot)?;
-        if serving(project, &item.service_id)
-            .iter()
-            .all(|replica| replica.created_at < self.deployment.created_at)
+    /// An app behind a proxy has no domain of its own, so only the proxy's probes show what its visitors get.
+    fn await_fronts(&self, item: &DeploymentItem) -> Option<Obstacle> {
+        let project = self.project();
+        let service = find_service(project, &item.service_id)?;
+        project.releases.get(item.to.as_ref()?).filter(|release| !release.spec.one_shot)?;
+        if serving(project, &service.id).iter().all(|replica| replica.created_at < self.deployment.created_at)
         {
             return None;
         }
-        let is_proxy =
-            |other: &&Service| dependencies(project, &other.name).contains(item.service_name.as_str());
-        let mut proxies = project.services.iter().filter(is_proxy);
-        let allowed = Duration::from_millis(deadline_ms(target));
-        match proxies.find_map(|proxy| self.await_proxy(proxy, allowed))? {
-            // An app that does not reconnect is no reason to start a database's older version on its data.
-            Obstacle::Fail(cause) if self.is_upgraded_store(item) => {
-                let blocker = RollbackBlocker::DataWritten { service: item.service_name.clone() };
-                Some(Obstacle::FailWithoutRollback(cause, blocker))
-            }
-            obstacle => Some(obstacle),
+        let mut from = self.last_progress();
+        for front in fronts(&self.probing.domains, service) {
+            from = from.max(self.evidence(&front.name)?.from);
         }
-    }
-
-    /// Whether a service gets a new image, stores data and needs no other, as a database does.
-    fn is_upgraded_store(&self, item: &DeploymentItem) -> bool {
-        let project = self.domains.project;
-        let previous = self.deployment.replaced_item(item).unwrap_or(item).from.as_ref();
-        let Some(from) = previous.and_then(|id| project.releases.get(id)) else { return false };
-        let Some(to) = self.target(item).filter(|to| !has_same_image(from, to)) else { return false };
-        let service = project.service(&item.service_name);
-        to.spec.depends_on.is_empty() && service.is_some_and(|service| stores_data(project, service, to))
-    }
-
-    fn await_proxy(&self, proxy: &Service, allowed: Duration) -> Option<Obstacle> {
-        let project = self.domains.project;
-        let settled_at = backing_services_settled(project, self.deployment, self.hosts, &proxy.name)?;
-        let switched_at = self.last_progress();
-        let replica = serving(project, &proxy.id).into_iter().find(|replica| self.is_probed(replica))?;
-        for probe in self.domains.probes(replica).iter().filter(|probe| self.answered_before(probe)) {
-            let description = format!("{} to answer for {}", proxy.name, probe.domain);
-            let until =
-                match replica.probes().find(|result| result.is_of(probe) && result.round == probe.round) {
-                    Some(result) if result.has_failed() => {
-                        let until = settled_at.clamp(switched_at, switched_at.after(allowed)).after(allowed);
-                        if self.now >= until {
-                            return Some(Obstacle::Fail(FailedProbe { replica, result }.as_cause()));
-                        }
-                        until
-                    }
-                    None if self.now < switched_at.after(RESULT_TIMEOUT) => switched_at.after(RESULT_TIMEOUT),
-                    _ => continue,
-                };
-            return Some(Obstacle::Wait { until, description });
-        }
-        None
+        Obstacle::of(Evidence { from, ..self.all_evidence() }.fronts(service, None))
     }
 
     fn await_routes(&self, item: &DeploymentItem, step: &Step) -> Option<Obstacle> {
@@ -339,7 +337,7 @@ impl<'a> Gate<'a> {
     }
 
     fn last_progress(&self) -> RunningTime {
-        let changes = self.domains.project.replicas.iter().map(|replica| replica.phase_since);
+        let changes = self.project().replicas.iter().map(|replica| replica.phase_since);
         changes.fold(self.deployment.created_at, Ord::max)
     }
 }
@@ -350,10 +348,6 @@ fn ends_rollback(change: &Change) -> bool {
 
 fn has_adoption(step: &Step) -> bool {
     step.changes.iter().any(|change| matches!(change, Change::Adopt { .. }))
-}
-
-fn outcome(replica: &Replica, probe: &DomainProbe) -> Option<ProbeOutcome> {
-    replica.probes().find(|result| result.is_of(probe)).map(|result| result.outcome)
 }
 
 /// Whether a change declares the item or the whole deployment done.

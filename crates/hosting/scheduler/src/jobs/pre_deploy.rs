@@ -28,8 +28,8 @@ impl<'a> JobInputs<'a> {
             step.held = crate::data_steps::held(deployment);
             return;
         }
-        // An undo restores data that its releases' jobs have already migrated.
-        if deployment.data.undoes.is_some() {
+        // An undo restores data that its releases' jobs have already migrated, and a failure ends the rest.
+        if deployment.data.undoes.is_some() || deployment.undecided_failure().is_some() {
             return;
         }
         let mut pending = PendingJobs::new();

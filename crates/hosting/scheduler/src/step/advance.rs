@@ -1,7 +1,7 @@
 //! Advances a service's replicas through their phases.
 
 use host_proto::report::ReplicaState;
-use hosting_model::hosting::{Phase, Release, Replica};
+use hosting_model::hosting::{DeploymentState, Phase, Release, Replica};
 use hosting_model::service::{Order, Scale};
 use model::RunningTime;
 
@@ -13,7 +13,7 @@ use crate::adoption::{self, Progress};
 use crate::canary::{self, Canary};
 use crate::data_steps;
 use crate::host_view::Presence;
-use crate::readiness::{Verdict, evaluate, evaluate_prepared};
+use crate::verdict::{Evidence, Verdict, Wait};
 
 impl ServiceContext<'_> {
     /// Computes the next changes for this service.
@@ -37,6 +37,7 @@ impl ServiceContext<'_> {
     fn advance_replica(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) {
         match replica.phase {
             Phase::Preparing | Phase::Starting | Phase::Serving => self.advance_active(step, failed, replica),
+            Phase::Draining if self.can_return(replica) => step.set_phase(replica, Phase::Serving),
             Phase::Draining => match self.drained_at(replica) {
                 Some(at) if self.now < at => step.requeue_by(at),
                 _ => step.set_phase(replica, Phase::Removing),
@@ -47,6 +48,18 @@ impl ServiceContext<'_> {
                 }
             }
         }
+    }
+
+    /// Whether a rollback finds a replica still running, so that it can serve again at once.
+    pub(super) fn can_return(&self, replica: &Replica) -> bool {
+        let deployment = self.snapshot.deployment.as_ref();
+        let is_rolling_back =
+            deployment.is_some_and(|deployment| deployment.state == DeploymentState::RollingBack);
+        let is_usable = replica.phase == Phase::Draining && replica.is_ready() && self.is_online(replica);
+        let is_replaced = self
+            .replicas()
+            .any(|other| shares_slot(replica, other) && other.is_active() && self.is_current(other));
+        is_rolling_back && is_usable && self.is_current(replica) && self.has_slot(replica) && !is_replaced
     }
 
     fn advance_active(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) {
@@ -94,11 +107,12 @@ impl ServiceContext<'_> {
         (view.presence == Presence::Online && view.engine_down).then_some(view.host.name.as_str())
     }
 
-    fn describe_wait(&self, replica: &Replica, until: &str) -> String {
-        match self.without_engine(replica) {
+    fn await_replica(&self, step: &mut Step, replica: &Replica, wait: Wait) {
+        let description = match self.without_engine(replica) {
             Some(host) => format!("the container engine on {host} to respond"),
-            None => format!("replica {} to be {until}", replica.number),
-        }
+            None => wait.awaited,
+        };
+        step.wait_until(self.service, TimedWait { until: wait.until, description });
     }
 
     /// Fails the service for a replica. If its engine is unreachable, that is the reported cause.
@@ -129,13 +143,10 @@ impl ServiceContext<'_> {
         if crate::restore::is_proven_ready(self.snapshot, replica) {
             return self.promote(step, replica);
         }
-        match evaluate(replica, release, self.now) {
-            Verdict::Ready => self.promote_once_confirmed(step, failed, replica),
-            Verdict::Pending { recheck_at } => {
-                step.requeue_by(recheck_at);
-                step.wait(self.service, self.describe_wait(replica, "ready"));
-            }
-            Verdict::Failed(reason) => self.fail_replica(failed, replica, reason),
+        match Evidence::of(self.snapshot, self.now).replica(replica) {
+            Verdict::Works => self.promote_once_confirmed(step, failed, replica),
+            Verdict::Unknown(wait) => self.await_replica(step, replica, wait),
+            Verdict::Broken(fault) => self.fail_replica(failed, replica, fault.evidence),
         }
     }
 
@@ -168,8 +179,8 @@ impl ServiceContext<'_> {
             return self.promote(step, replica);
         };
         if self.now < until {
-            let description = self.describe_wait(replica, "ready");
-            return step.wait_until(self.service, TimedWait { until, description });
+            let awaited = format!("replica {} to be ready", replica.number);
+            return self.await_replica(step, replica, Wait { awaited, until, is_overdue: false });
         }
         // Nothing is decided about a host that may be reconnecting (OFF-4).
         if !self.is_online(replica) {
@@ -218,13 +229,10 @@ impl ServiceContext<'_> {
         if let Some(version) = crate::storage::major_version::unplanned_version(self.snapshot, replica) {
             return self.fail_replica(failed, replica, version.to_string());
         }
-        match evaluate_prepared(replica, release, self.now) {
-            Verdict::Ready => self.start_prepared(step, failed, replica, release),
-            Verdict::Pending { recheck_at } => {
-                step.requeue_by(recheck_at);
-                step.wait(self.service, self.describe_wait(replica, "made"));
-            }
-            Verdict::Failed(reason) => self.fail_replica(failed, replica, reason),
+        match Evidence::of(self.snapshot, self.now).replica(replica) {
+            Verdict::Works => self.start_prepared(step, failed, replica, release),
+            Verdict::Unknown(wait) => self.await_replica(step, replica, wait),
+            Verdict::Broken(fault) => self.fail_replica(failed, replica, fault.evidence),
         }
     }
 

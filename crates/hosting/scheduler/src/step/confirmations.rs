@@ -13,8 +13,9 @@ use model::RunningTime;
 
 use super::{Failures, TimedWait, find_service, running_deployment};
 use crate::desired::route_of;
-use crate::host_view::{HostView, Presence, age_ms};
-use crate::readiness::{ERROR_GRACE_MS, takes_traffic};
+use crate::host_view::{HostView, Presence};
+use crate::readiness::takes_traffic;
+use crate::verdict::limits::ERROR_GRACE;
 
 /// Maximum wait for a host to confirm its routes, once everything else is ready.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,7 +25,7 @@ pub(super) fn port_failures(snapshot: &ProjectSnapshot, hosts: &[HostView], now:
     let mut failures = Failures::new();
     let Some(deployment) = running_deployment(snapshot) else { return failures };
     // A port that was just released may still be held.
-    if age_ms(now, deployment.created_at) < ERROR_GRACE_MS / 2 {
+    if now.since(deployment.created_at) < ERROR_GRACE / 2 {
         return failures;
     }
     for item in &deployment.items {

@@ -12,12 +12,14 @@ use hosting_model::hosting::{
 use model::RunningTime;
 
 use super::{
-    Change, Failures, Step, confirmations, find_service, min_ready, runs_container_of, service_name,
+    Change, Failures, Step, TimedWait, confirmations, find_service, min_ready, runs_container_of,
+    service_name,
 };
 use crate::adoption::{self, Originals};
 use crate::global::{Slots, slots};
-use crate::host_view::{HostView, age_ms, offline_host};
-use crate::readiness::SETTLE_MS;
+use crate::host_view::{HostView, offline_host};
+use crate::migration::login_verdict;
+use crate::verdict::{Evidence, Verdict};
 
 /// Docker waits up to a minute between restarts.
 const CLIENT_TIMEOUT: Duration = Duration::from_mins(3);
@@ -132,7 +134,16 @@ fn advance_running(
             all_done = false;
             continue;
         }
-        let wait = confirmations::pending(snapshot, hosts, item, now)
+        let login = match login_verdict(deployment, item, now) {
+            Verdict::Works => None,
+            Verdict::Unknown(wait) => Some(TimedWait::new(wait.until, &wait.awaited)),
+            Verdict::Broken(fault) => {
+                step.changes.clear();
+                return step.roll_back(&item.service_id, &item.service_name, fault.evidence);
+            }
+        };
+        let wait = login
+            .or_else(|| confirmations::pending(snapshot, hosts, item, now))
             .or_else(|| min_ready::pending(snapshot, &item.service_id, now));
         if let Some(wait) = wait {
             all_done = false;
@@ -193,27 +204,13 @@ fn recovering_client<'a>(
     deployment: &Deployment,
     now: RunningTime,
 ) -> Option<&'a Service> {
-    let replica =
-        snapshot.replicas.iter().find(|replica| is_recovering(snapshot, deployment, replica, now))?;
-    snapshot.service_of(replica)
-}
-
-/// Whether a serving replica has crashed during the deployment, and has not settled since.
-fn is_recovering(
-    snapshot: &ProjectSnapshot,
-    deployment: &Deployment,
-    replica: &Replica,
-    now: RunningTime,
-) -> bool {
-    if replica.phase != Phase::Serving {
-        return false;
-    }
-    if replica.state() == ReplicaState::Restarting {
-        return true;
-    }
-    let has_restarted = replica.last_restart().is_some_and(|at| at >= deployment.created_at);
-    let is_steady = snapshot.is_working(replica) && age_ms(now, replica.state_since()) >= SETTLE_MS;
-    has_restarted && !is_steady
+    let evidence = Evidence { from: deployment.created_at, ..Evidence::of(snapshot, now) };
+    let is_recovering = |replica: &&Replica| {
+        let has_crashed = replica.state() == ReplicaState::Restarting
+            || replica.last_restart().is_some_and(|at| at >= deployment.created_at);
+        replica.phase == Phase::Serving && has_crashed && evidence.replica(replica) != Verdict::Works
+    };
+    snapshot.service_of(snapshot.replicas.iter().find(is_recovering)?)
 }
 
 /// Whether a service runs all replicas of this release, and nothing else that takes traffic.

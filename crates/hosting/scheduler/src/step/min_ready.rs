@@ -12,14 +12,15 @@ use model::RunningTime;
 
 use super::advance::replaces;
 use super::{TimedWait, running_deployment};
-use crate::readiness::{MIN_READY_MS, SETTLE_MS, Verdict, evaluate_with_uptime};
+use crate::verdict::limits::{MIN_READY_MS, SETTLE_MS};
+use crate::verdict::{Evidence, Verdict};
 
 /// Maximum wait for that report. A silent host counts as offline before it ends.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The new replicas of a service, of which one must stay up for `uptime_ms`.
 struct Trial<'a> {
-    release: &'a Release,
+    snapshot: &'a ProjectSnapshot,
     uptime_ms: u64,
     replicas: Vec<&'a Replica>,
 }
@@ -56,7 +57,7 @@ impl<'a> Trial<'a> {
             None => return None,
         };
         let replicas = snapshot.replicas_of(&item.service_id).filter(|replica| is_on_trial(replica, to));
-        Some(Self { release: to, uptime_ms, replicas: replicas.collect() })
+        Some(Self { snapshot, uptime_ms, replicas: replicas.collect() })
     }
 
     /// Until when a report is still awaited.
@@ -66,15 +67,11 @@ impl<'a> Trial<'a> {
 
     /// The verdict on the replica that is furthest along.
     fn verdict(&self, now: RunningTime) -> Option<Verdict> {
-        let evaluate = |replica: &&Replica| match self.confirmation_deadline(replica, now) {
-            Some(recheck_at) => Verdict::Pending { recheck_at },
-            None => evaluate_with_uptime(replica, self.release, self.uptime_ms, now),
-        };
-        self.replicas.iter().map(evaluate).min_by_key(|verdict| match verdict {
-            Verdict::Ready => (0, now),
-            Verdict::Pending { recheck_at } => (1, *recheck_at),
-            Verdict::Failed(_) => (2, now),
-        })
+        let evidence = Evidence { uptime_ms: Some(self.uptime_ms), ..Evidence::of(self.snapshot, now) };
+        Verdict::any(self.replicas.iter().map(|replica| match self.confirmation_deadline(replica, now) {
+            Some(until) => Verdict::unknown("its host's report", until),
+            None => evidence.trial(replica),
+        }))
     }
 }
 
@@ -103,7 +100,7 @@ pub(super) fn settle_deadline(
     let trial = Trial::of(snapshot, &replica.service_id).filter(|trial| trial.uptime_ms >= SETTLE_MS);
     let Some(trial) = trial else { return Some(deadline) };
     // The trial asks for its own report, after a longer uptime.
-    if trial.verdict(now) != Some(Verdict::Ready) {
+    if trial.verdict(now) != Some(Verdict::Works) {
         return None;
     }
     // The release is proven, so only a predecessor is still at stake.
@@ -116,7 +113,7 @@ pub fn unconfirmed(snapshot: &ProjectSnapshot, now: RunningTime) -> Vec<&Replica
     let mut found: Vec<&Replica> =
         replicas.filter(|replica| settle_deadline(snapshot, replica, now).is_some()).collect();
     for trial in snapshot.services.iter().filter_map(|service| Trial::of(snapshot, &service.id)) {
-        if trial.verdict(now) != Some(Verdict::Ready) {
+        if trial.verdict(now) != Some(Verdict::Works) {
             found.extend(
                 trial.replicas.iter().filter(|replica| trial.confirmation_deadline(replica, now).is_some()),
             );
@@ -128,8 +125,8 @@ pub fn unconfirmed(snapshot: &ProjectSnapshot, now: RunningTime) -> Vec<&Replica
 /// Returns the reason if no new replica can stay up.
 pub(super) fn failure(snapshot: &ProjectSnapshot, service: &ServiceId, now: RunningTime) -> Option<String> {
     match Trial::of(snapshot, service)?.verdict(now)? {
-        Verdict::Failed(reason) => Some(reason),
-        Verdict::Ready | Verdict::Pending { .. } => None,
+        Verdict::Broken(fault) => Some(fault.evidence),
+        Verdict::Works | Verdict::Unknown(_) => None,
     }
 }
 
@@ -140,7 +137,7 @@ pub(super) fn pending(
     now: RunningTime,
 ) -> Option<TimedWait> {
     let trial = Trial::of(snapshot, service)?;
-    let Verdict::Pending { recheck_at } = trial.verdict(now)? else { return None };
+    let Verdict::Unknown(wait) = trial.verdict(now)? else { return None };
     let description = format!("its new release to stay up for {} s", trial.uptime_ms.div_ceil(1000));
-    Some(TimedWait { until: recheck_at, description })
+    Some(TimedWait { until: wait.until, description })
 }

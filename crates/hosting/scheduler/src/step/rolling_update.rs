@@ -50,7 +50,7 @@ impl ServiceContext<'_> {
                     .push(Change::Adopt { replica_id: replica.id.clone(), release_id: release.id.clone() });
             }
             self.retire_superseded(step, &slot);
-            if !slot.current.is_empty() {
+            if !slot.current.is_empty() || slot.old.iter().any(|replica| self.can_return(replica)) {
                 continue;
             }
             // An adoption prepares all replicas at once, and checks dependencies when it starts them.

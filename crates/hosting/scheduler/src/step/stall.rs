@@ -9,7 +9,7 @@ use model::RunningTime;
 use super::{Change, Step, finalize, removal};
 use crate::adoption::{self, Progress};
 use crate::host_view::{HostView, Presence};
-use crate::readiness::{MIN_DEADLINE_MS, deadline_ms};
+use crate::verdict::limits;
 
 impl Step {
     /// Rolls back a deployment that has made no progress within a service's deadline, and ends such a rollback. It does
@@ -40,7 +40,7 @@ impl Step {
                 continue;
             }
             let release = target.and_then(|id| snapshot.releases.get(id));
-            let limit = Duration::from_millis(release.map_or(MIN_DEADLINE_MS, deadline_ms));
+            let limit = release.map_or(limits::HOST, limits::to_progress);
             if now >= progress_at.after(limit) && !finalize::is_converged(snapshot, hosts, item, target) {
                 return self.time_out(deployment, item, limit);
             }

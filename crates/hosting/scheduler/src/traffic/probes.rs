@@ -10,8 +10,8 @@ use hosting_model::hosting::ingress::Rules;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
 use model::RunningTime;
 
+use super::fronts::{BEHIND, internal_probes, is_behind};
 use crate::access::only_redirects;
-use crate::jobs::dependencies;
 
 /// A project with what the ingress knows about its domains.
 #[derive(Debug, Clone, Copy)]
@@ -61,24 +61,26 @@ impl<'a> ProjectDomains<'a> {
             https: domain.https,
             round: round(project, replica),
         };
-        first.into_iter().chain(further).take(MAX_PROBES).map(to_probe).collect()
+        let own = first.into_iter().chain(further).map(to_probe);
+        own.chain(internal_probes(self, replica)).take(MAX_PROBES).collect()
     }
 }
 
 /// Identifies the replicas that serve a replica's dependencies. When they change, a proxy's last answer is outdated.
 fn round(project: &ProjectSnapshot, replica: &Replica) -> Option<String> {
-    let needed = dependencies(project, &project.service_of(replica)?.name);
-    let services = needed.into_iter().filter_map(|name| project.service(name));
+    let front = project.service_of(replica)?;
+    let services = project.services.iter().filter(|service| is_behind(project, service, front));
     // A proxy can still get answers from a replica that has left the names, until that one is gone.
     let mut behind: Vec<&Replica> = services.flat_map(|service| project.replicas_of(&service.id)).collect();
     behind.retain(|other| !other.is_pending() && other.state() != ReplicaState::Removed);
     let serving = behind.iter().filter(|other| other.phase == Phase::Serving);
     let newest = serving.map(|other| other.phase_since).max()?;
-    Some(format!("{}-{}", newest.0, behind.len()))
+    let draining = behind.iter().filter(|other| other.phase == Phase::Draining).count();
+    Some(format!("{}-{}-{draining}", newest.0, behind.len()))
 }
 
 /// `None` if the probe only connects.
-fn request_path(domain: &Domain) -> Option<String> {
+pub(super) fn request_path(domain: &Domain) -> Option<String> {
     // Probes speak HTTP/1.1, and a gRPC server has no page.
     if domain.h2c {
         return None;
@@ -93,21 +95,30 @@ fn request_path(domain: &Domain) -> Option<String> {
     Some(if domain.strip_path { "/".to_owned() } else { format!("{}/", domain.path) })
 }
 
-/// A failing probe.
+/// The domain that a probe stands for.
+pub(crate) fn visible_name(probed_name: &str) -> &str {
+    probed_name.rsplit_once(BEHIND).map_or(probed_name, |(domain, _)| domain)
+}
+
+/// A replica's result for a probe.
 #[derive(Debug, Clone, Copy)]
-pub struct FailedProbe<'a> {
+pub struct Answer<'a> {
     pub replica: &'a Replica,
     pub result: &'a ProbeResult,
 }
 
-impl FailedProbe<'_> {
+impl Answer<'_> {
+    /// Since when it has failed or been rejected.
     pub fn since(&self) -> RunningTime {
         self.replica.probe_failing_since(self.result)
     }
 
-    /// A clause such as "port 80 answers with a 5xx status".
+    /// A clause such as "port 80 answers with 500".
     pub fn describe(&self) -> String {
         let port = self.result.port;
+        if let Some(status) = self.result.status {
+            return format!("port {port} answers with {status}");
+        }
         match self.result.outcome {
             ProbeOutcome::Refused => {
                 let listeners = self.replica.report.as_ref().map(|report| &report.listeners);
@@ -122,36 +133,25 @@ impl FailedProbe<'_> {
 
     /// The same as the reason why a deployment fails.
     pub(crate) fn as_cause(&self) -> String {
-        format!("the probe of {} fails: {}", self.result.domain, self.describe())
+        format!("the probe of {} fails: {}", visible_name(&self.result.domain), self.describe())
     }
 }
 
-/// What the probes of a domain add up to.
-#[derive(Debug, Clone, Copy)]
-pub enum Probed<'a> {
-    /// There is no result.
-    Unknown,
-    /// At least one replica answers.
-    Answering,
-    /// Every replica fails. This one was the last to.
-    Failing(FailedProbe<'a>),
-}
-
-/// Judges a domain by the replicas that get its requests.
-pub fn judge<'a>(project: &'a ProjectSnapshot, backends: &[&'a Replica], domain: &str) -> Probed<'a> {
-    let mut failures = Vec::new();
-    for &replica in backends {
+/// The best result among the replicas that get a domain's requests. Of several that fail, it is the last to have begun.
+pub fn best_answer<'a>(
+    project: &'a ProjectSnapshot,
+    backends: &[&'a Replica],
+    domain: &str,
+) -> Option<Answer<'a>> {
+    let answers = backends.iter().filter_map(|&replica| {
         // While a deployment changes the port, there is a result for both.
         let mut declared = project.release_of(replica).into_iter().flat_map(|release| &release.spec.domains);
         let port = declared.find(|own| own.to_string() == domain).map(|own| own.port);
         let mut results = replica.probes().filter(|result| result.domain == domain);
-        match results.find(|result| port.is_none_or(|port| port == result.port)) {
-            Some(result) if result.has_failed() => failures.push(FailedProbe { replica, result }),
-            Some(_) => return Probed::Answering,
-            None => {}
-        }
-    }
-    failures.into_iter().max_by_key(FailedProbe::since).map_or(Probed::Unknown, Probed::Failing)
+        let result = results.find(|result| port.is_none_or(|port| port == result.port))?;
+        Some(Answer { replica, result })
+    });
+    answers.max_by_key(|answer| (!answer.result.has_failed(), !answer.result.is_rejected(), answer.since()))
 }
 
 /// The replicas of a service that are meant to get requests.

@@ -4,27 +4,52 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use host_proto::probe::ProbeOutcome;
-use hosting_model::hosting::traffic::Baseline;
+use hosting_model::hosting::traffic::{Baseline, Baselines};
 use hosting_model::hosting::{Deployment, DeploymentItem, ProjectSnapshot, Replica, Service};
 use model::RunningTime;
 
-use super::{EXCUSE_INTERVAL, Finding, RECOVERY_GRACE, WatchInputs, is_host_up, stores_data};
+use super::{EXCUSE_INTERVAL, Finding, WatchInputs, is_host_up, stores_data};
 use crate::host_view::HostView;
 use crate::jobs::dependencies;
-use crate::traffic::probes::{self, Probed, serving};
+use crate::traffic::fronts::is_behind;
+use crate::traffic::probes::{Answer, best_answer, serving};
 use crate::traffic::{History, is_unreliable};
+use crate::verdict::limits::{RECOVERY, WRONG_ANSWER};
+use crate::verdict::{Evidence, Verdict, used_ports};
 
-/// How long every probe of a domain must fail. It outlasts the restart of a database that Muster does not see.
-const PROBE_GRACE: Duration = Duration::from_mins(1);
+/// Request counts do not wake the controller, so it looks at this interval during a release's first minute.
+const FIRST_MINUTE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A domain that probes or visitors have said something about.
 struct Observed<'a> {
     domain: &'a str,
     service: &'a Service,
     backends: Vec<&'a Replica>,
-    probed: Probed<'a>,
+    probed: Option<Answer<'a>>,
     history: Option<&'a History>,
+}
+
+impl<'a> Observed<'a> {
+    fn failed_probe(&self) -> Option<Answer<'a>> {
+        self.probed.filter(|answer| answer.result.has_failed())
+    }
+
+    fn baseline(&self, now: RunningTime) -> Baseline {
+        let serving_since = self.backends.iter().map(|replica| replica.phase_since).fold(now, Ord::min);
+        let mut history = self.history;
+        // The counts lag behind the probe, and those from before an outage are no measure for the time during it.
+        if let Some(failed) = self.failed_probe() {
+            history = history.filter(|history| history.is_answering(failed.since()));
+        }
+        let counted = history.map(|history| history.baseline(serving_since)).unwrap_or_default();
+        let answer =
+            self.probed.filter(|answer| !answer.result.has_failed() && !is_unreliable(counted.requests));
+        Baseline {
+            answered: answer.is_some(),
+            status: answer.and_then(|answer| answer.result.status),
+            ..counted
+        }
+    }
 }
 
 impl<'a> WatchInputs<'a> {
@@ -44,7 +69,7 @@ impl<'a> WatchInputs<'a> {
                     domain,
                     service,
                     backends: backends.clone(),
-                    probed: probes::judge(self.snapshot, &backends, domain),
+                    probed: best_answer(self.snapshot, &backends, domain),
                     history: counted.and_then(|by_domain| by_domain.get(domain)),
                 });
             }
@@ -54,11 +79,12 @@ impl<'a> WatchInputs<'a> {
 
     /// Brings the baselines of a running deployment up to date. A pull or a migration takes minutes, and what breaks
     /// meanwhile is not the fault of replicas that have yet to serve.
-    pub(super) fn update_baselines(&self, baselines: &mut BTreeMap<String, Baseline>) {
+    pub(super) fn update_baselines(&self, baselines: &mut Baselines) {
+        self.record_ports(baselines);
         // By domain, because two services can both know a domain that has moved between them.
         let mut current: BTreeMap<&str, Observed<'a>> = BTreeMap::new();
         for observed in self.observed_domains() {
-            if current.get(observed.domain).is_none_or(|other| matches!(other.probed, Probed::Unknown)) {
+            if current.get(observed.domain).is_none_or(|other| other.probed.is_none()) {
                 current.insert(observed.domain, observed);
             }
         }
@@ -66,36 +92,51 @@ impl<'a> WatchInputs<'a> {
             if self.has_switched(observed.service) {
                 continue;
             }
-            let serving_since =
-                observed.backends.iter().map(|replica| replica.phase_since).fold(self.now, Ord::min);
-            let mut history = observed.history;
-            // The counts lag behind the probe, and those from before an outage are no measure for the time during it.
-            if let Probed::Failing(failed) = observed.probed {
-                history = history.filter(|history| history.is_answering(failed.since()));
-            }
-            let requests = history.map(|history| history.baseline(serving_since)).unwrap_or_default();
-            let answered = matches!(observed.probed, Probed::Answering) && !is_unreliable(requests);
+            let mut baseline = observed.baseline(self.now);
             if let Some(recorded) = baselines.get(domain) {
-                // Counts change all the time, and are not worth a write.
-                if recorded.answered == answered || matches!(observed.probed, Probed::Unknown) {
+                let has_changed = observed.probed.is_some()
+                    && (recorded.answered, recorded.status) != (baseline.answered, baseline.status);
+                // Counts change all the time, and are worth a write only when they say much more.
+                let has_grown = baseline.requests.total > 2 * recorded.requests.total;
+                // A database that is briefly down must not excuse the release for good.
+                if !(has_changed || has_grown) || self.settled_at(observed.service).is_none() {
                     continue;
                 }
-                // A database that is briefly down must not excuse the release for good.
-                if self.settled_at(observed.service).is_none() {
-                    continue;
+                if observed.probed.is_none() {
+                    baseline = Baseline {
+                        requests: baseline.requests,
+                        seconds: baseline.seconds,
+                        ..recorded.clone()
+                    };
                 }
             }
-            baselines.insert(domain.to_owned(), Baseline { answered, requests });
+            // An older netd counts requests under the ID of their service, as which its ports are recorded.
+            let recorded = baselines.entry(domain.to_owned()).or_default();
+            *recorded = Baseline { ports: std::mem::take(&mut recorded.ports), ..baseline };
         }
     }
 
-    /// Whether the deployment has moved any traffic of a service or its dependencies.
+    /// Records the ports of each service that the deployment replaces, while an old replica still serves.
+    fn record_ports(&self, baselines: &mut Baselines) {
+        for item in self.deployment.items.iter().filter(|item| self.watched_release(item).is_some()) {
+            let Some(service) = self.service(item) else { continue };
+            let replicas = serving(self.snapshot, &service.id);
+            let is_old =
+                |replica: &&Replica| replica.is_ready() && Some(&replica.release_id) == item.from.as_ref();
+            let Some(old) = replicas.into_iter().find(is_old) else { continue };
+            let ports = used_ports(self.snapshot, service, old);
+            if !ports.is_empty() {
+                baselines.entry(service.id.to_string()).or_default().ports = ports;
+            }
+        }
+    }
+
+    /// Whether the deployment has moved any traffic of a service, or of those behind it.
     fn has_switched(&self, service: &Service) -> bool {
-        let needed = dependencies(self.snapshot, &service.name);
         self.snapshot.replicas.iter().any(|replica| {
             let Some(owner) = self.snapshot.service_of(replica) else { return false };
-            let is_involved = owner.id == service.id || needed.contains(owner.name.as_str());
-            is_involved && !replica.is_pending() && replica.phase_since > self.deployment.created_at
+            let has_moved = !replica.is_pending() && replica.phase_since > self.deployment.created_at;
+            has_moved && (owner.id == service.id || is_behind(self.snapshot, owner, service))
         })
     }
 
@@ -107,20 +148,26 @@ impl<'a> WatchInputs<'a> {
     pub(super) fn judge_domains(&self, until: RunningTime) -> Finding<'a> {
         let Some(done_at) = self.deployment.finished_at else { return Finding::Quiet };
         // A failure that began in the last minute still has to last.
-        if self.deployment.watch.baselines.is_empty() || self.now >= until.after(PROBE_GRACE) {
+        if self.deployment.watch.baselines.is_empty() || self.now >= until.after(WRONG_ANSWER) {
             return Finding::Quiet;
         }
         for observed in self.observed_domains() {
             let Some(item) = self.responsible_item(observed.service) else { continue };
             let Some(from) = self.judged_from(&observed, done_at) else { continue };
-            if let Some(cause) = self.regression(&observed, from)
+            let evidence = Evidence { from, ..self.evidence() };
+            if let Verdict::Broken(fault) = evidence.domain(observed.service, observed.domain)
                 && !self.may_be_outside_outage(&observed, done_at)
             {
-                return Finding::Failed(item, cause);
+                return self.failed(item, &fault.evidence);
             }
         }
-        // Request counts do not wake the controller.
-        Finding::Recheck(self.now.after(EXCUSE_INTERVAL))
+        let has_visitors = self.traffic.values().any(|domains| !domains.is_empty());
+        let is_new = self.now < done_at.after(WRONG_ANSWER);
+        Finding::Recheck(self.now.after(if is_new && has_visitors {
+            FIRST_MINUTE_INTERVAL
+        } else {
+            EXCUSE_INTERVAL
+        }))
     }
 
     /// A database outside the project cannot be seen to fail. With one, errors that set in after the release has worked
@@ -131,7 +178,7 @@ impl<'a> WatchInputs<'a> {
         }
         let baseline = self.deployment.watch.baselines.get(observed.domain);
         // The release passed this probe before the deployment was done.
-        if baseline.is_some_and(|before| before.answered) && matches!(observed.probed, Probed::Failing(_)) {
+        if baseline.is_some_and(|before| before.answered) && observed.failed_probe().is_some() {
             return true;
         }
         observed.history.is_some_and(|history| history.began_well(done_at))
@@ -148,35 +195,15 @@ impl<'a> WatchInputs<'a> {
         }
         let restarts = observed.backends.iter().map(|replica| replica.state_since());
         let settled_at = restarts.fold(self.settled_at(observed.service)?, Ord::max);
-        Some(if settled_at > done_at { settled_at.after(RECOVERY_GRACE) } else { done_at })
-    }
-
-    /// Describes how a domain has done worse than its baseline since `from`.
-    fn regression(&self, observed: &Observed<'_>, from: RunningTime) -> Option<String> {
-        let baseline = self.deployment.watch.baselines.get(observed.domain)?;
-        if let Probed::Failing(failed) = observed.probed {
-            // A release that has answered and now hangs is most likely waiting for something else.
-            if failed.result.outcome == ProbeOutcome::TimedOut {
-                return None;
-            }
-            if baseline.answered && self.now >= failed.since().max(from).after(PROBE_GRACE) {
-                return Some(failed.as_cause());
-            }
-        }
-        let old = baseline.requests;
-        let new = observed.history?.regression(old, from, self.now)?;
-        let is_whole_service = observed.domain == observed.service.id.as_str();
-        let name = if is_whole_service { observed.service.name.as_str() } else { observed.domain };
-        Some(format!(
-            "{} of {} requests for {name} failed, against {} of {} before",
-            new.errors, new.total, old.errors, old.total
-        ))
+        Some(if settled_at > done_at { settled_at.after(RECOVERY) } else { done_at })
     }
 
     /// The service's own item or, as with an unchanged proxy in front of an app, that of a dependency.
     fn responsible_item(&self, service: &Service) -> Option<&'a DeploymentItem> {
-        let needed = dependencies(self.snapshot, &service.name);
-        let behind = self.deployment.items.iter().filter(|item| needed.contains(item.service_name.as_str()));
+        let is_needed = |item: &&DeploymentItem| {
+            self.service(item).is_some_and(|other| is_behind(self.snapshot, other, service))
+        };
+        let behind = self.deployment.items.iter().filter(is_needed);
         self.item_of(service).into_iter().chain(behind).find(|item| !self.watched(item).is_empty())
     }
 
@@ -184,10 +211,9 @@ impl<'a> WatchInputs<'a> {
     pub(super) fn has_failing_domain(&self) -> bool {
         self.observed_domains().iter().any(|observed| {
             let Some(baseline) = self.deployment.watch.baselines.get(observed.domain) else { return false };
-            if baseline.answered && !matches!(observed.probed, Probed::Answering) {
-                return true;
-            }
-            self.regression(observed, self.deployment.created_at).is_some()
+            let evidence = Evidence { from: self.deployment.created_at, ..self.evidence() };
+            (baseline.answered && observed.probed.is_none())
+                || evidence.domain(observed.service, observed.domain) != Verdict::Works
         })
     }
 }

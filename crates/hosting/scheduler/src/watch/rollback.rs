@@ -1,15 +1,18 @@
-//! The limits of a rollback: when a done deployment is not reverted automatically, and what a rollback leaves behind.
+//! What follows a failure: when a deployment is not reverted automatically, and what a rollback leaves behind.
 
 use std::collections::BTreeSet;
 
 use host_proto::id::ReleaseId;
 use hosting_model::hosting::{
-    DataStage, Deployment, DeploymentItem, ItemOutcome, ProjectSnapshot, Release, Task,
+    DataStage, DataSteps, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Migration,
+    ProjectSnapshot, Release, Task,
 };
 use model::alert::event::ReasonNote;
 
-use super::{WatchInputs, stores_data};
-use crate::jobs::dependencies;
+use super::WatchInputs;
+use super::outside::uses_outside_database;
+use crate::migration;
+use crate::step::Change;
 
 /// What the store knows about a deployment's past.
 #[derive(Debug, Clone, Copy)]
@@ -24,7 +27,7 @@ pub struct RollbackInputs<'a> {
     pub is_frozen: bool,
 }
 
-/// Why a done deployment is not rolled back without a person. Continues "not rolled back, because".
+/// Why a deployment is not rolled back without a person. Continues "not rolled back, because".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RollbackBlocker {
     #[error("no release ran before it")]
@@ -47,16 +50,15 @@ pub enum RollbackBlocker {
     JobRan { job: StartedJob },
     #[error("the deployment removed {service}")]
     ServiceRemoved { service: String },
-    #[error("a new image of {service} has written data that the previous release may not read")]
-    DataWritten { service: String },
-    #[error("a new image of {service} may have migrated the data of {database}")]
-    MayHaveMigrated { service: String, database: String },
+    #[error(transparent)]
+    Migrated(Migration),
 }
 
 /// A pre-deploy job or a one-shot service that a deployment has started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StartedJob {
     kind: ReasonNote,
+    service: String,
     name: String,
     has_succeeded: bool,
 }
@@ -72,12 +74,46 @@ impl StartedJob {
 }
 
 impl WatchInputs<'_> {
-    /// Explains why a done deployment in which `failed` has failed must not be rolled back without a person.
+    /// The changes that end a deployment in which `failed` has failed. It rolls back unless there is a `blocker`.
+    pub fn conclude(&self, failed: &DeploymentItem, cause: &str, blocker: Option<&str>) -> Vec<Change> {
+        let Self { snapshot, deployment, .. } = *self;
+        let mut reason = format!("{}: {cause}", failed.service_name);
+        let mut state = DeploymentState::RollingBack;
+        if let Some(blocker) = blocker {
+            ReasonNote::NotRolledBack.append(&mut reason, blocker);
+            state = DeploymentState::Failed;
+        }
+        let outcome = ItemOutcome::Failed(cause.to_owned());
+        let mut changes = vec![Change::Item { service_id: failed.service_id.clone(), outcome }];
+        if let Some(found) = migration::finding(snapshot, deployment) {
+            changes.push(Change::Data(Box::new(DataSteps {
+                migration: Some(found),
+                ..deployment.data.clone()
+            })));
+        }
+        changes.push(Change::Deployment { state, reason: Some(reason) });
+        // What has not been replaced yet must not be replaced without a deployment that guards it.
+        if blocker.is_some() && deployment.state == DeploymentState::Running {
+            let untouched =
+                deployment.items.iter().filter(|item| migration::can_stay(snapshot, deployment, item));
+            changes.extend(untouched.map(|item| Change::Keep {
+                service_id: item.service_id.clone(),
+                release_id: item.from.clone(),
+            }));
+        }
+        changes
+    }
+
+    /// Explains why a deployment in which `failed` has failed must not be rolled back without a person.
     pub fn rollback_blocker(
         &self,
         failed: &DeploymentItem,
         past: &RollbackInputs<'_>,
     ) -> Option<RollbackBlocker> {
+        let migrated = migration::blocker(self.snapshot, self.deployment).map(RollbackBlocker::Migrated);
+        if self.deployment.state == DeploymentState::Running {
+            return migrated;
+        }
         let from = self.previous_release(failed).filter(|release| release.spec.scale.count() > 0);
         let (Some(from), Some(to)) = (from, self.release(failed.to.as_ref())) else {
             return Some(RollbackBlocker::NoPreviousRelease);
@@ -105,49 +141,31 @@ impl WatchInputs<'_> {
         if past.is_frozen || self.hosts.iter().any(|view| view.host.adopting) {
             return Some(RollbackBlocker::OnHold);
         }
-        if let Some(job) = started_jobs(self.snapshot, self.deployment, past.runs).into_iter().next() {
-            return Some(RollbackBlocker::JobRan { job });
-        }
-        self.deployment.items.iter().find_map(|item| self.irreversible(item, failed))
+        migrated.or_else(|| self.unseen_job(past)).or_else(|| self.removed_service())
+    }
+
+    /// A job that has run, and whose database Muster cannot look at.
+    fn unseen_job(&self, past: &RollbackInputs<'_>) -> Option<RollbackBlocker> {
+        let is_unseen = |job: &StartedJob| {
+            !migration::has_seen_schema(self.deployment) || uses_outside_database(self.snapshot, &job.service)
+        };
+        let job = started_jobs(self.snapshot, self.deployment, past.runs).into_iter().find(is_unseen)?;
+        Some(RollbackBlocker::JobRan { job })
+    }
+
+    /// A service that was removed on purpose, such as a mailer, must not start again without a person.
+    fn removed_service(&self) -> Option<RollbackBlocker> {
+        let is_removed = |item: &&DeploymentItem| {
+            let is_gone = self.service(item).is_none() || self.release(item.to.as_ref()).is_none();
+            is_gone && self.deployment.counterpart(&item.service_id).is_none()
+        };
+        let item = self.deployment.items.iter().find(is_removed)?;
+        Some(RollbackBlocker::ServiceRemoved { service: item.service_name.clone() })
     }
 
     /// The release that an item replaced, under either name.
     fn previous_release(&self, item: &DeploymentItem) -> Option<&Release> {
         self.release(self.deployment.replaced_item(item).unwrap_or(item).from.as_ref())
-    }
-
-    fn irreversible(&self, item: &DeploymentItem, failed: &DeploymentItem) -> Option<RollbackBlocker> {
-        let name = &item.service_name;
-        let (Some(service), Some(to)) = (self.service(item), self.release(item.to.as_ref())) else {
-            // A service that was removed on purpose, such as a mailer, must not start again without a person.
-            let is_renamed = self.deployment.counterpart(&item.service_id).is_some();
-            return (!is_renamed).then(|| RollbackBlocker::ServiceRemoved { service: name.clone() });
-        };
-        let snapshot = self.snapshot;
-        let previous = self.previous_release(item);
-        if previous.is_some_and(|from| has_same_image(from, to)) {
-            return None;
-        }
-        if stores_data(snapshot, service, to) {
-            return Some(RollbackBlocker::DataWritten { service: name.clone() });
-        }
-        if item.service_id == failed.service_id {
-            return None;
-        }
-        // A service that works may have migrated its database at startup.
-        let declared = dependencies(snapshot, name);
-        for other in &snapshot.services {
-            let Some(release) = snapshot.desired(other).release else { continue };
-            // Compose files often omit `depends_on`, so only a new service is judged by it.
-            let may_use = previous.is_some() || declared.contains(other.name.as_str());
-            if may_use && stores_data(snapshot, other, release) {
-                return Some(RollbackBlocker::MayHaveMigrated {
-                    service: name.clone(),
-                    database: other.name.clone(),
-                });
-            }
-        }
-        None
     }
 }
 
@@ -176,13 +194,19 @@ fn started_jobs(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Tas
             let name = format!("{}/{}", run.service, run.name);
             jobs.push(StartedJob {
                 kind: ReasonNote::PreDeployJob,
+                service: run.service.clone(),
                 name,
                 has_succeeded: run.has_succeeded(),
             });
         }
         if item.outcome == ItemOutcome::Done && runs_one_shot(snapshot, item) {
             let name = item.service_name.clone();
-            jobs.push(StartedJob { kind: ReasonNote::OneShotService, name, has_succeeded: true });
+            jobs.push(StartedJob {
+                kind: ReasonNote::OneShotService,
+                service: name.clone(),
+                name,
+                has_succeeded: true,
+            });
         }
     }
     jobs

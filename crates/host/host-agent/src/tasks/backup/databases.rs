@@ -30,7 +30,7 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits()).open(path)
 }
 
-fn open_regular(path: &Path) -> Option<File> {
+pub(super) fn open_regular(path: &Path) -> Option<File> {
     path.symlink_metadata().ok().filter(std::fs::Metadata::is_file).and_then(|_| open(path).ok())
 }
 
@@ -70,6 +70,14 @@ fn lock(file: &File, (l_start, l_len): (i64, i64)) -> io::Result<()> {
 /// Copies a database and its journals into unnamed files, each with its suffix. SQLite applies the journals when it
 /// opens the copy. Writers without a write-ahead log wait only for this copy, not for the upload.
 pub(super) fn sqlite_snapshot(path: &Path, spool: &Path) -> io::Result<Vec<(&'static str, File)>> {
+    copy_sqlite(path, |_| tempfile::tempfile_in(spool))
+}
+
+/// The same into the files that `create` returns for each suffix.
+pub(super) fn copy_sqlite(
+    path: &Path,
+    create: impl Fn(&str) -> io::Result<File>,
+) -> io::Result<Vec<(&'static str, File)>> {
     for _ in 0..ATTEMPTS {
         let Some(database) = open_regular(path) else { return Ok(Vec::new()) };
         lock(&database, SHARED_LOCK)?;
@@ -78,7 +86,7 @@ pub(super) fn sqlite_snapshot(path: &Path, spool: &Path) -> io::Result<Vec<(&'st
         let mut copies = Vec::new();
         for suffix in ["", "-wal", "-journal"] {
             let Some(file) = open_regular(&with_suffix(path, suffix)) else { continue };
-            let (mut copy, size) = (tempfile::tempfile_in(spool)?, file.metadata()?.len());
+            let (mut copy, size) = (create(suffix)?, file.metadata()?.len());
             io::copy(&mut file.take(size), &mut copy)?;
             copy.rewind()?;
             copies.push((suffix, copy));
@@ -116,9 +124,11 @@ fn needs_stop(path: &Path) -> bool {
     if is_sqlite(&file) {
         return lock(&file, SHARED_LOCK).is_err();
     }
-    path.extension().is_some_and(|own| EXTENSIONS.iter().any(|it| own == *it))
-        && !path.ends_with("Thumbs.db")
-        && file.metadata().is_ok_and(|it| it.len() > 0)
+    has_database_extension(path) && file.metadata().is_ok_and(|it| it.len() > 0)
+}
+
+pub(super) fn has_database_extension(path: &Path) -> bool {
+    path.extension().is_some_and(|own| EXTENSIONS.iter().any(|it| own == *it)) && !path.ends_with("Thumbs.db")
 }
 
 #[cfg(test)]

@@ -164,9 +164,13 @@ pub enum PlanRefusal {
     #[error("deployment {number} is an undo; the data that it set aside is in muster trash")]
     UndoOfUndo { number: i64 },
     #[error(
-        "deployment {number} has no backup of volume {volume}; return its code with muster services rollback"
+        "deployment {number} has no backup of volume {volume}; return its code with muster services rollback, and see muster backups list for an earlier backup"
     )]
     NoBackup { number: i64, volume: String },
+    #[error(
+        "deployment {number} may have migrated the data of {service}, and has no backup of it; return its code with muster rollback, and see muster backups list for an earlier backup"
+    )]
+    NoBackupOfService { number: i64, service: String },
     #[error(
         "backup {backup} of volume {volume} has expired or been deleted; see muster trash and muster \
          backups list"

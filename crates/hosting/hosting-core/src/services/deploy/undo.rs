@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::id::{ReleaseId, ServiceId};
 use hosting_api::services::ProjectRollback;
 use hosting_model::hosting::{
-    Deployment, DeploymentId, DeploymentItem, LinkedBackup, ProjectSnapshot, Release, Service,
+    Deployment, DeploymentId, DeploymentItem, LinkedBackup, Migration, ProjectSnapshot, Release, Service,
 };
 use hosting_store::project_sources::{NewSource, VariableChanges};
 use hosting_store::removed_services::RemovedService;
@@ -154,6 +154,9 @@ impl<'a> UndoRange<'a> {
         plan.decision = Some(Decision::RollBack);
         let backups =
             if self.request.includes_data() { self.plan_reloads(&mut plan, &snapshot) } else { Vec::new() };
+        if !self.request.includes_data() {
+            self.warn_of_migration(&mut plan);
+        }
         snapshot.services.extend(self.history.removed.iter().map(|removed| removed.service.clone()));
         self.check_forgotten_services(&mut plan, &snapshot);
         for service in &snapshot.services {
@@ -170,6 +173,14 @@ impl<'a> UndoRange<'a> {
             plan.refusals.push(PlanRefusal::AlreadyUndone { project, number });
         }
         UndoDraft { draft: Draft::action(plan, snapshot), files, backups }
+    }
+
+    fn warn_of_migration(&self, plan: &mut DeploymentPlan) {
+        let mut findings =
+            self.undone.iter().filter(|it| it.took_effect()).filter_map(|it| it.data.migration.as_ref());
+        if let Some(finding) = findings.find(|finding| **finding != Migration::Unchanged) {
+            plan.warnings.push(PlanWarning::OldCodeOnNewData { finding: finding.clone() });
+        }
     }
 
     /// An earlier migration must not run on data that a later one has changed: it would fail, or write again.
@@ -341,7 +352,12 @@ fn require_backup(deployment: &Deployment) -> Result<(), DeployError> {
     if data.undoes.is_some() && !data.reloads.is_empty() {
         return Err(PlanRefusal::UndoOfUndo { number }.into());
     }
-    // A deployment that planned no backup has only code to undo.
-    let Some(missing) = data.backups.first() else { return Ok(()) };
-    Err(PlanRefusal::NoBackup { number, volume: missing.volume.clone() }.into())
+    if let Some(missing) = data.backups.first() {
+        return Err(PlanRefusal::NoBackup { number, volume: missing.volume.clone() }.into());
+    }
+    // Without new code on its data, a deployment has only code to undo.
+    match data.schemas.first().filter(|_| data.migration != Some(Migration::Unchanged)) {
+        Some(check) => Err(PlanRefusal::NoBackupOfService { number, service: check.service.clone() }.into()),
+        None => Ok(()),
+    }
 }

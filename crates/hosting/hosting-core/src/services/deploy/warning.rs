@@ -146,6 +146,8 @@ pub enum PlanWarning {
          {project}/{service}"
     )]
     OneShotStays { project: String, service: String },
+    #[error("{finding}, and the old code may not run on it; muster rollback --data returns the data too")]
+    OldCodeOnNewData { finding: hosting_model::hosting::Migration },
     #[error("volume {volume} keeps its current data, because deployment {number} has no backup of it")]
     DataDoesNotReturn { volume: String, number: i64 },
     #[error(

@@ -133,7 +133,7 @@ async fn reject_empty_dump(
 }
 
 pub(crate) async fn report_failure(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
-    if backup.temporary {
+    if backup.temporary || backup.is_quick {
         return Ok(());
     }
     let BackupRecord { project, volume, id, .. } = backup;

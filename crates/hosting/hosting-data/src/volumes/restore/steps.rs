@@ -12,9 +12,9 @@ use hosting_model::service::bind;
 use hosting_store::tasks::TaskWrite;
 use hosting_store::{Consent, ProjectWrite};
 use scheduler::Presence;
-use scheduler::readiness::is_opening_port;
 use scheduler::restore::services_of;
 use scheduler::storage::directories::is_for_directory;
+use scheduler::verdict::{FaultKind, Verdict};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -172,7 +172,7 @@ impl Transition<'_> {
         if self.has_dumps() && !self.restore.is_loaded {
             return Ok(self.load(None).unwrap_or(Next::Wait));
         }
-        Ok(self.await_services())
+        self.await_services().await
     }
 
     /// The step after a task has succeeded: the same work on the next host, or what follows that work.
@@ -296,27 +296,36 @@ impl Transition<'_> {
             && services_of(self.snapshot, volume).iter().all(|user| user.service.name != service)
     }
 
-    fn await_services(&mut self) -> Next {
-        if let Some(name) = self.restore.services.iter().find(|name| self.is_awaited(name)) {
-            return self.wait_for(name);
+    async fn await_services(&mut self) -> Result<Next, StoreError> {
+        for name in &self.restore.services {
+            if self.is_awaited(name).await? {
+                return Ok(self.wait_for(name));
+            }
         }
         self.trash_replayed();
-        Next::Enter(RestoreState::Succeeded)
+        Ok(Next::Enter(RestoreState::Succeeded))
     }
 
-    /// Whether a service should run, and has no working replica on the restored data yet.
-    fn is_awaited(&self, name: &str) -> bool {
+    /// Whether a service should run, and does not work on the restored data yet.
+    async fn is_awaited(&self, name: &str) -> Result<bool, StoreError> {
         let snapshot = self.snapshot;
-        let Some(service) = snapshot.service(name) else { return false };
-        if snapshot.desired(service).count == 0 {
-            return false;
-        }
+        let Some(service) = snapshot.service(name).filter(|service| snapshot.desired(service).count > 0)
+        else {
+            return Ok(false);
+        };
         let runs_anywhere = self.restore.items.iter().all(|item| self.has_left(name, &item.volume));
-        let mut working = snapshot.replicas_of(&service.id).filter(|replica| {
-            let is_opening = |release| is_opening_port(replica, release, clock::now());
-            snapshot.is_working(replica) && !snapshot.release_of(replica).is_some_and(is_opening)
-        });
-        !working.any(|replica| runs_anywhere || replica.host_id == self.restore.host_id)
+        for replica in snapshot.replicas_of(&service.id).filter(|replica| snapshot.is_working(replica)) {
+            if !runs_anywhere && replica.host_id != self.restore.host_id {
+                continue;
+            }
+            match self.context.services.verdict_after_return(snapshot, replica, clock::now()).await? {
+                // The data is back, and the domain's condition reports a wrong answer.
+                Verdict::Broken(fault) if fault.kind != FaultKind::Container => return Ok(false),
+                Verdict::Works => return Ok(false),
+                Verdict::Broken(_) | Verdict::Unknown(_) => {}
+            }
+        }
+        Ok(true)
     }
 
     pub(super) fn wait_for(&self, service: &str) -> Next {

@@ -166,7 +166,11 @@ impl Services {
             }
         }
         let scheduled = self.store.scheduled_volumes(&plan.project.name).await?;
-        Ok(Some(DataHistory { deployed, scheduled }))
+        let latest = match self.latest_backups.get() {
+            Some(find) => find(&self.store, &plan.project.name).await?,
+            None => BTreeMap::new(),
+        };
+        Ok(Some(DataHistory { deployed, scheduled, latest }))
     }
 
     async fn files_inputs(

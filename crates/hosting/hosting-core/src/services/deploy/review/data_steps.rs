@@ -1,10 +1,10 @@
 //! Adds the backups and reloads that precede a deployment to its plan.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::ReleaseId;
 use hosting_model::hosting::{ProjectSnapshot, RiskKind};
-use scheduler::data_steps::{DataInputs, pending};
+use scheduler::data_steps::{DataInputs, EarlierBackup, pending};
 
 use crate::services::deploy::{DeploymentPlan, PlanRefusal, PlanWarning};
 
@@ -13,6 +13,8 @@ pub(crate) struct DataHistory {
     pub(crate) deployed: BTreeSet<ReleaseId>,
     /// The volumes that have a backup schedule.
     pub(crate) scheduled: BTreeSet<String>,
+    /// The latest backup of each volume.
+    pub(crate) latest: BTreeMap<String, EarlierBackup>,
 }
 
 /// Runs after the storage review, whose risks about major versions it corrects.
@@ -33,6 +35,7 @@ pub(super) fn add(plan: &mut DeploymentPlan, snapshot: &ProjectSnapshot, history
         targets: &targets,
         deployed: &history.deployed,
         scheduled: &history.scheduled,
+        latest: &history.latest,
     };
     let data_plan = scheduler::data_steps::plan(&inputs, plan.data.clone());
     for correction in data_plan.corrections {

@@ -1,0 +1,99 @@
+//! Who connects to a service, and which of those are proxies through which its visitors enter.
+
+use host_proto::probe::DomainProbe;
+use hosting_model::database::Database;
+use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
+use hosting_model::service::Order;
+
+use super::probes::{ProjectDomains, request_path, serving};
+use crate::jobs::dependencies;
+use crate::step::{running_deployment, runs_container_of};
+use crate::storage::desired_order;
+use crate::verdict::used_ports;
+
+/// Images that pass requests on. They find their app by name, so their Compose files often omit `depends_on`.
+const PROXY_IMAGES: [&str; 7] = ["caddy", "envoy", "haproxy", "httpd", "nginx", "openresty", "traefik"];
+/// Separates a domain from the service behind it, in the name of an internal probe.
+pub(super) const BEHIND: &str = "/@";
+const MAX_INTERNAL_PROBES: usize = 4;
+
+fn running_release<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Option<&'a Release> {
+    let desired = snapshot.desired(service);
+    desired
+        .release
+        .filter(|release| desired.count > 0 && !release.spec.one_shot && !release.spec.is_collector())
+}
+
+fn is_bare_proxy(release: &Release) -> bool {
+    let image = release.spec.container.image.short();
+    let name = image.rsplit('/').next().unwrap_or_default().split([':', '@', '-']).next().unwrap_or_default();
+    release.spec.depends_on.is_empty() && PROXY_IMAGES.contains(&name)
+}
+
+/// Whether `user` connects to `service` itself.
+fn connects_to(snapshot: &ProjectSnapshot, user: &Service, service: &Service) -> bool {
+    let Some((own, other)) = running_release(snapshot, user).zip(running_release(snapshot, service)) else {
+        return false;
+    };
+    if own.spec.depends_on.iter().any(|dependency| dependency.service == service.name) {
+        return true;
+    }
+    // What has an entrance of its own, or is a database, is not behind a proxy by default.
+    let is_app = other.spec.domains.is_empty()
+        && !is_bare_proxy(other)
+        && Database::of(&other.spec.container).is_none();
+    is_app && is_bare_proxy(own) && !dependencies(snapshot, &service.name).contains(user.name.as_str())
+}
+
+/// The running services that connect to a service.
+pub(crate) fn users<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Vec<&'a Service> {
+    snapshot.services.iter().filter(|user| connects_to(snapshot, user, service)).collect()
+}
+
+/// Whether the requests for `front` can reach `service`.
+pub fn is_behind(snapshot: &ProjectSnapshot, service: &Service, front: &Service) -> bool {
+    dependencies(snapshot, &front.name).contains(service.name.as_str())
+        || connects_to(snapshot, front, service)
+}
+
+/// The services with domains whose requests can reach a service.
+pub(crate) fn fronts<'a>(domains: &ProjectDomains<'a>, service: &Service) -> Vec<&'a Service> {
+    let project = domains.project;
+    let has_domains = |front: &Service| {
+        running_release(project, front).is_some_and(|own| !domains.of_release(own).is_empty())
+    };
+    project.services.iter().filter(|front| has_domains(front) && is_behind(project, service, front)).collect()
+}
+
+pub(crate) fn is_internal(probed_name: &str) -> bool {
+    probed_name.contains(BEHIND)
+}
+
+/// While an app behind a proxy is replaced, its old and new replicas are asked what the proxy would ask them. That
+/// compares them before the new ones get a visitor.
+pub(super) fn internal_probes(domains: &ProjectDomains<'_>, replica: &Replica) -> Vec<DomainProbe> {
+    let project = domains.project;
+    let Some(service) = running_deployment(project).and(project.service_of(replica)) else {
+        return Vec::new();
+    };
+    let Some(target) = running_release(project, service) else { return Vec::new() };
+    let old = serving(project, &service.id).into_iter().find(|old| !runs_container_of(project, old, target));
+    let Some(old) = old.filter(|_| domains.of_release(target).is_empty()) else { return Vec::new() };
+    if desired_order(project, target) != Order::StartFirst || Database::of(&target.spec.container).is_some() {
+        return Vec::new();
+    }
+    let releases = users(project, service).into_iter().filter_map(|front| running_release(project, front));
+    let mut entrances = releases.flat_map(|release| domains.of_release(release));
+    let Some((domain, path)) = entrances.find_map(|domain| Some((domain, request_path(domain)?))) else {
+        return Vec::new();
+    };
+    let to_probe = |port| DomainProbe {
+        replica_id: replica.id.clone(),
+        domain: format!("{domain}{BEHIND}{}:{port}", service.name),
+        port,
+        path: Some(path.clone()),
+        https: domain.https,
+        round: None,
+    };
+    used_ports(project, service, old).into_iter().take(MAX_INTERNAL_PROBES).map(to_probe).collect()
+}

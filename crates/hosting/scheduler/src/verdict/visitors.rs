@@ -1,0 +1,80 @@
+//! The verdict on a domain that gets requests: its probe, and what its visitors get, against the time before.
+
+use std::time::Duration;
+
+use host_proto::probe::ProbeOutcome;
+use hosting_model::hosting::Service;
+use hosting_model::hosting::traffic::Requests;
+
+use super::answers::{is_worse, wrong_answer};
+use super::limits::WRONG_ANSWER;
+use super::{Evidence, Fault, FaultKind, Verdict};
+use crate::traffic::probes::{self, serving};
+use crate::traffic::{FirstRequests, History};
+
+/// Request counts do not wake the controller.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+impl<'a> Evidence<'a> {
+    fn history(&self, service: &Service, domain: &str) -> Option<&'a History> {
+        self.traffic?.get(&service.id)?.get(domain)
+    }
+
+    /// Whether a domain of a service has done as well as before, since `from`.
+    pub fn domain(&self, service: &Service, domain: &str) -> Verdict {
+        let Some(before) = self.before.and_then(|before| before.get(domain)) else { return Verdict::Works };
+        let backends = serving(self.snapshot, &service.id);
+        let best = probes::best_answer(self.snapshot, &backends, domain);
+        let mut verdict = Verdict::Works;
+        if let Some(answer) = best.filter(|answer| is_worse(answer.result, before)) {
+            let until = answer.since().max(self.from).after(WRONG_ANSWER);
+            verdict =
+                Verdict::unknown(format!("{domain} to answer"), until.max(self.now.after(POLL_INTERVAL)));
+            // A release that has answered and now hangs is most likely waiting for something else.
+            if answer.result.outcome == ProbeOutcome::TimedOut {
+                return verdict;
+            }
+            if self.now >= until {
+                return Verdict::Broken(wrong_answer(answer, before));
+            }
+        }
+        let history = self.history(service, domain);
+        let Some(new) = history.and_then(|history| history.regression(before, self.from, self.now)) else {
+            return verdict;
+        };
+        let name = if domain == service.id.as_str() { &service.name } else { domain };
+        let evidence = describe(name, new, before.requests);
+        Verdict::Broken(Fault { kind: FaultKind::Requests, evidence, since: self.from })
+    }
+
+    /// Whether the first visitors of a service's domains since `from` have done as well as before.
+    pub fn first_visitors(&self, service: &Service) -> Verdict {
+        let histories = self.traffic.and_then(|traffic| traffic.get(&service.id)).into_iter().flatten();
+        Verdict::all(histories.map(|(domain, history)| {
+            let Some(before) = self.before.and_then(|before| before.get(domain)) else {
+                return Verdict::Works;
+            };
+            if let broken @ Verdict::Broken(_) = self.domain(service, domain) {
+                return broken;
+            }
+            let awaited = match history.first_requests(before, self.from, self.now) {
+                FirstRequests::Fine => return Verdict::Works,
+                FirstRequests::TooFew => "its first requests",
+                FirstRequests::Failing => "more requests, because some of the first have failed",
+            };
+            Verdict::unknown(awaited, self.now.after(POLL_INTERVAL))
+        }))
+    }
+}
+
+fn describe(name: &str, new: Requests, old: Requests) -> String {
+    let (outcome, new_count, old_count) = if new.rejected > new.errors {
+        ("got a 4xx status", new.rejected, old.rejected)
+    } else {
+        ("failed", new.errors, old.errors)
+    };
+    format!(
+        "{new_count} of {} requests for {name} {outcome}, against {old_count} of {} before",
+        new.total, old.total
+    )
+}
