@@ -55,19 +55,23 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    pub(crate) async fn create_users(
-        console: SocketAddr,
-        admin_password: String,
-        violations: Violations,
-    ) -> Self {
-        let api = Self {
+    pub(crate) fn as_admin(console: SocketAddr, admin_password: String, violations: Violations) -> Self {
+        Self {
             console,
             admin_password,
             sessions: Rc::default(),
             violations,
             writes: Rc::default(),
             calls: Rc::default(),
-        };
+        }
+    }
+
+    pub(crate) async fn create_users(
+        console: SocketAddr,
+        admin_password: String,
+        violations: Violations,
+    ) -> Self {
+        let api = Self::as_admin(console, admin_password, violations);
         for team in TEAMS {
             let user =
                 json!({ "name": team, "role": "operator", "password": PASSWORD, "scope": scope(team) });

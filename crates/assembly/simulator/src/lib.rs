@@ -6,6 +6,7 @@
 
 mod alerts;
 mod api;
+pub mod apps;
 mod bucket;
 pub mod campaign;
 mod faults;

@@ -8,7 +8,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use simulator::apps::{self, BadRelease};
 use simulator::campaign::{Summary, play_in_process, play_observed};
+use simulator::models::host::app::Flaw;
 use simulator::run::play;
 use simulator::script::Script;
 use simulator::shrink::shrink;
@@ -57,6 +59,16 @@ enum Command {
     Script { seed: u64 },
     /// Play a short seed, and print its requests and outcomes as JSON for the lab to repeat
     Export { seed: u64 },
+    /// Deploy an app, upgrade it, and upgrade it to a bad release, with a trace
+    App {
+        /// A name in apps.toml, or a seed for random traits
+        app: String,
+        /// What is wrong with the last release: crash, hang, forbidden, pages or port
+        flaw: String,
+        /// The last release also migrates the data
+        #[arg(long)]
+        migrates: bool,
+    },
     /// Play the script on standard input, and print the outcome as JSON
     #[command(hide = true)]
     Worker {
@@ -85,6 +97,18 @@ fn report(summary: &Summary, failure: Option<(&Script, &Violation)>, directory: 
         let failed: usize = summary.failures.values().map(Vec::len).sum();
         println!("{} runs, {failed} failed", summary.runs);
     }
+}
+
+/// Returns whether an invariant is broken.
+fn play_app(app: &str, flaw: &str, migrates: bool) -> Result<bool, Box<dyn Error>> {
+    let known = apps::known().into_iter().find(|traits| traits.name == app);
+    let traits = known.or_else(|| app.parse().ok().map(apps::random)).ok_or("apps.toml has no such app")?;
+    let flaw = Flaw::ALL.into_iter().find(|known| known.name() == flaw).ok_or("there is no such flaw")?;
+    let violation = apps::play(&traits, BadRelease { flaw, migrates }, true);
+    if let Some(Violation { check, evidence, .. }) = &violation {
+        println!("{check}: {evidence}\n{traits:?}");
+    }
+    Ok(violation.is_some())
 }
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -130,6 +154,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
             println!("{}", simulator::replay::export(seed));
             false
         }
+        Command::App { app, flaw, migrates } => play_app(&app, &flaw, migrates)?,
         Command::Worker { scramble } => {
             if scramble {
                 simulator::scramble::begin();

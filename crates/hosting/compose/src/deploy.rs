@@ -190,7 +190,10 @@ fn update_config(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>
                 Some("rollback") | None => {}
                 Some("pause" | "continue") => {
                     draft.update.keeps_failed = true;
-                    problems.warn(&value, "a deployment that fails before it is done always rolls back");
+                    problems.warn(
+                        &value,
+                        "this applies only once the deployment is done, not while its replicas start",
+                    );
                 }
                 Some(other) => {
                     let text = format!("invalid action {}; use rollback, pause or continue", quoted(other));

@@ -45,12 +45,6 @@ pub(super) fn read(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'
     if !fields.is_empty() {
         let fields = fields.into_iter().map(|(_, field, value)| (field, value)).collect();
         draft.container.engine.config.insert("Healthcheck".to_owned(), fields);
-        if check.is_none() {
-            // The image's own timing is unknown, so short intervals here must not shorten the deadline.
-            draft.update.deadline_ms.get_or_insert(
-                timing.startup_timeout_ms().max(Health::new(Check::None).startup_timeout_ms()),
-            );
-        }
     }
     draft.container.health = check.map(|check| Health { check, ..timing });
 }

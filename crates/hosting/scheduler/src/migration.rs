@@ -174,8 +174,14 @@ fn compare(check: &SchemaCheck, is_restarting: bool) -> Migration {
         _ => return Migration::Unknown { service, cause: "it was not read".to_owned() },
     };
     let mut finding = Migration::Unchanged;
-    // What only one of the releases has is nothing that the other would stumble over.
-    for (name, old, new) in before.iter().filter_map(|(name, old)| Some((name, old, after.get(name)?))) {
+    // The old code does not stumble over what is new, but it would miss a file that has been converted.
+    for (name, old) in before {
+        let Some(new) = after.get(name) else {
+            if check.source == SchemaSource::Server {
+                continue;
+            }
+            return Migration::Changed { service, name: name.clone() };
+        };
         if old != UNREADABLE && new != UNREADABLE {
             if old != new {
                 return Migration::Changed { service, name: name.clone() };
@@ -205,17 +211,35 @@ pub(crate) fn blocker(snapshot: &ProjectSnapshot, deployment: &Deployment) -> Op
     }
     let needs_old_code = |item: &&DeploymentItem| match releases(snapshot, deployment, item) {
         [Some(from), to] if item.from.is_some() && !from.spec.one_shot => {
-            to.is_none_or(|to| !has_same_image(from, to)) && !is_untouched(snapshot, item)
+            // The settings of one image can also belong to a schema, if a job migrates for them.
+            let has_job = |to: &Release| to.spec.jobs.values().any(|job| job.pre_deploy);
+            to.is_none_or(|to| !has_same_image(from, to) || has_job(to)) && !is_untouched(snapshot, item)
         }
         _ => false,
     };
     let mut restarted = deployment.items.iter().filter(needs_old_code);
-    // A release that never came up is far more likely broken than halfway through a migration that cannot be seen.
     let is_blocked = match finding {
         Migration::Changed { .. } => restarted.next().is_some(),
-        _ => restarted.any(|item| has_served(snapshot, deployment, item)),
+        // Where only the look has failed, a release that never came up is far more likely broken than migrating.
+        _ => restarted.any(|item| {
+            has_served(snapshot, deployment, item) || has_run_on_unreadable(snapshot, deployment, item)
+        }),
     };
     is_blocked.then_some(finding)
+}
+
+/// Whether a new container has run on files with a database that cannot be read.
+fn has_run_on_unreadable(snapshot: &ProjectSnapshot, deployment: &Deployment, item: &DeploymentItem) -> bool {
+    let is_unreadable = |check: &SchemaCheck| {
+        matches!(check.source, SchemaSource::Files(_))
+            && check.service == item.service_name
+            && matches!(&check.before, Reading::Read(found) if found.values().any(|it| it == UNREADABLE))
+    };
+    let has_run = |replica: &Replica| {
+        replica.phase == Phase::Starting
+            && replica.report.as_ref().is_some_and(|report| report.started_at.is_some())
+    };
+    deployment.data.schemas.iter().any(is_unreadable) && snapshot.replicas_of(&item.service_id).any(has_run)
 }
 
 /// Whether all replicas of an item's previous release still run, so that going back starts nothing.
@@ -256,7 +280,7 @@ pub fn advice(project: &str, deployment: &Deployment) -> Option<String> {
         (DeploymentState::RolledBack, Some(Migration::Unchanged)) => return None,
         (DeploymentState::RolledBack, Some(changed @ Migration::Changed { .. })) => {
             let remedy = if data.has_backup() { format!("run {both}") } else { "deploy a fix".to_owned() };
-            format!("The old code still runs, but {changed}. If that breaks it, {remedy}.")
+            format!("The code is back, but {changed}. If that breaks the app, {remedy}.")
         }
         (DeploymentState::Failed | DeploymentState::RolledBack, _) if data.has_backup() => {
             format!("If it broke the data, run {both}.")

@@ -166,6 +166,8 @@ impl Ledger {
                 let place = (host, volume.unwrap_or_default());
                 self.record(Acknowledged { service: Some(spec.service_id), key, place, rows }, violations);
             }
+            // These projects run no apps.
+            Event::OldCodeOnNewData(_) | Event::UpgradeInterrupted(_) => {}
             Event::SecondWriter { volume, container } => {
                 violations.report(
                     Invariant::NoLoss,

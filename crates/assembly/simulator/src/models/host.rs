@@ -2,6 +2,7 @@
 //! keeps the ground truth about containers and data, and suffers faults. It needs a `LocalSet`.
 
 mod agent;
+pub mod app;
 mod engine;
 mod link;
 pub mod ports;
@@ -83,6 +84,7 @@ struct State {
     routed: Vec<ReplicaId>,
     /// The containers at the last change.
     observed: Vec<reconcile::Container>,
+    started_apps: usize,
     next_write: Instant,
     random: fastrand::Rng,
 }
@@ -109,6 +111,7 @@ impl ModelHost {
             faults: BTreeMap::new(),
             routed: Vec::new(),
             observed: Vec::new(),
+            started_apps: 0,
             next_write: Instant::now(),
             random: fastrand::Rng::with_seed(seed),
         };
@@ -139,6 +142,13 @@ impl ModelHost {
         let state = self.state.borrow();
         let ingress = state.agent.iter().flat_map(|it| &it.served).flat_map(|it| &it.ingress);
         ingress.flat_map(|it| &it.routes).any(|it| it.domain.name == domain)
+    }
+
+    /// Sends requests for real pages to its first domain, and returns how many have failed.
+    pub fn visit(&self, requests: u64) -> u64 {
+        let state = &mut *self.state.borrow_mut();
+        self.changed.notify_one();
+        state.agent.as_mut().map_or(requests, |agent| agent.serve(&state.disk.engine, requests))
     }
 
     /// Whether the agent is connected and can observe the engine.
@@ -375,7 +385,12 @@ impl State {
             let agent = self.agent.get_or_insert_with(|| Agent::start(&mut environment, self.random.u64(..)));
             let mut next = agent.advance(&mut environment);
             self.disk.engine.advance();
-            if self.faults.len() < fault_count || self.observed != self.disk.engine.containers() {
+            let started_apps = self.disk.engine.started_apps();
+            let has_app_changed = std::mem::replace(&mut self.started_apps, started_apps) != started_apps;
+            if has_app_changed
+                || self.faults.len() < fault_count
+                || self.observed != self.disk.engine.containers()
+            {
                 agent.schedule_pass();
                 next = next.min(agent.next_pass);
             }

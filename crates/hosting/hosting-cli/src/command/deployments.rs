@@ -358,6 +358,7 @@ mod tests {
             watched_until: None,
             backups: Vec::new(),
             undoes: None,
+            next_step: None,
             aborted: false,
         }
     }

@@ -211,7 +211,7 @@ impl<'a> Gate<'a> {
     fn before_stop(&self, item: &DeploymentItem, old: &Replica) -> Option<Obstacle> {
         let project = self.project();
         let service = find_service(project, &item.service_id)?;
-        let target = project.releases.get(item.to.as_ref()?)?;
+        let target = project.releases.get(item.to.as_ref()?).filter(|to| !to.spec.update.keeps_failed)?;
         let is_new = |replica: &Replica| runs_container_of(project, replica, target);
         let others = serving(project, &service.id);
         if old.phase != Phase::Draining || is_new(old) || others.is_empty() || !others.into_iter().all(is_new)

@@ -81,7 +81,10 @@ fn advance_rollback(
         Originals::Settled(note) => reason.push_str(&format!("; {note}")),
     }
     for (name, cause) in blocked {
-        reason.push_str(&format!("; {name} was not fully rolled back: {cause}"));
+        // Further lines are container output.
+        let first_line_end = reason.find('\n').unwrap_or(reason.len());
+        let cause = cause.lines().next().unwrap_or_default();
+        reason.insert_str(first_line_end, &format!("; {name} was not fully rolled back: {cause}"));
     }
     let reason = (!reason.is_empty()).then_some(reason);
     step.changes.push(Change::Deployment { state: DeploymentState::RolledBack, reason });

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use hosting_model::hosting::{Release, Replica};
-use hosting_model::service::Check;
+use hosting_model::service::{Check, Health};
 use model::RunningTime;
 
 use super::{Evidence, Fault, Verdict, Wait};
@@ -21,8 +21,6 @@ pub const ERROR_GRACE: Duration = Duration::from_secs(8);
 pub const MAX_STARTUP_RESTARTS: u64 = 3;
 /// What a replica gets to start, beyond what its health check needs.
 pub const START: Duration = Duration::from_mins(5);
-/// What an image's own health check needs, whose settings are unknown. These are Docker's defaults.
-const IMAGE_HEALTH_CHECK: Duration = Duration::from_mins(3);
 /// How long a wrong answer must last. It outlasts the restart of a database that Muster does not see.
 pub const WRONG_ANSWER: Duration = Duration::from_mins(1);
 /// How long a host may take to act.
@@ -45,6 +43,25 @@ fn health_check(release: &Release) -> Option<Duration> {
     Some(Duration::from_millis(if health.check == Check::None { 0 } else { health.startup_timeout_ms() }))
 }
 
+/// What the image's own health check needs. Its timing is unknown, so a release can only lengthen Docker's defaults.
+fn image_health_check(release: &Release) -> Duration {
+    let defaults = Health::new(Check::None);
+    let overrides = release.spec.container.engine.config.get("Healthcheck");
+    let number = |key: &str| overrides?.get(key)?.as_u64();
+    let millis = |key, default: u64| number(key).map_or(default, |nanos| default.max(nanos / 1_000_000));
+    let timing = Health {
+        interval_ms: millis("Interval", defaults.interval_ms),
+        timeout_ms: millis("Timeout", defaults.timeout_ms),
+        start_period_ms: millis("StartPeriod", defaults.start_period_ms),
+        retries: number("Retries")
+            .and_then(|retries| u32::try_from(retries).ok())
+            .unwrap_or(0)
+            .max(defaults.retries),
+        ..defaults
+    };
+    Duration::from_millis(timing.startup_timeout_ms())
+}
+
 /// The deadline that a release sets, or has by its kind.
 fn fixed(release: &Release) -> Option<Duration> {
     release.spec.update.deadline_ms.map(Duration::from_millis).or(release.spec.one_shot.then_some(ONE_SHOT))
@@ -52,7 +69,7 @@ fn fixed(release: &Release) -> Option<Duration> {
 
 /// How long a running container may take to work.
 pub fn to_start(replica: &Replica, release: &Release) -> Duration {
-    let of_image = || replica.has_health_check().then_some(IMAGE_HEALTH_CHECK);
+    let of_image = || replica.has_health_check().then(|| image_health_check(release));
     let health_check = health_check(release).or_else(of_image).unwrap_or_default();
     fixed(release).unwrap_or(START.saturating_add(health_check))
 }
@@ -97,10 +114,12 @@ impl Evidence<'_> {
             } else {
                 format!("it has {seconds} s, and gets more if you deploy again with x-muster.deadline")
             };
-            awaited.push_str(&format!(
-                "; {limit}; to give up, run muster deployments abort {}",
-                deployment.id.0
-            ));
+            let command = if is_upgrading && deployment.data.has_backup() {
+                format!("rollback {} --data", self.snapshot.project.name)
+            } else {
+                format!("deployments abort {}", deployment.id.0)
+            };
+            awaited.push_str(&format!("; {limit}; to give up, run muster {command}"));
         }
         let until = if is_overdue { self.now.after(RECHECK) } else { until };
         Verdict::Unknown(Wait { awaited, until, is_overdue })

@@ -7,7 +7,8 @@ use host_proto::probe::ProbeOutcome;
 use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack};
 use hosting_model::hosting::Phase;
 use hosting_model::service::{Condition, Order};
-use scheduler::readiness::is_opening_port;
+use scheduler::traffic::probes::ProjectDomains;
+use scheduler::verdict::{Evidence, Probing, Verdict};
 
 use crate::world::site::{DOMAIN, Site};
 use crate::world::{SpecBuilder, spec};
@@ -264,10 +265,15 @@ fn at_most_one_percent_of_good_deployments_roll_back() {
 fn a_closed_port_is_awaited_until_the_replicas_deadline() {
     let snapshot = established(&[("web", web("web:1"))], 0.0).sim.snapshot;
     let mut replica = snapshot.replicas[0].clone();
-    let release = snapshot.release_of(&snapshot.replicas[0]).unwrap();
-    let [soon, late] = [5, 3600].map(|seconds| replica.state_since().after(Duration::from_secs(seconds)));
-    assert!(!is_opening_port(&replica, release, soon));
-    replica.report.as_mut().unwrap().probes[0].outcome = ProbeOutcome::Refused;
-    assert!(is_opening_port(&replica, release, soon));
-    assert!(!is_opening_port(&replica, release, late));
+    let domains = ProjectDomains { project: &snapshot, manual: &[], rules: &[] };
+    let probing = Probing { domains, hosts: [&snapshot.replicas[0].host_id].into() };
+    let [soon, late] = [5, 3600].map(|seconds| Evidence {
+        probing: Some(&probing),
+        ..Evidence::of(&snapshot, replica.state_since().after(Duration::from_secs(seconds)))
+    });
+    assert_eq!(soon.replica(&snapshot.replicas[0]), Verdict::Works);
+    let result = &mut replica.report.as_mut().unwrap().probes[0];
+    (result.outcome, result.status) = (ProbeOutcome::Refused, None);
+    assert!(matches!(soon.replica(&replica), Verdict::Unknown(_)));
+    assert!(matches!(late.replica(&replica), Verdict::Broken(_)));
 }

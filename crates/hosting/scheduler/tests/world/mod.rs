@@ -414,6 +414,11 @@ impl Sim {
                 deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().canary = stages;
             }
             Change::Watch(watch) => self.snapshot.deployment.as_mut().unwrap().watch = watch,
+            Change::Data(data) => self.snapshot.deployment.as_mut().unwrap().data = *data,
+            Change::Keep { service_id, release_id } => {
+                self.snapshot.services.iter_mut().find(|it| it.id == service_id).unwrap().current =
+                    release_id;
+            }
             Change::Deployment { state, reason } => self.transition(state, reason),
         }
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use host_proto::id::ReplicaId;
 use host_proto::message::Facts;
-use host_proto::probe::ProbeOutcome;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use hosting_model::hosting::traffic::Requests;
 use hosting_model::hosting::{DeploymentState, Phase};
@@ -14,6 +13,7 @@ use reconcile::domain_probes::Attempts;
 use scheduler::ingress::gate::Gate;
 use scheduler::traffic::ProjectTraffic;
 use scheduler::traffic::probes::ProjectDomains;
+use scheduler::verdict::Probing;
 
 use super::Sim;
 
@@ -81,8 +81,9 @@ impl Site {
         let mut step = scheduler::step(&sim.snapshot, hosts, now);
         if deployment.state == DeploymentState::Running {
             let domains = ProjectDomains { project: &sim.snapshot, manual: &[], rules: &[] };
-            let probing = [&sim.host.host.id].into();
-            Gate { domains, deployment, hosts, probing, ingress: Vec::new(), now }.apply(&mut step);
+            let probing = Probing { domains, hosts: [&sim.host.host.id].into() };
+            Gate { probing, deployment, hosts, traffic: &self.traffic, ingress: Vec::new(), now }
+                .apply(&mut step);
         }
         for change in step.changes {
             sim.apply(change);
@@ -119,14 +120,10 @@ impl Site {
             if let Some(request) = domains.probes(replica).first().filter(|_| state == ReplicaState::Running)
             {
                 let fails = self.broken_image == Some(image.as_str()) || self.random.f64() < self.error_rate;
-                let got = if fails && !self.has_static_home_page {
-                    ProbeOutcome::ServerError
-                } else {
-                    ProbeOutcome::Answered
-                };
+                let status = if fails && !self.has_static_home_page { 500 } else { 200 };
                 let first = Probe { attempts: Attempts::default(), due_at: now };
                 let probe = self.probes.entry(replica.id.clone()).or_insert(first);
-                report.probes.push(request.result(probe.attempts.record(got)));
+                report.probes.push(probe.attempts.record(request.response(status)));
                 probe.due_at = now.after(probe.attempts.delay());
             }
             let replica = &mut self.sim.snapshot.replicas[index];
@@ -146,7 +143,7 @@ impl Site {
         while self.random.f64() < expected {
             expected -= 1.0;
             let errors = u64::from(is_broken || self.random.f64() < self.error_rate);
-            self.unreported = self.unreported.plus(Requests { total: 1, errors });
+            self.unreported = self.unreported.plus(Requests { total: 1, errors, rejected: 0 });
             self.failed_requests += errors;
         }
         if self.sim.now % 30_000 == 0 {

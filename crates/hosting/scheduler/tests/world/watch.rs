@@ -33,8 +33,8 @@ impl Sim {
                 let deployed = self.snapshot.releases.keys().cloned().collect();
                 let past =
                     RollbackInputs { runs: &[], deployed: &deployed, is_latest: true, is_frozen: false };
-                let blocker = inputs.rollback_blocker(item, &past).filter(|_| deployment.state.is_finished());
-                inputs.fail(item, &cause, blocker.map(|blocker| blocker.to_string()).as_deref())
+                let blocker = inputs.rollback_blocker(item, &past);
+                inputs.conclude(item, &cause, blocker.map(|blocker| blocker.to_string()).as_deref())
             }
         };
         self.snapshot.deployment = Some(deployment.clone());

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host_proto::agent::{Event, Input, Output, Position, Session, Settings, TokenChoice};
-use host_proto::desired::SERVICE_ADDRESSES;
+use host_proto::desired::{HttpRoute, SERVICE_ADDRESSES};
 use host_proto::generation::StateVersion;
 use host_proto::limits::{MAX_ORPHANED_VOLUMES, MAX_USED_SUBNETS, METRICS_INTERVAL, RECONCILE_INTERVAL};
 use host_proto::message::{
-    DiskMetrics, EngineMetrics, Facts, HostMetrics, IngressStatus, Metrics, NetSelftest, Pong,
+    DiskMetrics, DomainTraffic, EngineMetrics, Facts, HostMetrics, IngressStatus, Metrics, NetSelftest, Pong,
+    ServiceTraffic,
 };
 use host_proto::report::ReplicaReport;
 use host_proto::task::backup::{REPLAY, XATTRS};
@@ -23,7 +24,9 @@ use reconcile::{Action, Actual, AllowedActions, Phase, Plan, RetryState, Run, St
 use testkit::sim_host::Records;
 use tokio::time::Instant;
 
+use super::app::Page;
 use super::engine::Engine;
+use super::ports::Network;
 use super::tasks::Tasks;
 use testkit::sim_host::{HelloOptions, Machine, hello};
 
@@ -78,6 +81,8 @@ pub(super) struct Agent {
     replicas: Option<Vec<ReplicaReport>>,
     hello_replicas: Vec<ReplicaReport>,
     ingress: Option<IngressStatus>,
+    /// The requests of the first domain.
+    visits: DomainTraffic,
     pub(super) next_pass: Instant,
     next_metrics: Instant,
     metrics_sent: u64,
@@ -110,6 +115,7 @@ impl Agent {
             replicas: None,
             hello_replicas: Vec::new(),
             ingress: None,
+            visits: DomainTraffic::default(),
             next_pass: Instant::now(),
             next_metrics: Instant::now(),
             metrics_sent: 0,
@@ -253,6 +259,7 @@ impl Agent {
                 REPLAY,
                 host_proto::stream::FEATURE,
                 host_proto::probe::FEATURE,
+                host_proto::task::schema::FEATURE,
                 host_proto::desired::BOOT_ORDER,
                 VOLUME_SYNC,
                 SERVICE_ADDRESSES,
@@ -278,6 +285,7 @@ impl Agent {
         };
         let (up, facts) = (environment.is_engine_up, environment.facts().docker);
         self.send(ToServer::Metrics(Box::new(Metrics {
+            ingress: self.traffic(),
             seq: self.metrics_sent,
             host: HostMetrics {
                 disk: vec![disk],
@@ -301,7 +309,7 @@ impl Agent {
             actual.written_volumes = environment.disk.engine.written_volumes(state);
         }
         if let Some((state, _)) = &target {
-            super::ports::observe(state, &mut actual);
+            Network { state, engine: &environment.disk.engine }.observe(&mut actual);
         }
         let plan = target
             .as_ref()
@@ -366,7 +374,33 @@ impl Agent {
         }
     }
 
-    /// The proxy gets no requests, so a canary waits for approval.
+    /// Passes requests to the first domain, reports their counts, and returns how many have failed.
+    pub(super) fn serve(&mut self, engine: &Engine, requests: u64) -> u64 {
+        let Some(state) = self.served.clone() else { return requests };
+        let failed_before = self.visits.errors + self.visits.client_errors;
+        for _ in 0..requests {
+            let page = Page::Real(self.visits.requests);
+            let Some(status) = (Network { state: &state, engine }).visit(page) else { return requests };
+            self.visits.requests += 1;
+            self.visits.errors += u64::from(status >= 500);
+            self.visits.client_errors += u64::from((400..500).contains(&status));
+        }
+        let traffic = self.traffic();
+        self.send(ToServer::IngressStatus(IngressStatus {
+            traffic,
+            ..host_proto::fake::ingress_status(&state)
+        }));
+        self.visits.errors + self.visits.client_errors - failed_before
+    }
+
+    fn traffic(&self) -> Vec<ServiceTraffic> {
+        let routes = self.served.iter().flat_map(|state| &state.ingress).flat_map(|ingress| &ingress.routes);
+        let visited = routes.take(1).filter(|_| self.visits.requests > 0);
+        let counted = |route: &HttpRoute| [(route.domain.to_string(), self.visits)].into();
+        visited.map(|route| ServiceTraffic::of_domains(route.service_id.clone(), counted(route))).collect()
+    }
+
+    /// The proxy splits no requests, so a canary waits for approval.
     fn report_ingress(&mut self, state: &DesiredState) {
         let status = host_proto::fake::ingress_status(state);
         if self.ingress.replace(status.clone()).as_ref() != Some(&status) {

@@ -10,10 +10,13 @@ use host_proto::id::VolumeId;
 use host_proto::inventory::{ComposeService, ForeignContainer, StorageMount};
 use host_proto::report::HealthState;
 use host_proto::task::backup::BackupLocation;
+use host_proto::task::schema;
 use reconcile::executor::{Executor, known};
 use reconcile::{Action, Actual, Container, ContainerState, Details};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
+
+use super::app::{self, APP_PATH, App, Flaw};
 
 /// Where a database keeps its rows.
 pub const DATA_PATH: &str = "/var/lib/postgresql/data";
@@ -80,6 +83,10 @@ pub enum Event {
     JobStarted(Box<ReplicaSpec>),
     /// The agent deleted a volume that a database has written to.
     Deleted(String),
+    /// An app started on data that a later version has migrated.
+    OldCodeOnNewData(Box<ReplicaSpec>),
+    /// The agent stopped an app while it upgraded its volume.
+    UpgradeInterrupted(Box<ReplicaSpec>),
 }
 
 /// The ground truth about a managed container.
@@ -94,6 +101,12 @@ pub struct Process {
     pub volume: Option<String>,
     /// Every volume that it mounts.
     pub volumes: BTreeSet<String>,
+    pub app: Option<App>,
+    /// The volume at [`APP_PATH`].
+    pub(super) app_volume: Option<String>,
+    /// How long it needs to start, or to complete.
+    startup: Duration,
+    is_upgrading_volume: bool,
     /// When it last started or crashed.
     since: Instant,
     restart_delay: Duration,
@@ -115,19 +128,24 @@ impl Process {
     /// How long it runs, and its exit code.
     fn exit(&self) -> Option<(Duration, i64)> {
         match self.behavior {
+            _ if self.app.as_ref().is_some_and(|app| app.is_migration_job) => Some((self.startup, 0)),
             Behavior::Crashes(after) if !self.is_job() || after < JOB_DURATION => Some((after, 1)),
             _ => self.is_job().then_some((JOB_DURATION, 0)),
         }
     }
 
+    /// How long its health check may fail before Docker calls it unhealthy.
+    fn patience(&self) -> Duration {
+        let health = &self.spec.health;
+        Duration::from_millis(health.start_period_ms + health.interval_ms * u64::from(health.retries))
+    }
+
     /// How long after a start its health is settled, and the result.
     fn verdict(&self) -> (Duration, HealthState) {
-        let health = &self.spec.health;
-        let failing = health.start_period_ms + health.interval_ms * u64::from(health.retries);
         match (self.has_health_check(), self.behavior) {
-            (false, behavior) => (behavior.startup(), HealthState::None),
-            (true, Behavior::Unhealthy) => (Duration::from_millis(failing), HealthState::Unhealthy),
-            (true, behavior) => (behavior.startup(), HealthState::Healthy),
+            (false, _) => (self.startup, HealthState::None),
+            (true, Behavior::Unhealthy) => (self.patience(), HealthState::Unhealthy),
+            (true, _) => (self.startup, HealthState::Healthy),
         }
     }
 
@@ -161,8 +179,15 @@ impl Process {
         let is_settled = self.since.elapsed() >= settles_after;
         self.is_working =
             container.state == ContainerState::Running && is_settled && health != HealthState::Unhealthy;
-        container.health =
-            if is_settled || !self.has_health_check() { health } else { HealthState::Starting };
+        let is_patient = self.since.elapsed() < self.patience();
+        let unsettled = if is_patient { HealthState::Starting } else { HealthState::Unhealthy };
+        container.health = if is_settled || !self.has_health_check() { health } else { unsettled };
+        self.is_upgrading_volume &= !is_settled;
+        let settles_after = if is_patient && self.has_health_check() {
+            settles_after.min(self.patience())
+        } else {
+            settles_after
+        };
         let next = match container.state {
             ContainerState::Restarting => Some(self.restart_delay),
             ContainerState::Running => {
@@ -238,6 +263,17 @@ impl Engine {
         self.containers().iter().filter(|it| it.is_active()).map(|it| &self.processes[&it.id])
     }
 
+    pub(super) fn running(&self) -> impl Iterator<Item = &Process> {
+        let has_process =
+            |it: &&Container| matches!(it.state, ContainerState::Running | ContainerState::Paused);
+        self.containers().iter().filter(has_process).map(|it| &self.processes[&it.id])
+    }
+
+    /// How many apps have finished starting. Docker does not show that, but probes do.
+    pub(super) fn started_apps(&self) -> usize {
+        self.processes.values().filter(|process| process.app.is_some() && process.is_working).count()
+    }
+
     /// Whether a container that Muster does not manage has the volume open.
     pub fn has_foreign_writer(&self, volume: &str) -> bool {
         self.foreign_volumes().any(|it| it == volume)
@@ -299,9 +335,11 @@ impl Engine {
             }
             Action::Stop { container, .. } | Action::Kill { container } => {
                 let process = self.processes.get_mut(container).unwrap();
+                let spec = Box::new(process.spec.clone());
                 if std::mem::take(&mut process.is_working) {
-                    let spec = Box::new(process.spec.clone());
                     self.emit(Event::Stopped(spec));
+                } else if std::mem::take(&mut process.is_upgrading_volume) {
+                    self.emit(Event::UpgradeInterrupted(spec));
                 }
             }
             Action::RemoveContainer { container, .. } => drop(self.processes.remove(container)),
@@ -320,13 +358,18 @@ impl Engine {
         let container = known(&mut self.actual.containers).last_mut().unwrap();
         container.volumes = container.mounts.iter().filter_map(|it| it.storage.volume.clone()).collect();
         container.details = Some(Details::default());
-        let data = container.mounts.iter().find(|it| it.target == DATA_PATH);
+        let volume_at = |path| container.mounts.iter().find(|it| it.target == path)?.storage.volume.clone();
+        let behavior = Behavior::of(&spec.image.reference);
         let process = Process {
             spec: spec.clone(),
-            behavior: Behavior::of(&spec.image.reference),
+            behavior,
+            app: App::of(spec),
+            app_volume: volume_at(APP_PATH),
+            startup: behavior.startup(),
+            is_upgrading_volume: false,
             is_working: false,
             restarts: 0,
-            volume: data.and_then(|it| it.storage.volume.clone()),
+            volume: volume_at(DATA_PATH),
             volumes: container.volumes.clone(),
             since: Instant::now(),
             restart_delay: Duration::ZERO,
@@ -345,10 +388,67 @@ impl Engine {
 
     /// `docker start`, which resets the restart count.
     pub(super) fn start(&mut self, id: &str) {
+        self.open_data(id);
         let container = known(&mut self.actual.containers).iter_mut().find(|it| it.id == id);
         if let Some((container, process)) = container.zip(self.processes.get_mut(id)) {
             process.restarts = 0;
             process.start(container, self.wall_clock);
+        }
+    }
+
+    /// Lets an app that starts find its data, and migrate it.
+    fn open_data(&mut self, id: &str) {
+        let Some(process) = self.processes.get(id) else { return };
+        let Some(app) = process.app.clone() else { return };
+        let is_its_database =
+            |other: &&Process| other.is_database() && other.spec.project == process.spec.project;
+        let database =
+            self.processes.values().find(is_its_database).and_then(|database| database.volume.clone());
+        let has_own_schema = app.traits.upgrades_volume || database.is_none();
+        let own = process.app_volume.clone();
+        let volumes: Vec<String> =
+            database.into_iter().chain(own.clone().filter(|_| has_own_schema)).collect();
+        let found = volumes.iter().map(|volume| app::schema_of(self.rows.get(volume))).max().unwrap_or(0);
+        let is_outdated = found > app.version.schema;
+        if is_outdated {
+            self.emit(Event::OldCodeOnNewData(Box::new(process.spec.clone())));
+        }
+        if let Some(volume) = &own {
+            self.rows.entry(volume.clone()).or_default().insert(("upload".to_owned(), Instant::now()));
+        }
+        let is_upgrade = app.migrates() && (1..app.version.schema).contains(&found);
+        for volume in volumes.iter().filter(|_| app.migrates() && !is_outdated) {
+            self.rows
+                .entry(volume.clone())
+                .or_default()
+                .insert((app::schema_row(app.version.schema), Instant::now()));
+        }
+        let process = self.processes.get_mut(id).unwrap();
+        process.startup = app.startup(is_upgrade);
+        process.is_upgrading_volume =
+            is_upgrade && has_own_schema && own.is_some() && app.version.flaw.is_none();
+        if app.version.flaw == Some(Flaw::Crash) || (is_outdated && app.traits.refuses_newer_data) {
+            process.behavior = Behavior::Crashes(Duration::from_millis(500));
+        } else {
+            process.behavior = Behavior::Good;
+        }
+    }
+
+    /// Whether a volume has a database that Muster does not know.
+    pub(super) fn is_opaque(&self, volume: &str) -> bool {
+        let mut users =
+            self.processes.values().filter(|process| process.app_volume.as_deref() == Some(volume));
+        users.any(|process| {
+            process.app.as_ref().is_some_and(|app| app.traits.database == app::Database::Other)
+        })
+    }
+
+    /// What a job logs about a volume's schema.
+    pub(super) fn schema_log(&self, volume: &str) -> String {
+        match app::schema_of(self.rows.get(volume)) {
+            _ if self.is_opaque(volume) => schema::line("data", schema::UNREADABLE),
+            0 => String::new(),
+            version => schema::line("data", &version.to_string()),
         }
     }
 

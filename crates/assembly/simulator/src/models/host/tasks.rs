@@ -100,9 +100,17 @@ impl Tasks {
                 JobKind::Restore { items } => task.restore(items, engine).err().map(Outcome::failed),
                 JobKind::Exec { replica_id, command } => {
                     let is_broken = command.expose().contains("broken");
+                    let reads_schema = command.expose().trim_end().ends_with("; schema");
                     let volume = engine.volume_at(&BackupLocation::Command { replica_id, command });
+                    if let Some(volume) = volume.as_ref().filter(|_| reads_schema) {
+                        task.log = engine.schema_log(volume);
+                    }
                     let passes = volume.is_some() && !is_broken;
                     Some(if passes { Outcome::default() } else { Outcome::failed("the check failed") })
+                }
+                JobKind::Schema { source } => {
+                    task.log = engine.volume_at(&source).map(|it| engine.schema_log(&it)).unwrap_or_default();
+                    Some(Outcome::default())
                 }
                 JobKind::SyncSend(pass) => task.send(&pass, engine, cache).err().map(Outcome::failed),
                 JobKind::SyncReceive(pass) => task.receive(&pass, engine).err().map(Outcome::failed),
@@ -175,6 +183,9 @@ impl Task {
         let volume = &engine.volume_at(&backup.source).ok_or("the database does not accept connections")?;
         if backup.stop && engine.has_foreign_writer(volume) {
             return Err("a container uses the volume and is not a replica");
+        }
+        if backup.fail_if_stop_needed && engine.is_opaque(volume) {
+            return Err("its database cannot be copied while it runs");
         }
         // The reconciler leaves a paused container alone, so the real agent reports these as paused too.
         self.containers.get_or_insert_with(|| {

@@ -17,8 +17,8 @@ use super::databases::{copy_sqlite, has_database_extension, is_sqlite, open_regu
 const MAX_DEPTH: usize = 4;
 const MAX_ENTRIES: usize = 50_000;
 const MAX_VERSION_FILE_BYTES: u64 = 64 << 10;
-/// Parts of names such as `version.php`, `PG_VERSION` and `mysql_upgrade_info`.
-const VERSION_FILES: [&str; 3] = ["version", "_upgrade_", "migrations.txt"];
+/// Words in names such as `version.php`, `PG_VERSION` and `mysql_upgrade_info`.
+const VERSION_WORDS: [&str; 3] = ["version", "upgrade", "migrations"];
 /// A larger database takes too long to copy.
 const MAX_SQLITE_BYTES: u64 = 2 << 30;
 const SQLITE_MIN_PAGE_BYTES: u64 = 512;
@@ -58,11 +58,14 @@ fn fingerprint(path: &Path, bytes: u64, spool: &Path) -> Option<String> {
         let read = if bytes > MAX_SQLITE_BYTES { None } else { sqlite_fingerprint(path, spool) };
         return Some(read.unwrap_or_else(|| UNREADABLE.to_owned()));
     }
-    if has_database_extension(path) {
+    let name = path.file_name()?.to_string_lossy().to_ascii_lowercase();
+    // Windows leaves this one among uploaded pictures.
+    if has_database_extension(path) && name != "thumbs.db" {
         return Some(UNREADABLE.to_owned());
     }
-    let name = path.file_name()?.to_string_lossy().to_ascii_lowercase();
-    if bytes > MAX_VERSION_FILE_BYTES || !VERSION_FILES.iter().any(|part| name.contains(part)) {
+    let words: Vec<&str> = name.split(|character: char| !character.is_ascii_alphabetic()).collect();
+    let names_version = words.iter().any(|word| VERSION_WORDS.contains(word)) && !words.contains(&"log");
+    if bytes > MAX_VERSION_FILE_BYTES || !names_version {
         return None;
     }
     let mut content = Vec::new();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{ReleaseId, ServiceId};
 use host_proto::report::ReplicaState;
-use hosting_model::hosting::{DeploymentItem, ProjectSnapshot, Release, Replica, Service};
+use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::{Restart, ServiceSpec};
 use scheduler::readiness::takes_traffic;
 
@@ -81,15 +81,6 @@ impl Diff {
             self.change = Change::Scaled;
             self.lines.push(format!("{existing} of {desired} replicas exist"));
         }
-    }
-}
-
-impl crate::services::Services {
-    /// How the new release of a deployment's item differs from the one before.
-    pub async fn changes_of(&self, item: &DeploymentItem) -> Result<Vec<String>, store::StoreError> {
-        let Some((from, to)) = item.from.clone().zip(item.to.clone()) else { return Ok(Vec::new()) };
-        let (from, to) = (self.store.release(from).await?, self.store.release(to).await?);
-        Ok(Diff::between(from.as_ref(), to.as_ref()).lines)
     }
 }
 

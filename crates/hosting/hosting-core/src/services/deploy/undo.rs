@@ -149,6 +149,10 @@ impl<'a> UndoRange<'a> {
     }
 
     pub(crate) fn draft(&self, mut snapshot: ProjectSnapshot) -> UndoDraft {
+        // A rollback that was accepted during a deployment replaces it.
+        if matches!(self.request, UndoRequest::Rollback(_)) {
+            snapshot.deployment = None;
+        }
         let mut plan = DeploymentPlan::new(&snapshot, Vec::new());
         plan.data.undoes = Some(self.first);
         plan.decision = Some(Decision::RollBack);

@@ -146,6 +146,10 @@ pub enum PlanWarning {
          {project}/{service}"
     )]
     OneShotStays { project: String, service: String },
+    #[error(
+        "the new image of {service} may have upgraded its data, on which the old one will start; muster rollback --data returns the data too"
+    )]
+    AbortsUpgrade { service: String },
     #[error("{finding}, and the old code may not run on it; muster rollback --data returns the data too")]
     OldCodeOnNewData { finding: hosting_model::hosting::Migration },
     #[error("volume {volume} keeps its current data, because deployment {number} has no backup of it")]

@@ -1,8 +1,12 @@
 //! Loads and plans the deployments that need no Compose files.
 
+use crate::services::deploy::PlanWarning;
+use crate::services::deploy::releases::Diff;
+use hosting_model::hosting::{DeploymentItem, Phase};
 use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::image_update::TrackedImage;
 use hosting_store::trash::{Entry, TrashedProject};
+use scheduler::migration::may_be_upgrading;
 use store::StoreError;
 
 use super::intent::deployment_history;
@@ -32,8 +36,23 @@ impl Services {
 
     /// Plans the return of a running deployment's services to the releases that they had before it.
     pub async fn plan_abort(&self, snapshot: ProjectSnapshot) -> Result<DeploymentPlan, DeployError> {
+        let upgrading = snapshot
+            .replicas
+            .iter()
+            .filter(|it| it.phase != Phase::Preparing && may_be_upgrading(&snapshot, it));
+        let service =
+            upgrading.filter_map(|replica| snapshot.service_of(replica)).map(|it| it.name.clone()).next();
         // An abort is never refused.
-        Ok(DeploymentPlan { refusals: Vec::new(), ..self.plan_revert(snapshot).await? })
+        let mut plan = DeploymentPlan { refusals: Vec::new(), ..self.plan_revert(snapshot).await? };
+        plan.warnings.extend(service.map(|service| PlanWarning::AbortsUpgrade { service }));
+        Ok(plan)
+    }
+
+    /// How the new release of a deployment's item differs from the one before.
+    pub async fn changes_of(&self, item: &DeploymentItem) -> Result<Vec<String>, StoreError> {
+        let Some((from, to)) = item.from.clone().zip(item.to.clone()) else { return Ok(Vec::new()) };
+        let (from, to) = (self.store.release(from).await?, self.store.release(to).await?);
+        Ok(Diff::between(from.as_ref(), to.as_ref()).lines)
     }
 
     /// Plans the return of the services in the snapshot's deployment to their previous releases.

@@ -25,10 +25,14 @@ impl ProjectHistory {
         request: &ProjectRollback,
     ) -> Result<DeploymentId, DeployError> {
         let project = snapshot.project.name.clone();
-        if let Some(Deployment { id, state, .. }) = snapshot.deployment {
-            return Err(PlanRefusal::DeploymentInProgress { project, id, state }.into());
-        }
-        let first = if let Some(number) = &request.to {
+        let first = if let Some(running @ Deployment { id, state, data, .. }) = &snapshot.deployment {
+            // An upgrade that hangs may have changed the data, so an abort alone would not bring the old release back.
+            let can_undo = request.data && request.to.is_none() && !data.is_pending() && data.has_backup();
+            if !can_undo || running.state != DeploymentState::Running || data.undoes.is_some() {
+                return Err(PlanRefusal::DeploymentInProgress { project, id: *id, state: *state }.into());
+            }
+            Some(*id)
+        } else if let Some(number) = &request.to {
             Some(self.first_after(&project, number, request.data)?)
         } else if request.data {
             let of_code = self.first_after_last_good(snapshot);

@@ -1,0 +1,75 @@
+//! Plays the lives of the apps in `apps.toml`, and of apps with random traits.
+
+use std::process::Command;
+
+use simulator::apps;
+use simulator::models::host::app::Flaw;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_simulator");
+
+/// Each flaw, with and without a migration.
+#[cfg(test)]
+fn bad_releases() -> Vec<Vec<&'static str>> {
+    let plain = Flaw::ALL.map(|flaw| vec![flaw.name()]);
+    plain.into_iter().chain(Flaw::ALL.map(|flaw| vec![flaw.name(), "--migrates"])).collect()
+}
+
+/// Gives each app `count` bad releases, beginning with another one each time.
+#[cfg(test)]
+fn play(names: impl Iterator<Item = (usize, String)>, count: usize) {
+    let mut failures = Vec::new();
+    let mut lives = 0;
+    for (index, name) in names {
+        for bad in bad_releases().into_iter().cycle().skip(index * 3).take(count) {
+            let output = Command::new(BINARY).args(["app", &name]).args(&bad).output().unwrap();
+            lives += 1;
+            if !output.status.success() {
+                let found = String::from_utf8_lossy(&output.stdout).into_owned();
+                failures.push(format!("simulator app {name} {}: {found}", bad.join(" ")));
+            }
+        }
+    }
+    assert!(failures.is_empty() && lives > 0, "{}", failures.join("\n"));
+}
+
+#[cfg(test)]
+fn known() -> impl Iterator<Item = (usize, String)> {
+    apps::known().into_iter().map(|traits| traits.name).enumerate()
+}
+
+#[cfg(test)]
+fn random(count: usize) -> impl Iterator<Item = (usize, String)> {
+    (0..count).map(|seed| (seed, seed.to_string()))
+}
+
+#[test]
+fn the_first_half_of_the_known_apps_deploy_upgrade_and_come_back() {
+    assert_eq!(known().count(), 30);
+    play(known().take(15), 1);
+}
+
+#[test]
+fn the_second_half_of_the_known_apps_deploy_upgrade_and_come_back() {
+    play(known().skip(15), 1);
+}
+
+#[test]
+fn apps_with_random_traits_deploy_upgrade_and_come_back() {
+    play(random(10), 1);
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    #[ignore = "runs in make test-full"]
+    fn the_known_apps_come_back_from_further_bad_releases() {
+        play(known().map(|(index, name)| (index + 1, name)), 2);
+    }
+
+    #[test]
+    #[ignore = "runs in make test-full"]
+    fn more_apps_with_random_traits_come_back() {
+        play(random(70).skip(10), 1);
+    }
+}
