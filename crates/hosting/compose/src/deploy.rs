@@ -190,10 +190,8 @@ fn update_config(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>
                 Some("rollback") | None => {}
                 Some("pause" | "continue") => {
                     draft.update.keeps_failed = true;
-                    problems.warn(
-                        &value,
-                        "this applies only once the deployment is done, not while its replicas start",
-                    );
+                    problems
+                        .warn(&value, "a deployment whose replicas fail before it is done rolls back anyway");
                 }
                 Some(other) => {
                     let text = format!("invalid action {}; use rollback, pause or continue", quoted(other));

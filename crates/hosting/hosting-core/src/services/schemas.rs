@@ -2,7 +2,7 @@
 
 use host_proto::Secret;
 use host_proto::id::{HostId, TaskId};
-use host_proto::limits::MAX_SHORT_TEXT_CHARS;
+use host_proto::limits::MAX_TEXT_CHARS;
 use host_proto::task::backup::BackupLocation;
 use host_proto::task::{JOBS, Job, JobKind, Status, schema};
 use hosting_model::database::Database;
@@ -146,7 +146,7 @@ impl Services {
             return Ok(Reading::Unavailable(error.to_owned()));
         }
         let mut last_line = log.trim_end().lines().next_back().unwrap_or(error).to_owned();
-        host_proto::trim::sanitize_line(&mut last_line, MAX_SHORT_TEXT_CHARS);
+        host_proto::trim::sanitize_line(&mut last_line, MAX_TEXT_CHARS);
         Ok(Reading::Refused(last_line))
     }
 }

@@ -225,8 +225,9 @@ admits() {
   case $answer in *'Access denied'* | *'ERROR 1524'*) return 1 ;; esac
 }
 
+# The server keeps only the beginning of a long line, so the remedy replaces the error.
 refused_login() {
-  case $answer in *'ERROR 1524'*native*) answer="$answer; on MySQL 8.4, add --mysql-native-password=ON to the command" ;; esac
+  case $answer in *'ERROR 1524'*native*) fail 'mysql_native_password is off; on MySQL 8.4, add --mysql-native-password=ON to the command' ;; esac
   fail "the database refuses the service's login: $answer"
 }
 

@@ -11,6 +11,7 @@ use hosting_model::states::ReplicaStatus;
 use model::RunningTime;
 
 use crate::desired::engine_volume_name;
+use crate::migration::may_be_upgrading;
 use crate::mobility::{is_stoppable, uses, uses_volume};
 use crate::verdict::{Evidence, Verdict, limits};
 use crate::{Presence, moves};
@@ -270,16 +271,21 @@ impl DownReplica<'_> {
             return Some(self.failure());
         }
         match Evidence::of(snapshot, now).replica(replica) {
-            Verdict::Unknown(wait) if wait.is_overdue => {
-                let text = "its new image is still starting, and may be upgrading its data";
-                Some(Outage::fault("slow_upgrade", text, format!("muster logs {}", self.subject)))
-            }
+            Verdict::Unknown(wait) if wait.is_overdue => Some(self.slow_upgrade()),
+            // It runs, but its deployment still waits for its ports or its answers.
+            Verdict::Works if !is_recent && may_be_upgrading(snapshot, replica) => Some(self.slow_upgrade()),
             // It has started, and waits for its turn.
             Verdict::Works if !is_recent => None,
             Verdict::Unknown(_) if replica.phase == Phase::Serving && !is_recent => Some(self.failure()),
             Verdict::Works | Verdict::Unknown(_) => Some(starting),
             Verdict::Broken(_) => Some(self.failure()),
         }
+    }
+
+    fn slow_upgrade(&self) -> Outage {
+        let text =
+            "its new image is still starting, and no deadline stops it, because it may be upgrading its data";
+        Outage::fault("slow_upgrade", text, format!("muster logs {}", self.subject))
     }
 
     fn is_stopped_by_backup(&self) -> bool {

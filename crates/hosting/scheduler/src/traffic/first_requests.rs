@@ -63,7 +63,7 @@ impl History {
     }
 
     /// The requests since `from`, if they have been clearly worse than `before` all the time.
-    pub(super) fn failing_from_start(
+    pub(crate) fn failing_from_start(
         &self,
         before: &Baseline,
         from: RunningTime,

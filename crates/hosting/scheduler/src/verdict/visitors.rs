@@ -25,6 +25,7 @@ impl<'a> Evidence<'a> {
         let Some(before) = self.before.and_then(|before| before.get(domain)) else { return Verdict::Works };
         let backends = serving(self.snapshot, &service.id);
         let best = probes::best_answer(self.snapshot, &backends, domain);
+        let history = self.history(service, domain);
         let mut verdict = Verdict::Works;
         if let Some(answer) = best.filter(|answer| is_worse(answer.result, before)) {
             let until = answer.since().max(self.from).after(WRONG_ANSWER);
@@ -34,11 +35,14 @@ impl<'a> Evidence<'a> {
             if answer.result.outcome == ProbeOutcome::TimedOut {
                 return verdict;
             }
-            if self.now >= until {
+            // No outage elsewhere causes a 4xx status, so visitors can confirm one at any time.
+            let is_confirmed = |history: &History| {
+                history.failing_from_start(before, answer.since().max(self.from), self.now).is_some()
+            };
+            if self.now >= until || (answer.result.is_rejected() && history.is_some_and(is_confirmed)) {
                 return Verdict::Broken(wrong_answer(answer, before));
             }
         }
-        let history = self.history(service, domain);
         let Some(new) = history.and_then(|history| history.regression(before, self.from, self.now)) else {
             return verdict;
         };

@@ -129,7 +129,10 @@ fn an_automatic_rollback_runs_no_earlier_migration() {
         assert!(jobs.all(|job| job.desired == DesiredRun::Stopped));
     });
     sim.end();
-    assert_eq!(sim.reason(), "web: it did not become healthy in time");
+    assert_eq!(
+        sim.reason(),
+        "web: it did not become healthy in time; it had 306 s, which x-muster.deadline can raise"
+    );
     assert_eq!(sim.images("job"), ["job:1"]);
 }
 

@@ -41,7 +41,7 @@ fn a_release_that_answers_500_to_everything_never_serves_whatever_the_traffic() 
             assert_eq!(site.sim.state(), RolledBack);
             assert_eq!(
                 site.sim.reason(),
-                "web: the probe of shop.test fails: port 80 answers with a 5xx status"
+                "web: the probe of shop.test fails: port 80 answers with 500, against 200 before"
             );
             assert_eq!(site.sim.images("web"), ["web:1"]);
             assert_eq!(site.failed_requests, 0);
@@ -87,7 +87,7 @@ fn an_app_behind_an_unchanged_proxy_is_blamed_for_the_proxys_errors() {
         ]
     };
     for (good_seconds, reason) in
-        [(2, "app: the probe of shop.test fails"), (60, "after it was deployed, the probe")]
+        [(2, "app: behind web, the probe of shop.test fails"), (60, "after it was deployed, the probe")]
     {
         let mut site = established(&services("app:1"), 0.0);
         site.sim.deploy(&services("app:2"));
@@ -115,26 +115,32 @@ fn a_proxy_that_reaches_only_the_old_replica_fails_the_deployment_before_it_is_d
     }
     site.error_rate = 1.0;
     site.run_for(180);
-    assert!(site.sim.reason().starts_with("app: the probe of shop.test fails"), "{}", site.sim.reason());
+    assert!(
+        site.sim.reason().starts_with("app: behind web, the probe of shop.test fails"),
+        "{}",
+        site.sim.reason()
+    );
 }
 
 #[test]
 fn an_app_with_data_is_not_done_while_its_proxy_fails() {
-    let services = |image, version: &str| {
-        let app = spec(image).with_health_check().volume("data").with(|spec| {
-            spec.container.env.insert("VERSION".to_owned(), version.to_owned());
-        });
+    let services = |image| {
+        let app = spec(image).with_health_check().volume("data");
         [("app", app), ("web", web("proxy:1").depends_on("app", Condition::Started))]
     };
-    // A new image may have migrated the data, so only other settings are reverted.
     for (image, outcome) in [("app:1", RolledBack), ("app:2", Failed)] {
-        let mut site = established(&services("app:1", "1"), 0.0);
-        site.sim.deploy(&services(image, "2"));
+        let mut site = established(&services("app:1"), 0.0);
+        site.sim.deploy(&services("app:2"));
+        site.sim.read_schema("app", Some("1"), Some(if outcome == Failed { "2" } else { "1" }));
         site.run_for(1);
         site.error_rate = 1.0;
         site.run_for(180);
         assert_eq!(site.sim.state(), outcome);
-        assert!(site.sim.reason().starts_with("app: the probe of shop.test fails"), "{}", site.sim.reason());
+        assert!(
+            site.sim.reason().starts_with("app: behind web, the probe of shop.test fails"),
+            "{}",
+            site.sim.reason()
+        );
         assert_eq!(site.sim.images("app"), [image]);
     }
 }

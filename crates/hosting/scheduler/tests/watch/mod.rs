@@ -108,26 +108,10 @@ fn a_crash_loop_fails_a_deployment_whose_canary_waits_for_traffic() {
 #[test]
 fn an_unsafe_or_unwanted_rollback_is_left_to_a_person() {
     let (old, new) = (|| ("web", spec("web:1")), || ("web", spec("web:2")));
-    let db = |image| ("db", spec(image).volume("data"));
-    let pinned = |scope: &str, digest: &str| {
-        ("db", db("db:1").1.with(|it| it.image_pins = [(scope.to_owned(), digest.to_owned())].into()))
-    };
     let paused = ("web", spec("web:2").with(|it| it.update.keeps_failed = true));
-    let api = |image| ("api", spec(image));
     let migrate = ("migrate", spec("migrate:1").one_shot());
-    let cases: [(Specs<'_>, Specs<'_>, &str); 7] = [
+    let cases: [(Specs<'_>, Specs<'_>, &str); 4] = [
         (&[old()], &[paused], "failure_action"),
-        (&[old(), db("db:1")], &[new(), db("db:2")], "a new image of db has written data"),
-        (
-            &[old(), pinned("h1", "sha256:1")],
-            &[new(), pinned("*", "sha256:2")],
-            "a new image of db has written data",
-        ),
-        (
-            &[old(), db("db:1"), api("api:1")],
-            &[new(), db("db:1"), api("api:2")],
-            "api may have migrated the data of db",
-        ),
         (&[old(), ("cache", spec("cache:1"))], &[new()], "the deployment removed cache"),
         (&[old()], &[new(), migrate], "the one-shot service migrate has run, and its changes remain"),
         (&[("web", spec("web:1").replicas(0))], &[new()], "no release ran before it"),
@@ -143,6 +127,26 @@ fn an_unsafe_or_unwanted_rollback_is_left_to_a_person() {
             "{}",
             sim.reason()
         );
+    }
+}
+
+#[test]
+fn the_schemas_decide_whether_a_release_with_data_and_a_migration_rolls_back() {
+    let services = |web, db| [("web", spec(web)), ("db", spec(db).volume("data"))];
+    for (before, after, state, reason) in [
+        (Some("1"), Some("1"), RolledBack, "it exited"),
+        (Some("1"), Some("2"), Failed, "because the data of db was migrated (app.db has changed)"),
+        (Some("?"), Some("?"), Failed, "(Muster cannot read app.db)"),
+        (Some("1"), None, Failed, "it is unknown whether the data of db was migrated (its host is offline)"),
+    ] {
+        let mut next = services("web:2", "db:2").to_vec();
+        next.push(("migrate", spec("migrate:1").one_shot()));
+        let mut sim = update(&services("web:1", "db:1"), &next, 120, Fault::Exits(3));
+        sim.set_behavior("migrate:1", Behavior::Job(0));
+        sim.read_schema("db", before, after);
+        until_not_done(&mut sim);
+        assert_eq!(sim.state(), state, "{}", sim.reason());
+        assert!(sim.reason().contains(reason), "{}", sim.reason());
     }
 }
 

@@ -384,8 +384,11 @@ impl Sim {
                 });
             }
             Change::Phase { replica_id, phase } => {
+                let state = self.snapshot.deployment.as_ref().map(|deployment| deployment.state);
+                let is_rolling_back = state == Some(DeploymentState::RollingBack);
                 let replica = self.snapshot.replicas.iter_mut().find(|it| it.id == replica_id).unwrap();
-                assert!(phase > replica.phase, "a phase goes back");
+                let returns = is_rolling_back && (replica.phase, phase) == (Phase::Draining, Phase::Serving);
+                assert!(phase > replica.phase || returns, "a phase goes back");
                 if phase == Phase::Starting {
                     // The container already exists and starts now.
                     replica.created_at = now;

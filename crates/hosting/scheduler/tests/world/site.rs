@@ -10,6 +10,7 @@ use hosting_model::hosting::traffic::Requests;
 use hosting_model::hosting::{DeploymentState, Phase};
 use model::RunningTime;
 use reconcile::domain_probes::Attempts;
+use scheduler::Change;
 use scheduler::ingress::gate::Gate;
 use scheduler::traffic::ProjectTraffic;
 use scheduler::traffic::probes::ProjectDomains;
@@ -84,6 +85,12 @@ impl Site {
             let probing = Probing { domains, hosts: [&sim.host.host.id].into() };
             Gate { probing, deployment, hosts, traffic: &self.traffic, ingress: Vec::new(), now }
                 .apply(&mut step);
+        }
+        // The controller records a failure first, and the watch decides it once the schemas are read.
+        if !deployment.data.schemas.is_empty() {
+            step.changes.retain(|change| {
+                !matches!(change, Change::Deployment { state: DeploymentState::RollingBack, .. })
+            });
         }
         for change in step.changes {
             sim.apply(change);

@@ -1,6 +1,6 @@
 //! The deployment watch of the simulated control plane.
 
-use hosting_model::hosting::{DeploymentState, WATCH_PERIOD};
+use hosting_model::hosting::{DeploymentState, Reading, SchemaCheck, SchemaSource, WATCH_PERIOD};
 use model::RunningTime;
 use scheduler::traffic::ProjectTraffic;
 use scheduler::watch::rollback::RollbackInputs;
@@ -64,6 +64,17 @@ impl Sim {
         if state.is_finished() {
             self.last_deployment = self.snapshot.deployment.take();
         }
+    }
+
+    /// Gives the latest deployment these fingerprints of a service's files; `None` if the look has failed.
+    pub(crate) fn read_schema(&mut self, service: &str, before: Option<&str>, after: Option<&str>) {
+        let [before, after] = [before, after].map(|fingerprint| match fingerprint {
+            Some(text) => Reading::Read([("app.db".to_owned(), text.to_owned())].into()),
+            None => Reading::Unavailable("its host is offline".to_owned()),
+        });
+        let source = SchemaSource::Files("data".to_owned());
+        let deployment = self.snapshot.deployment.as_mut().or(self.last_deployment.as_mut()).unwrap();
+        deployment.data.schemas = vec![SchemaCheck { service: service.to_owned(), source, before, after }];
     }
 
     pub(crate) fn clear_behaviors(&mut self) {
