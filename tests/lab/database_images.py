@@ -80,6 +80,10 @@ IMAGES = {
         "mysql", "mysql", "mariadbd mariadb mariadb-dump mariadb-admin mariadb-tzinfo-to-sql my_print_defaults", ("/var/lib/mysql",),
         f"usr/bin/mariadb-install-db usr/share/mysql/*.sql usr/share/mysql/english usr/share/mysql/charsets usr/{ZONES}",
     ),
+    "mysql:8.0": Image(
+        "mysql-server=8.0 mysql-client=8.0 tzdata", "mysql", "mysql", "mysqld mysql mysqldump mysqladmin mysql_tzinfo_to_sql",
+        ("/var/lib/mysql",), f"share/mysql/english {ZONES}",
+    ),
     "mysql:8.4": Image(
         "mysql-server=8.4 mysql-client=8.4 tzdata", "mysql", "mysql", "mysqld mysql mysqldump mysqladmin mysql_tzinfo_to_sql",
         ("/var/lib/mysql",), f"share/mysql/english {ZONES}",
@@ -151,6 +155,11 @@ def _programs(image: Image, root: pathlib.Path) -> tuple[bytes, list[str]]:
         for path in sorted({*programs, *files, *paths, LOCALE}):
             tar.add(path, path.removeprefix(prefix))
     return buffer.getvalue(), [str(it).removeprefix(prefix) for it in directories]
+
+
+def programs_layer(name: str, image: Image) -> tuple[bytes, list[str]]:
+    """The same for any packages, which are cached under `name`."""
+    return _programs(image, _install(name, image))
 
 
 def _setup(image: Image) -> bytes:

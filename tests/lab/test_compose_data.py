@@ -1,8 +1,11 @@
 """Ordinary Compose projects keep their data and their images through updates and rollbacks."""
 
+import json
+
 import debian_images
 import images
 from grounds import ENGINES, OneHost, on_each_engine
+from muster import binary
 from private_registry import PrivateRegistry
 from world import check, equal, full_only, wait_for
 
@@ -141,6 +144,40 @@ def test_compose_keeps_what_containers_wrote_to_image_volumes_and_relative_binds
     plane.must("projects", "rm", "keep", "--volumes", "--purge", "--yes")
     wait_for("its volumes to be deleted", lambda: len(ground.host.engine.volumes()) == volumes, 30)
     ground.foreign.untouched()
+
+
+# Options that change what a container may mount or see.
+PRUNED = {
+    "plain": {},
+    "confined": {"read_only": True, "user": "65534", "cap_drop": ["ALL"], "security_opt": ["no-new-privileges:true"]},
+    "capable": {"cap_add": ["SYS_ADMIN"], "ipc": "host", "pid": "host", "security_opt": ["seccomp=unconfined"]},
+    "privileged": {"privileged": True},
+}
+
+
+@on_each_engine
+def test_a_prune_keeps_the_relative_binds_of_running_services_and_each_sees_only_its_own(world, engine):
+    ground = OneHost(world, engine)
+    plane, host = ground.plane, ground.host
+    # For `privileged`, engine 20 asks for capabilities that the machine around the lab may not have.
+    cases = {name: options for name, options in PRUNED.items() if (name, engine) != ("privileged", "20")}
+    idle = {"image": "lab/busybox:1", "command": ["sleep", "9999"], "stop_grace_period": "0s", "healthcheck": {"test": "true", "interval": "1s"}}
+    services = {name: {**idle, **options, "volumes": [f"./{name}:/data"]} for name, options in cases.items()}
+    deploy = ("deploy", "-f", plane.files("kept", json.dumps({"services": services}), None), "--yes", "--allow-host-access")
+    host.run(str(binary()), "agent", "host-access", "allow")
+    wait_for("the server to learn of it", lambda: plane.tool(*deploy, "--dry-run")[0] == 0, 60)
+    plane.must(*deploy)
+    for name in cases:
+        host.run("sh", "-c", f"echo {name} >/proc/{ground.one('kept', name)['State']['Pid']}/root/data/row")
+
+    # Docker 23 and later prune only anonymous volumes, except for older clients such as this one.
+    host.run("docker", "system", "prune", "--volumes", "--force")
+    for name in cases:
+        equal(ground.inside("kept", name, "cat", "/data/row").strip(), name, "the data after the prune")
+        equal(ground.inside("kept", name, "find", "/dev", "-name", "row"), "", f"other services' files in {name}")
+    equal(ground.inside("kept", "plain", "ls", "/sys/firmware"), "", "a path that Docker masks")
+    plane.must("services", "restart", "kept/plain", "--yes")
+    equal(ground.inside("kept", "plain", "cat", "/data/row"), "plain\n", "the data in a new container")
 
 
 @full_only

@@ -252,7 +252,7 @@ def a_release_that_listens_on_loopback_never_gets_traffic(app):
 
 
 def a_release_that_answers_500_never_gets_traffic(app):
-    ends_on_the_old_release(app, release("web", ALWAYS_500, "30s"), "the probe of shop.test fails: port 80 answers with a 5xx status")
+    ends_on_the_old_release(app, release("web", ALWAYS_500, "30s"), "the probe of shop.test fails: port 80 answers with 500, against 200 before")
 
 
 def a_failing_rename_leaves_the_old_service_serving(app):

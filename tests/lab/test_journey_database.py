@@ -221,15 +221,15 @@ def a_rehearsal_of_a_dropped_column_fails_while_production_serves_and_the_copy_r
 def undo_brings_back_every_row_from_before_that_migration(shop):
     orders = shop.customers.orders()
     said = shop.muster("deploy", "--file", shop.file(DROP_COLUMN), "--yes", code=1)
-    advice = re.search(r"muster deployments undo (\d+)", said)
-    check("backup of volume data first" in said and advice, said)
+    failed = re.search(r"deployment/(\d+) of shop", said)
+    check("backup of volume data first" in said and "muster rollback shop --data" in said and failed, said)
     equal(shop.sql("SELECT count(*) FROM pg_attribute WHERE attrelid = 'users'::regclass AND attname = 'email'"), "0", "the column")
 
-    said = shop.muster("deployments", "undo", advice[1], "--yes")
+    said = shop.muster("deployments", "undo", failed[1], "--yes")
     check(re.search(r"without later writes: those from \S+Z until the undo", said), said)
     shop.check_data(orders)
     [later] = [it for it in shop.plane.table("trash", "list") if it["kind"] == "volume"]
-    check(re.fullmatch(rf"writes from \S+ to \S+, set aside by the undo of deployment {advice[1]}", later["reason"]), str(later))
+    check(re.fullmatch(rf"writes from \S+ to \S+, set aside by the undo of deployment {failed[1]}", later["reason"]), str(later))
 
 
 def one_line_backs_it_up_and_the_restore_test_passes_without_a_failed_order(shop):

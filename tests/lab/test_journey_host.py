@@ -220,7 +220,7 @@ def a_taken_port_is_refused_by_its_number(ground):
 
 
 def a_release_that_never_gets_healthy_is_rolled_back(ground):
-    refused(ground, ground.poll(PORT), projects.page("sick"), "unhealthy", "not become healthy", "not ready")
+    refused(ground, ground.poll(PORT), projects.page("sick", extra="    x-muster: {deadline: 8s}\n"), "unhealthy", "not become healthy", "not ready")
 
 
 def a_release_without_a_health_check_that_exits_after_six_seconds_is_rolled_back(ground):
