@@ -4,7 +4,9 @@ import { deploy } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
 import { confirm, follow, look, open, press, summary, write } from './steps.mjs';
 
-const composeFile = (web, worker = 'worker:1') => `services:\n  web:\n    image: ${web}\n    x-muster: {project_variables: true}\n  worker:\n    image: ${worker}\n`;
+// An image that never becomes healthy would get five minutes.
+const deadlineOf = (image) => (image.includes('beta') ? ', deadline: 3s' : '');
+const composeFile = (web, worker = 'worker:1') => `services:\n  web:\n    image: ${web}\n    x-muster: {project_variables: true${deadlineOf(web)}}\n  worker:\n    image: ${worker}\n`;
 const images = async (server) => (await server.api('GET', '/services')).items.map(({ image }) => image.split('/').at(-1));
 const variables = async (server) => Object.fromEntries((await server.api('GET', '/projects/shop/variables')).items.map(({ name, value }) => [name, value]));
 

@@ -1,6 +1,6 @@
 // A simulated host agent without a container engine: replicas are healthy as soon as they are desired. An image whose
-// name contains "no-such" cannot be pulled, and one with "beta" fails its health check. One with "needs-key" crashes
-// unless its replica has API_KEY.
+// name contains "no-such" cannot be pulled, and one with "beta" never passes its health check, so it fails only at its
+// x-muster.deadline. One with "needs-key" crashes unless its replica has API_KEY.
 import { createHash } from 'node:crypto';
 import WebSocket from 'ws';
 import { HostTasks } from './host-tasks.mjs';

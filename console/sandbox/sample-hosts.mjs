@@ -17,12 +17,12 @@ const OUTPUT = {
 };
 
 /** The Compose file of the shop; the defaults give what is deployed. */
-export const shopFile = ({ tag = '1.29', replicas = 3, environment = '{LOG_LEVEL: info}', worker = true } = {}) => `services:
+export const shopFile = ({ tag = '1.29', replicas = 3, environment = '{LOG_LEVEL: info}', worker = true, deadline = null } = {}) => `services:
   web:
     image: nginx:${tag}
     ports: ["8080:80"]
     environment: ${environment}
-    deploy: {replicas: ${replicas}}
+    deploy: {replicas: ${replicas}}${deadline ? `\n    x-muster: {deadline: ${deadline}}` : ''}
   db:
     image: postgres:18
     volumes: [data:/var/lib/postgresql]
@@ -45,7 +45,7 @@ async function seedShop(sandbox) {
   await deploy(sandbox, 'shop', shopFile({ tag: '1.27', replicas: 1, environment: '{}' }), 'First version');
   await deploy(sandbox, 'shop', shopFile({ tag: '1.28', replicas: 1, environment: '{}' }), 'New minor version');
   await deploy(sandbox, 'shop', shopFile({ replicas: 1 }), 'Faster TLS');
-  await deploy(sandbox, 'shop', shopFile({ tag: '1.30-beta', replicas: 1 }), 'Try 1.30');
+  await deploy(sandbox, 'shop', shopFile({ tag: '1.30-beta', replicas: 1, deadline: '3s' }), 'Try 1.30');
   // Cordoning fixes the placement: web-2 and web-3 run on eu-2, everything else on eu-1.
   await sandbox.api('PATCH', '/hosts/eu-1', { mode: 'cordoned' });
   await sandbox.api('PATCH', '/hosts/eu-2', { mode: 'normal' });

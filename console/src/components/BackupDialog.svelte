@@ -29,11 +29,21 @@
   let enabled = $state(true);
   const canBeContinuous = $derived(volume.supports_continuous || old?.continuous);
   const name = $derived(`${volume.project}/${volume.name}`);
+  /** The server keeps what a request leaves out, so an emptied field would change nothing. */
+  const why = $derived.by(() => {
+    if (!scheduled || !enabled || !old) return null;
+    const remedy = old.declared_by ? 'change `x-muster.backup`' : 'remove the schedule and set it again';
+    if (old.restore_test && !testCron) return `Saving cannot turn the restore test off. To do that, ${remedy}.`;
+    if (!continuous && options.mode === 'dump' && old.options.dump_command && !options.dump_command) return `Saving cannot remove the dump command. To do that, ${remedy}.`;
+    return null;
+  });
 
   function schedule(): Schedule {
     const common = { time_zone: zone, retention, restore_test: testCron ? { cron: testCron, check: check || null } : null };
     if (continuous) return { ...common, cron: 'continuous', base_schedule: cron, options: { target: options.target } };
-    return { ...common, cron, options: cleanOptions(options) };
+    // Naming the mode would take it over from x-muster.backup.
+    const { mode, ...others } = cleanOptions(options);
+    return { ...common, cron, options: mode === old?.options.mode ? others : { ...others, mode } };
   }
 
   async function act(): Promise<void> {
@@ -44,7 +54,7 @@
   }
 </script>
 
-<ConfirmDialog title={scheduled ? `Backup schedule of ${name}` : `Back up ${name}`} action={!scheduled ? 'Back up' : enabled ? 'Save schedule' : 'Remove schedule'} {act} {onclose}>
+<ConfirmDialog title={scheduled ? `Backup schedule of ${name}` : `Back up ${name}`} action={!scheduled ? 'Back up' : enabled ? 'Save schedule' : 'Remove schedule'} {why} {act} {onclose}>
   <div class="form">
     {#if scheduled && old?.declared_by}<p class="muted">This schedule comes from x-muster.backup of {old.declared_by}. One that you save here takes precedence until you remove it.</p>
     {:else if scheduled && old}<label><input type="checkbox" bind:checked={enabled} /> Back up on a schedule</label>{/if}
@@ -62,7 +72,7 @@
           {#each Object.entries(PERIODS) as [period, label] (period)}<label>{label} <input class="field" type="number" min="0" required bind:value={retention[period as keyof Retention]} /></label>{/each}
         </div>
         <div class="row">
-          <label>Restore test <input class="field mono" bind:value={testCron} placeholder="never; or weekly" spellcheck="false" /></label>
+          <label>Restore test <input class="field mono" bind:value={testCron} placeholder={old?.restore_test ? 'weekly' : 'never; or weekly'} spellcheck="false" /></label>
           <label>Check command <input class="field mono" disabled={!testCron} bind:value={check} placeholder={volume.database ? 'reads every table' : 'optional'} spellcheck="false" /></label>
         </div>
       {/if}

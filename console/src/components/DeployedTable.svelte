@@ -17,11 +17,10 @@
   <thead><tr><th scope="col">Service</th><th scope="col">State</th><th scope="col">Release</th><th scope="col" title="ready replicas of the new release">Ready</th></tr></thead>
   <tbody>
     {#each deployment.services as one (one.name)}
-      <tr>
+      <tr class:continued={one.waits_for}>
         <td><a href={serviceHref(deployment.project, one.name)} data-row>{one.name}</a></td>
         <td>
           <StatusMark kind="deployed" word={one.state} />
-          {#if one.waits_for}<span class="more small muted">waiting for <bdi><Prose text={visible(one.waits_for)} /></bdi></span>{/if}
           {#if one.reason && one.state === 'done'}<span class="more small"><bdi><Prose text={visible(one.reason)} /></bdi></span>{/if}
         </td>
         <td>{stepWords(one)}</td>
@@ -34,12 +33,19 @@
           {/if}
         </td>
       </tr>
+      {#if one.waits_for}
+        <tr><td colspan="4" class="wait"><span class="more small muted">waiting for <bdi><Prose text={visible(one.waits_for)} /></bdi></span></td></tr>
+      {/if}
     {/each}
   </tbody>
 </table>
 
 <style>
   .more { display: block; overflow-wrap: anywhere; }
+  .continued td { padding-bottom: var(--u1); border-bottom: 0; }
+  .wait { padding-top: 0; }
+  /* It can be several sentences long, and must not set the widths of the columns. */
+  .wait .more { contain: inline-size; }
   svg { display: block; width: 100%; max-width: 200px; height: 6px; margin-top: var(--u1); border-radius: 2px; }
   .ground { fill: var(--line); }
   .waiting { fill: var(--accent); }

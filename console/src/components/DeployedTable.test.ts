@@ -19,3 +19,9 @@ test('back again: no second copy of the reason, and nothing that looks like prog
   expect(container.textContent).not.toContain('pull access denied');
   expect(container.querySelector('svg rect.ground')).toBeNull();
 });
+
+test('a long wait is shown whole, across all columns', () => {
+  const waits_for = `replica 1 to be ready: ${'the check fails, '.repeat(10)}it has 300 s, and gets more if you deploy again with x-muster.deadline; to give up, run muster deployments abort 7`;
+  const { getByText, getAllByRole } = render(DeployedTable, { deployment: deployment({ services: [{ ...deployment().services[0]!, waits_for }] }) });
+  expect(getByText(waits_for).closest('td')?.getAttribute('colspan')).toBe(String(getAllByRole('columnheader').length));
+});

@@ -42,6 +42,12 @@
       {#if linked || at > 0}<p><bdi><Prose text={visible(cause)} /></bdi></p>{/if}
       {#if log}<pre>{visible(log)}</pre>{/if}
     {/each}
+    {#if deployment.next_step}
+      <p>
+        {#if !isLatest}A later deployment has followed, so this advice is out of date:{/if}
+        <bdi><Prose text={visible(deployment.next_step)} /></bdi>
+      </p>
+    {/if}
     <div class="actions">
       {#if isLatest && hasFailed(deployment) && !session.whyNot('operator')}
         <button type="button" class="button" class:primary={hasLog && !linked} onclick={() => (dialog = 'variables')}>Fix variables</button>

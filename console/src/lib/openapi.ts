@@ -1759,6 +1759,8 @@ export interface components {
         };
         /** @description A service of a deployment. */
         DeployedService: {
+            /** @description After a failure: how the new release differs from the previous one. Variables are named without their values. */
+            changes?: string[];
             /**
              * Format: int32
              * @description The previous release number.
@@ -1811,6 +1813,8 @@ export interface components {
             id: string;
             /** @description Deployment message. */
             message: string;
+            /** @description After a failure: which rollback fits. */
+            next_step?: string | null;
             /** @description The project name. */
             project: string;
             /** @description Why it failed or was rolled back. */
@@ -3006,7 +3010,7 @@ export interface components {
             /** @description Identifies the conflict in every plan that has it. Opaque. */
             id?: string;
         };
-        /** @description A backup that a deployment takes before a migration or a new database image. */
+        /** @description A backup from before a deployment that may migrate data. */
         LinkedBackup: {
             /** @description Why it could not be taken. */
             error: string | null;
@@ -5214,13 +5218,13 @@ export interface components {
             base_schedule?: string | null;
             /** @description A cron expression such as `0 3 * * *`, or `hourly`, `daily`, `weekly`, `monthly` or `continuous`. */
             cron: string;
-            /** @description Backup mode and target. */
+            /** @description Backup mode and target. Default: those of the current schedule. */
             options?: components["schemas"]["BackupOptions"];
             /** @description The project. */
             project: string;
             restore_test?: components["schemas"]["RestoreTestSchedule"] | null;
             retention?: components["schemas"]["BackupRetention"] | null;
-            /** @description An IANA time zone. Default: UTC. */
+            /** @description An IANA time zone. Default: that of the current schedule, or UTC. */
             time_zone?: string | null;
             /** @description The volume's name. */
             volume: string;
@@ -5635,7 +5639,7 @@ export interface components {
             state: components["schemas"]["TaskState"];
         };
         /** @enum {string} */
-        TaskKind: "build" | "pre_deploy" | "cron" | "one_off" | "backup" | "restore";
+        TaskKind: "build" | "pre_deploy" | "cron" | "one_off" | "backup" | "restore" | "schema";
         /** @description A list of tasks. */
         TaskList: {
             /** @description The tasks. */

@@ -19,3 +19,11 @@ test('a return to a release does not show the changes that it first made', () =>
 test('new, removed and unchanged services', () => {
   expect([diff(null, 2), diff(2, null), diff(2, 2)]).toEqual([['+ image nginx:1.22', '+ replicas 1'], ['− the service and its replicas'], []]);
 });
+
+test("after a failure, the server's comparison counts, even if the releases are gone", () => {
+  const failed = deployment({ state: 'rolled back', created_at: '2026-11-30T04:00:00.000Z' });
+  const service = { ...failed.services[0]!, changes: ['image nginx:1.21 → nginx:1.23', 'placement'] };
+  for (const known of [releases, []]) {
+    expect(diffOf(failed, service, known).map(({ sign, text }) => `${sign} ${text}`)).toEqual(['− image nginx:1.21', '+ image nginx:1.23', '~ placement']);
+  }
+});

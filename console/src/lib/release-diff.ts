@@ -15,9 +15,11 @@ function linesOf(change: string): DiffLine[] {
 }
 
 /** `releases` are the service's; a removed service has none. */
-export function diffOf({ created_at }: Pick<Deployment, 'created_at'>, { from, to }: DeployedService, releases: Release[]): DiffLine[] {
+export function diffOf({ created_at }: Pick<Deployment, 'created_at'>, { from, to, changes }: DeployedService, releases: Release[]): DiffLine[] {
   if (to === null) return [{ sign: '−', text: 'the service and its replicas' }];
   if (to === from) return [];
+  // After a failure, the server compares the two releases itself.
+  if (changes?.length) return changes.map(changeWords).flatMap(linesOf);
   const [old, next] = [from, to].map((wanted) => releases.find(({ number }) => number === wanted));
   if (!next) return [{ sign: '~', text: `release ${to} is no longer listed` }];
   if (from === null) return [`image ${next.image} added`, `replicas ${next.replicas} added`].map(changeWords).flatMap(linesOf);

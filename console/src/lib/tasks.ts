@@ -8,7 +8,7 @@ export type TaskLog = Schema['TaskLog'];
 export type Job = Schema['Job'];
 
 export const JOB_KINDS = 'pre_deploy,cron,one_off';
-export const KIND_NAMES: Record<Task['kind'], string> = { build: 'Build', pre_deploy: 'Pre-deploy job', cron: 'Cron job', one_off: 'One-off job', backup: 'Backup', restore: 'Restore' };
+export const KIND_NAMES: Record<Task['kind'], string> = { build: 'Build', pre_deploy: 'Pre-deploy job', cron: 'Cron job', one_off: 'One-off job', backup: 'Backup', restore: 'Restore', schema: 'Schema check' };
 
 /** The API path of a task, which is also its page. */
 export const taskPath = (id: string): string => `/tasks/${encodeURIComponent(id)}`;
