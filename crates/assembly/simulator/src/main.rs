@@ -61,7 +61,7 @@ enum Command {
     Export { seed: u64 },
     /// Deploy an app, upgrade it, and upgrade it to a bad release, with a trace
     App {
-        /// A name in apps.toml, or a seed for random traits
+        /// A name in apps.toml, a seed for random traits, or traits as JSON
         app: String,
         /// What is wrong with the last release: crash, hang, forbidden, pages or port
         flaw: String,
@@ -102,7 +102,8 @@ fn report(summary: &Summary, failure: Option<(&Script, &Violation)>, directory: 
 /// Returns whether an invariant is broken.
 fn play_app(app: &str, flaw: &str, migrates: bool) -> Result<bool, Box<dyn Error>> {
     let known = apps::known().into_iter().find(|traits| traits.name == app);
-    let traits = known.or_else(|| app.parse().ok().map(apps::random)).ok_or("apps.toml has no such app")?;
+    let traits = known.or_else(|| app.parse().ok().map(apps::random));
+    let traits = traits.or_else(|| serde_json::from_str(app).ok()).ok_or("apps.toml has no such app")?;
     let flaw = Flaw::ALL.into_iter().find(|known| known.name() == flaw).ok_or("there is no such flaw")?;
     let violation = apps::play(&traits, BadRelease { flaw, migrates }, true);
     if let Some(Violation { check, evidence, .. }) = &violation {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use simulator::apps;
-use simulator::models::host::app::Flaw;
+use simulator::models::host::app::{Flaw, HealthCheck, Traits};
 
 const BINARY: &str = env!("CARGO_BIN_EXE_simulator");
 
@@ -56,6 +56,17 @@ fn the_second_half_of_the_known_apps_deploy_upgrade_and_come_back() {
 #[test]
 fn apps_with_random_traits_deploy_upgrade_and_come_back() {
     play(random(10), 1);
+}
+
+#[test]
+fn a_slow_start_deploys_without_a_health_check_and_with_one_that_gives_up_earlier() {
+    let impatient = HealthCheck { interval: 10, retries: 3, start_period: 0 };
+    let slow = [(90, None), (40, Some(impatient))].map(|(seconds, health_check)| {
+        let stateless = apps::known().into_iter().find(|traits| !traits.own_volume).unwrap();
+        let traits = Traits { start_seconds: seconds, upgrade_seconds: seconds, health_check, ..stateless };
+        serde_json::to_string(&traits).unwrap()
+    });
+    play(slow.into_iter().enumerate(), 1);
 }
 
 mod full {

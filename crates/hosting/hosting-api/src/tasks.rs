@@ -5,12 +5,12 @@ use utoipa::ToSchema;
 
 use crate::states;
 
-/// A build, a job run, a backup or a restore.
+/// A build, a job run, a backup, a restore or a look at a schema.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Task {
     /// Task ID.
     pub id: String,
-    /// `build`, `pre_deploy`, `cron`, `one_off`, `backup` or `restore`.
+    /// `build`, `pre_deploy`, `cron`, `one_off`, `backup`, `restore` or `schema`.
     #[schema(value_type = states::TaskKind)]
     pub kind: String,
     /// The project's name.

@@ -258,7 +258,7 @@ pub struct BackupRetention {
     pub monthly: u32,
 }
 
-/// Body of `PUT /backup-schedules`. It replaces the volume's schedule.
+/// Body of `PUT /backup-schedules`. It sets the volume's schedule, and keeps what it does not name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetBackupSchedule {

@@ -66,7 +66,7 @@ pub fn isolated_replica<'a>(
     if replica.state() == ReplicaState::Unhealthy {
         return IsolatedReplica::Ready(replica);
     }
-    match Evidence::of(snapshot, now).replica(replica) {
+    match Evidence::of(snapshot, now).newcomer(replica) {
         Verdict::Works if replica.phase != Phase::Preparing => IsolatedReplica::Ready(replica),
         Verdict::Broken(fault) => IsolatedReplica::Failed(fault.evidence),
         Verdict::Works | Verdict::Unknown(_) => IsolatedReplica::Waiting,

@@ -12,12 +12,13 @@ use host_proto::desired::{
     Upstream,
 };
 use hosting_model::hosting::ingress::{Claim, Domains};
-use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Replica};
+use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica};
 use hosting_model::service::ServiceSpec;
 use model::RunningTime;
 
 use crate::canary::Canary;
-use crate::step::{Change, Step};
+use crate::step::{Change, Step, running_deployment};
+use crate::storage::current_release;
 
 /// The host label that selects ingress hosts.
 const LABEL: &str = "ingress";
@@ -75,13 +76,30 @@ fn is_given_up(claim: &Claim<'_>) -> bool {
 /// The healthy replicas, or all serving ones if none is healthy.
 fn upstreams(claim: &Claim<'_>, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Vec<Upstream> {
     let replicas = claim.project.replicas_of(&claim.service.id);
-    let serving: Vec<_> =
-        replicas.filter(|replica| replica.phase == Phase::Serving && address(replica).is_some()).collect();
+    let mut serving: Vec<_> = replicas.filter(|replica| replica.phase == Phase::Serving).collect();
+    if serving.is_empty() {
+        serving = unproven_successors(claim);
+    }
+    serving.retain(|replica| address(replica).is_some());
     let any_ready = serving.iter().any(|replica| replica.is_ready());
     serving
         .into_iter()
         .filter(|replica| replica.is_ready() || !any_ready)
         .filter_map(|replica| upstream(claim, replica, address(replica)?))
+        .collect()
+}
+
+/// The ready replicas of an update that has stopped the old ones. While they are judged, they are all that visitors have.
+fn unproven_successors<'a>(claim: &Claim<'a>) -> Vec<&'a Replica> {
+    let Claim { project, service, domain, .. } = *claim;
+    let had_domain =
+        |old: &Release| claim.manual || old.spec.domains.iter().any(|own| own.key() == domain.key());
+    if running_deployment(project).is_none() || !current_release(project, service).is_some_and(had_domain) {
+        return Vec::new();
+    }
+    project
+        .replicas_of(&service.id)
+        .filter(|replica| replica.phase == Phase::Starting && replica.is_ready())
         .collect()
 }
 

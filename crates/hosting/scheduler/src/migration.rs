@@ -186,8 +186,8 @@ fn compare(check: &SchemaCheck, is_restarting: bool) -> Migration {
             if old != new {
                 return Migration::Changed { service, name: name.clone() };
             }
-        // A server may have databases that its user has no rights on.
-        } else if check.source != SchemaSource::Server {
+        // Beside a database that can be read, the others are queues, indexes, or none of its user's business.
+        } else if !has_readable(before) || old != UNREADABLE {
             finding =
                 Migration::Unknown { service: service.clone(), cause: format!("Muster cannot read {name}") };
         }
@@ -195,10 +195,14 @@ fn compare(check: &SchemaCheck, is_restarting: bool) -> Migration {
     finding
 }
 
+fn has_readable(schemas: &BTreeMap<String, String>) -> bool {
+    schemas.values().any(|fingerprint| fingerprint != UNREADABLE)
+}
+
 /// Whether any schema was read, so that a job's effect on it can be seen.
 pub(crate) fn has_seen_schema(deployment: &Deployment) -> bool {
     deployment.data.schemas.iter().any(|check| match &check.before {
-        Reading::Read(schemas) => schemas.values().any(|fingerprint| fingerprint != UNREADABLE),
+        Reading::Read(schemas) => has_readable(schemas),
         _ => false,
     })
 }
@@ -233,7 +237,7 @@ fn has_run_on_unreadable(snapshot: &ProjectSnapshot, deployment: &Deployment, it
     let is_unreadable = |check: &SchemaCheck| {
         matches!(check.source, SchemaSource::Files(_))
             && check.service == item.service_name
-            && matches!(&check.before, Reading::Read(found) if found.values().any(|it| it == UNREADABLE))
+            && matches!(&check.before, Reading::Read(found) if !found.is_empty() && !has_readable(found))
     };
     let has_run = |replica: &Replica| {
         replica.phase == Phase::Starting

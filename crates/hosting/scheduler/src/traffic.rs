@@ -99,7 +99,8 @@ impl History {
     pub fn is_answering(&self, from: RunningTime) -> bool {
         let windows = self.since(from);
         let requests = sum(windows);
-        requests.total >= MIN_ERRORS
+        // A request that its visitor gave up counts as a 4xx status.
+        requests.good() >= MIN_ERRORS
             && requests.error_rate() < FAILING_RATE
             && failing_streak(windows).is_empty()
     }

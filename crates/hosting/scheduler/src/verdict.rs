@@ -7,6 +7,7 @@
 mod answers;
 mod container;
 pub mod limits;
+mod neighbours;
 mod ports;
 mod report;
 mod visitors;
@@ -140,9 +141,12 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// Whether a new replica's container works. Its start counts as unfinished, even if it already serves.
-    pub(crate) fn trial(&self, replica: &Replica) -> Verdict {
-        self.release_of(replica).map_or(Verdict::Works, |release| self.starting(replica, release))
+    /// Whether a new replica works. Its start counts as unfinished, even if it already serves.
+    pub fn newcomer(&self, replica: &'a Replica) -> Verdict {
+        let Some(release) = self.release_of(replica).filter(|_| replica.phase != Phase::Preparing) else {
+            return self.replica(replica);
+        };
+        self.starting(replica, release).and_then(|| self.answers(replica, release))
     }
 
     /// Whether the container of a replica that gets requests works. A canary's does so before it serves.

@@ -40,3 +40,4 @@ mod undo;
 mod upgrades;
 mod usage;
 pub(crate) mod volume_conditions;
+mod way_back;

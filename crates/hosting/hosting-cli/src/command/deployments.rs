@@ -195,7 +195,7 @@ pub(super) async fn finish(
     if let Some(until) = deployment.watched_until.as_deref().filter(|_| format == Format::Table) {
         let (until, id) = (sanitize(until), &deployment.id);
         output::note(&format!(
-            "It is watched for crashes and errors until {until}: muster deployments show {id}"
+            "It is watched for crashes, and for errors on its domains, until {until}: muster deployments show {id}"
         ));
     }
     if limit.is_some() && result.is_ok() && format == Format::Table {

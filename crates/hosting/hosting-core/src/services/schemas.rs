@@ -1,5 +1,7 @@
 //! Has hosts read the schemas that `scheduler::migration` compares, and stores what they report.
 
+use std::time::Duration;
+
 use host_proto::Secret;
 use host_proto::id::{HostId, TaskId};
 use host_proto::limits::MAX_TEXT_CHARS;
@@ -25,6 +27,8 @@ use super::tasks::new_id;
 
 /// How long a reading may take.
 const TIMEOUT_MS: u64 = 60_000;
+/// How long after that its result may still arrive.
+const RESULT_GRACE: Duration = Duration::from_secs(15);
 
 /// A job that reads a schema.
 struct Look {
@@ -90,7 +94,7 @@ impl Services {
             let (service, source) = (check.service.clone(), check.source.clone());
             let Some(reading) = due_reading(snapshot, deployment, check, now) else { continue };
             if let Reading::Running(id) = reading {
-                *reading = self.collect_reading(id).await?;
+                *reading = self.collect_reading(id, now).await?;
                 continue;
             }
             let look = match look_at(snapshot, &service, &source).and_then(|look| self.if_possible(look)) {
@@ -126,13 +130,16 @@ impl Services {
         }
     }
 
-    async fn collect_reading(&self, id: &TaskId) -> Result<Reading, StoreError> {
+    async fn collect_reading(&self, id: &TaskId, now: RunningTime) -> Result<Reading, StoreError> {
         let Some(task) = self.store.task(id.clone()).await? else {
             return Ok(Reading::Unavailable("its task has expired".to_owned()));
         };
         let Some(outcome) = task.outcome else {
             if task.host_id.is_some_and(|host| self.live.presence(&host) == Presence::Offline) {
                 return Ok(Reading::Unavailable(Obstacle::Offline.to_string()));
+            }
+            if now.since(task.created_at) > Duration::from_millis(TIMEOUT_MS) + RESULT_GRACE {
+                return Ok(Reading::Unavailable("its host did not answer in time".to_owned()));
             }
             return Ok(Reading::Running(id.clone()));
         };

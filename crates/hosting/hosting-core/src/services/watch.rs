@@ -138,7 +138,7 @@ impl Services {
         let evidence = Evidence { probing: is_whole.then_some(&probing), ..Evidence::of(snapshot, now) };
         let fronts =
             || snapshot.service_of(replica).map_or(Verdict::Works, |service| evidence.fronts(service, None));
-        Ok(evidence.replica(replica).and_then(fronts))
+        Ok(evidence.newcomer(replica).and_then(fronts))
     }
 
     /// Names the jobs that have run for a deployment in the reason why it fails or is rolled back.

@@ -2,6 +2,7 @@
 //! left out, and an undo then uses the volume's latest backup.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -19,10 +20,11 @@ use store::{AuditEntry, StoreError};
 use crate::Context;
 use crate::volumes::backup::{self, Trigger};
 use crate::volumes::lines;
-use crate::volumes::records::{BackupRecord, BackupState};
+use crate::volumes::records::{BackupRecord, BackupState, BackupWarning};
 
 /// A volume that has never been backed up is tried only up to this size.
 const MAX_BYTES: u64 = 512 << 20;
+const RESULT_GRACE: Duration = Duration::from_secs(15);
 
 /// The latest backup of each volume of a project.
 pub(crate) fn latest_backups<'a>(
@@ -65,7 +67,8 @@ pub(super) async fn advance(
     linked: &mut LinkedBackup,
 ) -> Result<bool, ApiError> {
     let Some(id) = linked.id.clone() else {
-        match start(context, snapshot, deployment, &linked.volume).await {
+        linked.attempts += 1;
+        match start(context, snapshot, deployment, linked).await {
             Ok(id) => linked.id = Some(id),
             Err(error) if error.status().is_client_error() => {
                 use_latest(context, snapshot, linked, error.detail().to_owned()).await?;
@@ -77,7 +80,13 @@ pub(super) async fn advance(
     let record: Option<BackupRecord> = context.store.record(&id).await?;
     match record {
         Some(backup) if backup.is_restorable() => linked.taken_at = Some(backup.started_at()),
-        Some(backup) if backup.state == BackupState::Running => {}
+        Some(backup) if backup.state == BackupState::Running => {
+            // Its host ends it in time, unless that host is gone.
+            if clock::now().since(backup.started_at()) > QUICK + RESULT_GRACE {
+                use_latest(context, snapshot, linked, "its host did not finish it in time".to_owned())
+                    .await?;
+            }
+        }
         Some(backup) => {
             // It would count as the volume's latest attempt.
             let entry = AuditEntry::system(clock::now(), "backup.expire", format!("backup/{id}"));
@@ -86,6 +95,14 @@ pub(super) async fn advance(
             }
             if backup.found_nothing() {
                 return Ok(false);
+            }
+            let is_scheduled =
+                context.store.scheduled_volumes(&snapshot.project.name).await?.contains(&linked.volume);
+            let was_brief = clock::now().since(backup.started_at()) < QUICK / 2;
+            // Without a schedule there is nothing better than a copy that may have caught a database in mid-write.
+            if linked.attempts == 1 && backup.mode == BackupMode::Live && was_brief && !is_scheduled {
+                linked.id = None;
+                return Ok(true);
             }
             use_latest(context, snapshot, linked, backup.error().unwrap_or_default()).await?;
         }
@@ -98,8 +115,10 @@ async fn start(
     context: &Context,
     snapshot: &ProjectSnapshot,
     deployment: &Deployment,
-    name: &str,
+    linked: &LinkedBackup,
 ) -> Result<String, ApiError> {
+    let name = &linked.volume;
+    let is_last_resort = linked.attempts > 1;
     let volume = primary_copy(snapshot, name).ok_or_else(|| ApiError::conflict("it is on several hosts"))?;
     let is_known_to_be_quick =
         latest_backups(&context.store, &snapshot.project.name).await?.contains_key(name);
@@ -109,11 +128,14 @@ async fn start(
         return Err(ApiError::conflict("that would take long; give it a schedule with x-muster.backup"));
     }
     let entry = AuditEntry::system(clock::now(), "backup.start", "volume");
-    let started = backup::start_online(context, snapshot, volume, entry, Trigger::Precaution).await?;
+    let started =
+        backup::start_online(context, snapshot, volume, entry, Trigger::Precaution { is_last_resort })
+            .await?;
     let id = started.ok_or_else(|| ApiError::conflict("that would stop its database"))?.id;
     let number = deployment.id.0;
     let link = move |backup: &mut BackupRecord| {
         backup.deployment = Some(number);
+        backup.warnings.extend(is_last_resort.then(|| BackupWarning::CopiedInUse.to_string()));
         true
     };
     context.store.change_record(&id, None, link).await?;

@@ -41,8 +41,8 @@ use crate::Context;
 pub(crate) enum Trigger {
     /// A person or a deployment.
     Request,
-    /// A deployment that does without it, unless it is quick.
-    Precaution,
+    /// A deployment that does without it, unless it is quick. As a last resort, it copies any database while in use.
+    Precaution { is_last_resort: bool },
     /// A schedule, whose retention applies to it.
     Schedule,
     /// A continuous schedule whose bases fail. Its retention applies too.
@@ -97,7 +97,8 @@ pub(crate) fn record(
         scheduled: trigger.is_scheduled(),
         is_fallback: trigger == Trigger::Fallback,
         temporary: trigger == Trigger::IsolatedCopy,
-        is_quick: trigger == Trigger::Precaution,
+        is_quick: matches!(trigger, Trigger::Precaution { .. }),
+        fails_if_stop_needed: trigger == Trigger::Precaution { is_last_resort: false },
         lost_at: context.history.lost_at(),
         created_by: entry.actor.name.clone(),
         created_at: clock::to_wall(entry.at),
@@ -291,7 +292,7 @@ async fn dispatch(
         source,
         stop,
         only_if_needed,
-        fail_if_stop_needed: backup.is_quick && !stop,
+        fail_if_stop_needed: backup.fails_if_stop_needed && !stop,
     });
     if backup.is_quick {
         task.details.timeout_ms = QUICK.as_secs() * 1000;

@@ -47,7 +47,10 @@ pub(crate) struct BackupRecord {
     pub(crate) engine: Option<Engine>,
     /// Whether it was taken for an isolated copy, and is deleted with it.
     pub(crate) temporary: bool,
-    /// Whether it is given up if it takes long or needs a stop, which is no failure to report.
+    /// Whether the host gives a live copy up if it finds a database other than SQLite.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) fails_if_stop_needed: bool,
+    /// Whether it is given up if it takes long, which is no failure to report.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_quick: bool,
     /// The deployment that it was taken before.
@@ -286,11 +289,15 @@ impl Record for ScheduleRecord {
 
 /// A warning about a backup or a schedule.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BackupWarning {
+pub(crate) enum BackupWarning {
     #[error(
         "{service} is a database, and a live copy of its files may not restore; use --mode stop or --dump-command"
     )]
     LiveDatabase { service: String },
+    #[error(
+        "it was copied while in use, and a database in it other than SQLite may not restore; x-muster.backup_before_deploy: true stops the service for a safe copy"
+    )]
+    CopiedInUse,
     #[error(
         "later changes to x-muster.backup of {service} have no effect until muster backups unschedule {schedule}"
     )]

@@ -403,6 +403,15 @@ pub(super) async fn load_deployment_json(
     deployment_json(context, deployment, &snapshot).await
 }
 
+fn next_step(project: &str, deployment: &Deployment, has_other_variables: bool) -> Option<String> {
+    let is_rolled_back = deployment.state == DeploymentState::RolledBack;
+    let variables = (is_rolled_back && has_other_variables).then(|| {
+        format!("Its variables stay as they are, and the next deployment uses them; see `muster env list {project}`.")
+    });
+    let advice = scheduler::migration::advice(project, deployment);
+    advice.into_iter().chain(variables).reduce(|one, other| format!("{one} {other}"))
+}
+
 async fn deployment_json(
     context: &Context,
     deployment: &Deployment,
@@ -410,6 +419,7 @@ async fn deployment_json(
 ) -> Result<DeploymentJson, ApiError> {
     let ids = deployment.items.iter().flat_map(|item| item.from.iter().chain(&item.to));
     let releases = context.store.releases_without_secrets(ids.cloned().collect()).await?;
+    let mut has_other_variables = false;
     let has_failed = deployment.items.iter().any(|item| matches!(item.outcome, ItemOutcome::Failed(_)));
     let mut services = Vec::new();
     for item in &deployment.items {
@@ -441,6 +451,8 @@ async fn deployment_json(
         };
         let pending_reason =
             (!deployment.state.is_finished()).then(|| context.services.waits_for(&item.service_id)).flatten();
+        let changes = if has_failed { context.services.changes_of(item).await? } else { Default::default() };
+        has_other_variables |= changes.has_other_variables;
         services.push(DeployedService {
             name: item.service_name.clone(),
             from: number(&item.from),
@@ -448,7 +460,7 @@ async fn deployment_json(
             state: state.into(),
             reason,
             waits_for: pending_reason,
-            changes: if has_failed { context.services.changes_of(item).await? } else { Vec::new() },
+            changes: changes.lines,
             ready: working(&new),
             old_ready: working(&old),
             wanted: target.map_or(0, |release| snapshot.replica_count(release)),
@@ -467,7 +479,7 @@ async fn deployment_json(
         watched_until: deployment.watched_until(server_base::clock::now()).map(rfc3339),
         backups: deployment.data.backups.iter().map(service_json::linked_backup).collect(),
         aborted: deployment.aborted,
-        next_step: scheduler::migration::advice(&snapshot.project.name, deployment),
+        next_step: next_step(&snapshot.project.name, deployment, has_other_variables),
         undoes: deployment.data.undoes.map(|id| id.0.to_string()),
     })
 }

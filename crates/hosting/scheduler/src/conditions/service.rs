@@ -253,7 +253,9 @@ impl ServiceFacts<'_> {
             deployment.items.iter().find(|other| has_failed(other)).map(|other| &other.service_name)
         };
         let remedy = match deployment.state {
-            DeploymentState::RolledBack => "; deploy a fix, or the previous files to keep what runs",
+            DeploymentState::RolledBack => {
+                "; deploy a fix, or the previous files and variables to keep what runs"
+            }
             _ => "",
         };
         let because = culprit.map(|name| format!(", because {name} failed")).unwrap_or_default();

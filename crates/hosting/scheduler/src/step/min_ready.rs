@@ -70,7 +70,7 @@ impl<'a> Trial<'a> {
         let evidence = Evidence { uptime_ms: Some(self.uptime_ms), ..Evidence::of(self.snapshot, now) };
         Verdict::any(self.replicas.iter().map(|replica| match self.confirmation_deadline(replica, now) {
             Some(until) => Verdict::unknown("its host's report", until),
-            None => evidence.trial(replica),
+            None => evidence.newcomer(replica),
         }))
     }
 }

@@ -15,6 +15,8 @@ use crate::verdict::used_ports;
 const PROXY_IMAGES: [&str; 7] = ["caddy", "envoy", "haproxy", "httpd", "nginx", "openresty", "traefik"];
 /// Separates a domain from the service behind it, in the name of an internal probe.
 pub(super) const BEHIND: &str = "/@";
+/// The name for which a published port is asked.
+const LOCAL: &str = "localhost";
 const MAX_INTERNAL_PROBES: usize = 4;
 
 fn running_release<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Option<&'a Release> {
@@ -65,12 +67,17 @@ pub(crate) fn fronts<'a>(domains: &ProjectDomains<'a>, service: &Service) -> Vec
     project.services.iter().filter(|front| has_domains(front) && is_behind(project, service, front)).collect()
 }
 
+/// Whether a probe is for a published port. Its visitors may use any name and path, and no option changes the probe.
+pub(crate) fn is_for_port(probed_name: &str) -> bool {
+    probed_name.split_once(BEHIND).is_some_and(|(name, _)| name == LOCAL)
+}
+
 pub(crate) fn is_internal(probed_name: &str) -> bool {
     probed_name.contains(BEHIND)
 }
 
-/// While an app behind a proxy is replaced, its old and new replicas are asked what the proxy would ask them. That
-/// compares them before the new ones get a visitor.
+/// While an app behind a proxy or a published port is replaced, its old and new replicas are asked what a visitor would
+/// ask. That compares them before the new ones get any.
 pub(super) fn internal_probes(domains: &ProjectDomains<'_>, replica: &Replica) -> Vec<DomainProbe> {
     let project = domains.project;
     let Some(service) = running_deployment(project).and(project.service_of(replica)) else {
@@ -84,16 +91,22 @@ pub(super) fn internal_probes(domains: &ProjectDomains<'_>, replica: &Replica) -
     }
     let releases = users(project, service).into_iter().filter_map(|front| running_release(project, front));
     let mut entrances = releases.flat_map(|release| domains.of_release(release));
-    let Some((domain, path)) = entrances.find_map(|domain| Some((domain, request_path(domain)?))) else {
-        return Vec::new();
-    };
+    let entrance =
+        entrances.find_map(|domain| Some((domain.to_string(), request_path(domain)?, domain.https)));
+    let mut ports = used_ports(project, service, old);
+    if entrance.is_none() {
+        // The other well-known ports belong to protocols whose servers log a stranger's request as an attack.
+        let may_be_web = |port: u16| port == 80 || port >= 1024;
+        ports.retain(|port| may_be_web(*port) && target.spec.ports.iter().any(|it| it.container == *port));
+    }
+    let (domain, path, https) = entrance.unwrap_or_else(|| (LOCAL.to_owned(), "/".to_owned(), false));
     let to_probe = |port| DomainProbe {
         replica_id: replica.id.clone(),
         domain: format!("{domain}{BEHIND}{}:{port}", service.name),
         port,
         path: Some(path.clone()),
-        https: domain.https,
+        https,
         round: None,
     };
-    used_ports(project, service, old).into_iter().take(MAX_INTERNAL_PROBES).map(to_probe).collect()
+    ports.into_iter().take(MAX_INTERNAL_PROBES).map(to_probe).collect()
 }

@@ -9,13 +9,15 @@ use hosting_model::hosting::traffic::Baseline;
 use hosting_model::hosting::{Release, Replica, Service};
 use model::RunningTime;
 
-use super::limits::{self, Delay, FIRST_RESULT, WRONG_ANSWER};
+use super::limits::{self, Delay, FIRST_RESULT, Sign, WRONG_ANSWER};
 use super::{Evidence, Fault, FaultKind, Verdict};
-use crate::traffic::fronts::{fronts, is_internal};
+use crate::traffic::fronts::{fronts, is_for_port, is_internal};
 use crate::traffic::probes::{Answer, serving, visible_name};
 
 /// What servers and proxies answer while their app loads.
-const STARTING_STATUSES: [u16; 4] = [404, 502, 503, 504];
+const STARTING_STATUSES: [u16; 3] = [502, 503, 504];
+const NOT_FOUND: u16 = 404;
+const PROBE_HINT: &str = "if that is intended, set the domain's option `probe` to a page that answers";
 const BAD_REQUEST: u16 = 400;
 
 /// Whether a result is in a worse class than the answer before.
@@ -23,13 +25,18 @@ pub(super) fn is_worse(result: &ProbeResult, before: &Baseline) -> bool {
     if !before.answered {
         return false;
     }
-    let Some(old) = before.status.filter(|_| result.is_rejected()) else { return result.has_failed() };
+    let counts_rejection = result.is_rejected() && !is_for_port(&result.domain);
+    let Some(old) = before.status.filter(|_| counts_rejection) else { return result.has_failed() };
     // A server that no longer knows its own name answers 400 for every page.
     old < BAD_REQUEST || (old != BAD_REQUEST && result.status == Some(BAD_REQUEST))
 }
 
-fn may_be_starting(result: &ProbeResult) -> bool {
-    result.status.is_none_or(|status| STARTING_STATUSES.contains(&status))
+fn sign(result: &ProbeResult) -> Sign {
+    match result.status {
+        Some(NOT_FOUND) => Sign::StartOrChange,
+        Some(status) if !STARTING_STATUSES.contains(&status) => Sign::Fault,
+        _ => Sign::Start,
+    }
 }
 
 /// The fault of an answer that is worse than `before`.
@@ -41,7 +48,7 @@ pub(super) fn wrong_answer(answer: Answer<'_>, before: &Baseline) -> Fault {
         evidence.push_str(&format!(", against {old} before"));
     }
     if answer.result.is_rejected() {
-        evidence.push_str("; if that is intended, set the domain's option `probe` to a page that answers");
+        evidence.push_str(&format!("; {PROBE_HINT}"));
     }
     Fault { kind: FaultKind::Answer, evidence, since: answer.since() }
 }
@@ -154,7 +161,9 @@ impl<'a> Evidence<'a> {
             return Verdict::Broken(Fault { kind: FaultKind::Answer, evidence, since });
         };
         // Which of its ports an app must keep is a question of its own.
-        let is_given_up = is_internal(&probe.domain) && result.outcome == ProbeOutcome::Refused;
+        let is_given_up = is_internal(&probe.domain)
+            && result.outcome == ProbeOutcome::Refused
+            && !asked.open_ports().contains(&probe.port);
         if is_given_up || !is_worse(result, before) {
             return Verdict::Works;
         }
@@ -162,13 +171,14 @@ impl<'a> Evidence<'a> {
         // A database that is ready has started, whatever its clients answer.
         let is_database =
             self.release_of(tried).is_some_and(|own| Database::of(&own.spec.container).is_some());
-        let is_start = may_be_starting(result) && !is_database;
-        if !is_start {
+        let sign = if is_database { Sign::Fault } else { sign(result) };
+        if sign == Sign::Fault {
             since = since.max(answer.since());
             limit = limit.min(WRONG_ANSWER);
         }
-        let awaited = format!("{awaited} ({})", answer.describe());
-        let delay = Delay { replica: tried, awaited, limit, until: since.after(limit), is_start };
+        let hint = if result.is_rejected() { format!("; {PROBE_HINT}") } else { String::new() };
+        let awaited = format!("{awaited} ({}{hint})", answer.describe());
+        let delay = Delay { replica: tried, awaited, limit, until: since.after(limit), sign };
         self.allow(delay, || wrong_answer(answer, before))
     }
 }

@@ -6,7 +6,9 @@ use host_proto::report::{ReplicaReport, ReplicaState};
 use hosting_model::hosting::{Phase, Release, Replica};
 use model::RunningTime;
 
-use super::limits::{self, Delay, ERROR_GRACE, MAX_STARTUP_RESTARTS, PULL, RECHECK, RECOVERY, SETTLE_MS};
+use super::limits::{
+    self, Delay, ERROR_GRACE, MAX_STARTUP_RESTARTS, PULL, RECHECK, RECOVERY, SETTLE_MS, Sign,
+};
 use super::report::{failure_reason, last_error_or, timeout_reason, with_log_lines};
 use super::{Evidence, Fault, FaultKind, Verdict};
 
@@ -83,6 +85,13 @@ fn broken_at(replica: &Replica, at: RunningTime, now: RunningTime, evidence: Str
 impl Evidence<'_> {
     /// The verdict on a container that has not served yet.
     pub(super) fn starting(&self, replica: &Replica, release: &Release) -> Verdict {
+        match self.first_run(replica, release) {
+            broken @ Verdict::Broken(_) => self.excuse(replica, release).unwrap_or(broken),
+            verdict => verdict,
+        }
+    }
+
+    fn first_run(&self, replica: &Replica, release: &Release) -> Verdict {
         use ReplicaState::{Exited, Running, Starting, Unhealthy};
         let Some(report) = &replica.report else { return not_running(replica, release, self.now) };
         let broken = |evidence| broken_at(replica, self.now, self.now, evidence);
@@ -129,7 +138,7 @@ impl Evidence<'_> {
         limit: Duration,
         until: RunningTime,
     ) -> Verdict {
-        let delay = Delay { replica, awaited: awaited(replica), limit, until, is_start: true };
+        let delay = Delay { replica, awaited: awaited(replica), limit, until, sign: Sign::Start };
         self.allow(delay, || fault(timeout_reason(report), until.before(limit)))
     }
 

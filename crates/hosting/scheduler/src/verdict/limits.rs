@@ -87,15 +87,25 @@ pub(super) struct Delay<'a> {
     pub(super) awaited: String,
     pub(super) limit: Duration,
     pub(super) until: RunningTime,
-    /// Whether that could be part of a start. Then `x-muster.deadline` sets the limit.
-    pub(super) is_start: bool,
+    pub(super) sign: Sign,
+}
+
+/// What a delay may be a sign of. `x-muster.deadline` sets the limit of a start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sign {
+    /// Nothing is up yet, as during an upgrade.
+    Start,
+    /// A server that has yet to load its app, or an app that has dropped the page.
+    StartOrChange,
+    Fault,
 }
 
 impl Evidence<'_> {
     /// Waits until a delay's limit, which turns it into `fault`.
     pub(super) fn allow(&self, delay: Delay<'_>, fault: impl FnOnce() -> Fault) -> Verdict {
-        let Delay { replica, mut awaited, limit, until, is_start } = delay;
-        let is_upgrading = is_start && may_be_upgrading(self.snapshot, replica);
+        let Delay { replica, mut awaited, limit, until, sign } = delay;
+        let is_start = sign != Sign::Fault;
+        let is_upgrading = sign == Sign::Start && may_be_upgrading(self.snapshot, replica);
         let is_overdue = self.now >= until;
         let seconds = limit.as_secs();
         if is_overdue && !is_upgrading {
@@ -115,7 +125,7 @@ impl Evidence<'_> {
                 format!("it has {seconds} s, and gets more if you deploy again with x-muster.deadline")
             };
             let command = if is_upgrading && deployment.data.has_backup() {
-                format!("rollback {} --data", self.snapshot.project.name)
+                format!("rollback {}, with --data if it has changed the data", self.snapshot.project.name)
             } else {
                 format!("deployments abort {}", deployment.id.0)
             };

@@ -7,7 +7,7 @@ use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::Protocol;
 use model::RunningTime;
 
-use super::limits::{self, Delay, WRONG_ANSWER};
+use super::limits::{self, Delay, Sign, WRONG_ANSWER};
 use super::{Evidence, Fault, FaultKind, Verdict};
 use crate::storage::current_release;
 use crate::traffic::fronts::users;
@@ -35,6 +35,20 @@ fn declared(release: &Release) -> BTreeSet<u16> {
 
 fn list(ports: &BTreeSet<u16>) -> String {
     ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// What a replica listens on instead of the `closed` ports.
+fn describe_sockets(replica: &Replica, closed: &BTreeSet<u16>) -> String {
+    let mut sockets = replica.report.iter().flat_map(|report| &report.listeners);
+    if let Some(socket) = sockets.find(|socket| closed.contains(&socket.port())) {
+        return format!("it listens on {socket}, but must listen on 0.0.0.0:{}", socket.port());
+    }
+    let open = replica.open_ports();
+    if open.is_empty() {
+        "it listens on no TCP port".to_owned()
+    } else {
+        format!("it listens only on {}", list(&open))
+    }
 }
 
 impl Evidence<'_> {
@@ -69,15 +83,11 @@ impl Evidence<'_> {
             let is_awaited = self.now < until && (is_needed || (has_users && !has_none_left));
             return if is_awaited { Verdict::unknown(awaited, until) } else { Verdict::Works };
         }
-        let instead = if open.is_empty() {
-            "it listens on no TCP port".to_owned()
-        } else {
-            format!("it listens only on {}", list(&open))
-        };
+        let instead = describe_sockets(replica, &closed);
         let evidence =
             format!("it does not open port {}, which the release before had open: {instead}", list(&closed));
         let awaited = format!("{awaited} ({instead})");
-        let delay = Delay { replica, awaited, limit, until: since.after(limit), is_start: true };
+        let delay = Delay { replica, awaited, limit, until: since.after(limit), sign: Sign::Start };
         self.allow(delay, || Fault { kind: FaultKind::Answer, evidence, since })
     }
 

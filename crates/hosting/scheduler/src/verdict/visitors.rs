@@ -14,6 +14,8 @@ use crate::traffic::{FirstRequests, History};
 
 /// Request counts do not wake the controller.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A hang that began with the first visitors is reported within this time, after three probes that timed out.
+const EARLY_HANG: Duration = Duration::from_mins(2);
 
 impl<'a> Evidence<'a> {
     fn history(&self, service: &Service, domain: &str) -> Option<&'a History> {
@@ -31,8 +33,9 @@ impl<'a> Evidence<'a> {
             let until = answer.since().max(self.from).after(WRONG_ANSWER);
             verdict =
                 Verdict::unknown(format!("{domain} to answer"), until.max(self.now.after(POLL_INTERVAL)));
-            // A release that has answered and now hangs is most likely waiting for something else.
-            if answer.result.outcome == ProbeOutcome::TimedOut {
+            // A release that has answered for a while and now hangs is most likely waiting for something else.
+            if answer.result.outcome == ProbeOutcome::TimedOut && answer.since() > self.from.after(EARLY_HANG)
+            {
                 return verdict;
             }
             // No outage elsewhere causes a 4xx status, so visitors can confirm one at any time.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hosting_model::hosting::traffic::{Baseline, Baselines};
-use hosting_model::hosting::{Deployment, DeploymentItem, ProjectSnapshot, Replica, Service};
+use hosting_model::hosting::{Deployment, DeploymentItem, Phase, ProjectSnapshot, Replica, Service};
 use model::RunningTime;
 
 use super::{EXCUSE_INTERVAL, Finding, WatchInputs, is_host_up, stores_data};
@@ -186,7 +186,8 @@ impl<'a> WatchInputs<'a> {
 
     /// Since when nothing but the release explains a domain's errors; `None` if something else does now.
     fn judged_from(&self, observed: &Observed<'_>, done_at: RunningTime) -> Option<RunningTime> {
-        if self.is_transferring {
+        // What happens during a later deployment is that one's to answer for.
+        if self.is_transferring || self.snapshot.deployment.is_some() {
             return None;
         }
         // Replicas that are down are judged as such.
@@ -194,7 +195,16 @@ impl<'a> WatchInputs<'a> {
             return None;
         }
         let restarts = observed.backends.iter().map(|replica| replica.state_since());
-        let settled_at = restarts.fold(self.settled_at(observed.service)?, Ord::max);
+        let is_involved = |replica: &&Replica| {
+            let owner = self.snapshot.service_of(replica);
+            owner.is_some_and(|it| {
+                it.id == observed.service.id || is_behind(self.snapshot, it, observed.service)
+            })
+        };
+        let involved =
+            self.snapshot.replicas.iter().filter(|it| it.phase == Phase::Serving).filter(is_involved);
+        let switches = involved.map(|replica| replica.phase_since);
+        let settled_at = restarts.chain(switches).fold(self.settled_at(observed.service)?, Ord::max);
         Some(if settled_at > done_at { settled_at.after(RECOVERY) } else { done_at })
     }
 

@@ -283,3 +283,32 @@ fn a_closed_port_is_awaited_until_the_replicas_deadline() {
     assert!(matches!(soon.replica(&replica), Verdict::Unknown(_)));
     assert!(matches!(late.replica(&replica), Verdict::Broken(_)));
 }
+
+#[test]
+fn the_errors_of_a_later_release_are_not_charged_to_the_deployment_before() {
+    let mut site = established(&[("web", web("web:1"))], 5.0);
+    site.has_static_home_page = true;
+    site.sim.deploy(&[("web", web("web:2"))]);
+    site.run_for(40);
+    let good = site.sim.last_deployment.clone().unwrap();
+    site.broken_image = Some("web:3");
+    site.sim.deploy(&[("web", web("web:3"))]);
+    while site.sim.state() != RolledBack {
+        site.run_for(1);
+    }
+    site.sim.last_deployment = Some(good);
+    site.run_for(WHOLE_WATCH);
+    assert_eq!(site.sim.state(), Done, "{}", site.sim.reason());
+}
+
+#[test]
+fn a_release_that_hangs_from_its_first_minutes_on_is_rolled_back_but_a_later_hang_only_alerts() {
+    for (good_seconds, state) in [(20, RolledBack), (180, Done)] {
+        let mut site = established(&[("web", web("web:1"))], 0.0);
+        site.sim.deploy(&[("web", web("web:2"))]);
+        site.run_for(good_seconds);
+        site.hanging_image = Some("web:2");
+        site.run_for(WHOLE_WATCH);
+        assert_eq!(site.sim.state(), state, "{good_seconds}");
+    }
+}

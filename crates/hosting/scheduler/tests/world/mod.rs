@@ -64,7 +64,7 @@ pub(crate) struct Sim {
     host: HostView,
     behaviors: BTreeMap<String, Behavior>,
     observer: Option<Observer>,
-    last_deployment: Option<Deployment>,
+    pub(crate) last_deployment: Option<Deployment>,
     acknowledges: bool,
     engine: Engine,
     pub(crate) traffic: canary::Traffic,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use host_proto::id::ReplicaId;
 use host_proto::message::Facts;
+use host_proto::probe::ProbeOutcome;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use hosting_model::hosting::traffic::Requests;
 use hosting_model::hosting::{DeploymentState, Phase};
@@ -31,6 +32,8 @@ pub(crate) struct Site {
     pub(crate) has_static_home_page: bool,
     /// An image that fails every request.
     pub(crate) broken_image: Option<&'static str>,
+    /// An image that answers no probe.
+    pub(crate) hanging_image: Option<&'static str>,
     pub(crate) unhealthy_image: Option<&'static str>,
     pub(crate) failed_requests: u64,
     unreported: Requests,
@@ -54,6 +57,7 @@ impl Site {
             error_rate: 0.0,
             has_static_home_page: false,
             broken_image: None,
+            hanging_image: None,
             unhealthy_image: None,
             failed_requests: 0,
             unreported: Requests::default(),
@@ -128,9 +132,12 @@ impl Site {
             {
                 let fails = self.broken_image == Some(image.as_str()) || self.random.f64() < self.error_rate;
                 let status = if fails && !self.has_static_home_page { 500 } else { 200 };
+                let hangs = self.hanging_image == Some(image.as_str());
+                let result =
+                    if hangs { request.result(ProbeOutcome::TimedOut) } else { request.response(status) };
                 let first = Probe { attempts: Attempts::default(), due_at: now };
                 let probe = self.probes.entry(replica.id.clone()).or_insert(first);
-                report.probes.push(probe.attempts.record(request.response(status)));
+                report.probes.push(probe.attempts.record(result));
                 probe.due_at = now.after(probe.attempts.delay());
             }
             let replica = &mut self.sim.snapshot.replicas[index];

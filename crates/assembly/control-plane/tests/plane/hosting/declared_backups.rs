@@ -22,10 +22,10 @@ use crate::fixture::{TestServer, simulate};
 const STREAM: &[u8] = b"\x28\xb5\x2f\xfd\x20\x04\x21\0\0rows";
 
 /// The jobs that the host has received.
-type Jobs = Arc<Mutex<Vec<JobKind>>>;
+pub(super) type Jobs = Arc<Mutex<Vec<JobKind>>>;
 
 /// Joins a host on which every job succeeds, except a check that has the word `broken`.
-async fn host(server: &TestServer, api: &Api<'_>) -> Jobs {
+pub(super) async fn host(server: &TestServer, api: &Api<'_>) -> Jobs {
     connect(server, api, api.join(&Machine::named("h1")).await.host_token).await
 }
 
@@ -68,11 +68,11 @@ async fn connect_with(server: &TestServer, api: &Api<'_>, token: Secret, feature
     jobs
 }
 
-async fn operator(server: &TestServer) -> Operator {
+pub(super) async fn operator(server: &TestServer) -> Operator {
     Operator::log_in(server.console, "admin", server.first_start.admin_password.as_ref().unwrap()).await
 }
 
-fn stack(service: &str, volume: &str, backup: &str) -> String {
+pub(super) fn stack(service: &str, volume: &str, backup: &str) -> String {
     format!(
         "{{services: {{{service}: {{image: 'postgres:17', volumes: ['{volume}:/var/lib/postgresql/data'], \
          x-muster: {{backup: {backup}}}}}}}, volumes: {{{volume}: {{}}}}}}"
@@ -85,7 +85,7 @@ async fn volume(operator: &Operator, name: &str) -> Value {
 }
 
 /// Polls the volume `data` for longer than one step usually may take.
-async fn until_volume(operator: &Operator, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub(super) async fn until_volume(operator: &Operator, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
     let probe = async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
         Some(volume(operator, "data").await).filter(&holds)
@@ -151,7 +151,7 @@ async fn a_declaration_follows_renames_yields_to_a_command_and_is_not_removed_si
     let set =
         json!({ "project": "shop", "volume": "data", "cron": "monthly", "options": { "mode": "dump" } });
     let warnings = operator.call_ok("PUT", "/backup-schedules", set).await["warnings"].to_string();
-    assert!(warnings.contains("replaces x-muster.backup of db"), "{warnings}");
+    assert!(warnings.contains("changes to x-muster.backup of db have no effect"), "{warnings}");
     deploy_ok(&api, &stack("store", "data", "hourly")).await;
     assert_eq!(volume(&operator, "data").await["schedule"]["cron"], "0 3 1 * *");
     operator.call_ok("DELETE", unschedule, Value::Null).await;

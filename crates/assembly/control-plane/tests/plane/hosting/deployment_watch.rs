@@ -271,7 +271,7 @@ async fn a_rollback_names_the_pre_deploy_job_whose_changes_remain() {
     let succeeded = "; the pre-deploy job web/migrate has run, and its changes remain";
 
     receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
-    api.deploy(&web("web:2", MIGRATE)).await;
+    api.outcome(&api.deploy(&web("web:2", MIGRATE)).await.1["id"]).await;
     assert_ends(&api, 2, "rolled back", succeeded).await;
     let event = receiver.event("deployment.failed").await.json();
     assert!(event["text"].as_str().unwrap().ends_with(succeeded), "{event}");

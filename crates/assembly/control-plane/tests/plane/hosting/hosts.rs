@@ -93,16 +93,19 @@ impl<'a> Api<'a> {
     /// Waits for a deployment to finish.
     pub(crate) async fn outcome(&self, id: &Value) -> Deployment {
         let path = format!("/deployments/{}", id.as_str().unwrap());
+        let started_at = tokio::time::Instant::now();
         let finished = poll_until_some(async || {
             if Simulation::current().is_some() {
                 // Simulated time is free, but each request costs CPU time.
-                tokio::time::sleep(Duration::from_millis(500)).await;
+                tokio::time::sleep((started_at.elapsed() / 16).max(Duration::from_millis(500))).await;
             }
             let (_, body) = self.call("GET", &path, None).await;
             let deployment: Deployment = serde_json::from_value(body).unwrap();
             Some(deployment).filter(|it| !matches!(it.state.as_str(), "running" | "rolling back"))
         });
-        within(Duration::from_secs(90), "the end of the deployment", finished).await
+        // A replica that never becomes ready has up to eight minutes.
+        let limit = if Simulation::current().is_some() { 600 } else { 90 };
+        within(Duration::from_secs(limit), "the end of the deployment", finished).await
     }
 }
 

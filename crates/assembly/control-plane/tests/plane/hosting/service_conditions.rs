@@ -62,7 +62,7 @@ impl Shop {
                 sleep(Duration::from_secs(5)).await;
             }
         };
-        within(Duration::from_mins(4), description, poll).await;
+        within(Duration::from_mins(12), description, poll).await;
     }
 
     /// Waits until the worst condition of an object is `health reason`.

@@ -80,6 +80,7 @@ impl Truth {
                 items.into_iter().map(|it| (it.backup_id, volume(it.into.as_ref()).unwrap())).collect(),
                 None,
             ),
+            JobKind::Exec { .. } => return (Outcome::default(), None),
             _ => ("job", Vec::new(), None),
         };
         self.tasks.push(task);

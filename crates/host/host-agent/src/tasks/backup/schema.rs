@@ -59,8 +59,7 @@ fn fingerprint(path: &Path, bytes: u64, spool: &Path) -> Option<String> {
         return Some(read.unwrap_or_else(|| UNREADABLE.to_owned()));
     }
     let name = path.file_name()?.to_string_lossy().to_ascii_lowercase();
-    // Windows leaves this one among uploaded pictures.
-    if has_database_extension(path) && name != "thumbs.db" {
+    if has_database_extension(path) {
         return Some(UNREADABLE.to_owned());
     }
     let words: Vec<&str> = name.split(|character: char| !character.is_ascii_alphabetic()).collect();

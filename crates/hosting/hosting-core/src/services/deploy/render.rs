@@ -23,8 +23,12 @@ impl DeploymentPlan {
         for volume in &self.new_volumes {
             lines.push(format!("+ {volume}"));
         }
-        for backup in &self.data.backups {
-            lines.push(format!("+ backup of volume {} first, for muster deployments undo", backup.volume));
+        for backup in self.data.backups.iter().filter(|backup| backup.is_pending()) {
+            let limit = if backup.is_quick { ", unless that takes long" } else { "" };
+            lines.push(format!(
+                "+ backup of volume {} first, for muster deployments undo{limit}",
+                backup.volume
+            ));
         }
         Plan {
             project: self.project.name.clone(),

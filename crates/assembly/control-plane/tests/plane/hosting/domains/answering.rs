@@ -131,9 +131,13 @@ async fn neither_a_wrong_port_nor_a_release_that_answers_500_is_ever_routed_to()
     let host = Host::join(&server, &api).await;
     deploy_ok(&api, &web("1", "port: 3000")).await;
     let closed = "port 80 accepts no connections: it listens only on 0.0.0.0:3000";
-    for (compose, cause) in
-        [(web("1", "port: 80"), closed), (web("bad", "port: 3000"), "port 3000 answers with a 5xx status")]
-    {
+    for (compose, cause) in [
+        (web("1", "port: 80"), closed),
+        (
+            web("bad", "port: 3000"),
+            "port 3000 answers with a 5xx status; it had 15 s, which x-muster.deadline can raise",
+        ),
+    ] {
         // The last state of the deployment before must not carry this one's probes.
         sleep(Duration::from_secs(5)).await;
         let deployment = api.outcome(&start(&api, &compose).await).await;
@@ -204,6 +208,7 @@ async fn an_idle_domain_that_fails_its_probe_or_is_behind_a_firewall_alerts() {
     deploy_ok(&api, &web("bad", "port: 3000")).await;
     let item = views_agree(&server, &operator, Rule::DomainFailing, SUBJECT, &["/domains"]).await;
     assert_eq!(item["condition"]["reason"], "probe_failed");
+    assert!(item["condition"]["message"].as_str().unwrap().contains("option `probe`"), "{item}");
     deploy_ok(&api, &web("1", "port: 3000")).await;
     views_recover(&server, &operator, Rule::DomainFailing, SUBJECT, &["/domains"]).await;
 

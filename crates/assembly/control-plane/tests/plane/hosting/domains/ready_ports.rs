@@ -32,7 +32,12 @@ async fn assert_fails_on_port(api: &Api<'_>, compose: &str, port: u16) {
     assert!(status.is_success(), "{body}");
     let deployment = api.outcome(&body["id"]).await;
     assert_eq!(deployment.state, "rolled back", "{deployment:?}");
-    assert_eq!(deployment.reason, Some(format!("web: port {port} accepts no connections")));
+    assert_eq!(
+        deployment.reason,
+        Some(format!(
+            "web: port {port} accepts no connections; it had 5 s, which x-muster.deadline can raise"
+        ))
+    );
 }
 
 async fn call_ok(api: &Api<'_>, method: &str, path: &str, body: Value) -> Value {

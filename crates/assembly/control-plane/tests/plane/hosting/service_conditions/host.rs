@@ -1,13 +1,14 @@
 //! A simulated host whose replica reports a test can change at any time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use host_proto::desired::{DesiredRun, DesiredState, ReplicaSpec};
 use host_proto::image_check::{self, ImageChecked};
 use host_proto::message::{Facts, ReplicaStatus};
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState, ResolvedImage};
 use host_proto::task::backup::XATTRS;
-use host_proto::task::{JOBS, Job};
+use host_proto::task::{JOBS, Job, Outcome, TaskResult};
 use host_proto::{Frame, ToAgent, ToServer};
 use testkit::{HelloOptions, Machine, SimHost, until_async, with_deadline};
 use tokio::sync::mpsc;
@@ -114,6 +115,15 @@ impl Script {
                     .volumes
                     .extend(state.volumes.iter().map(|it| it.name.clone()));
                 self.take_replicas(state);
+            }
+            // A deployment does without its look at the data and its quick backups.
+            ToAgent::Job(job) if Duration::from_millis(job.timeout_ms) == scheduler::data_steps::QUICK => {
+                let outcome = Outcome::failed("this host has no data");
+                self.outbox.push(ToServer::JobResult(TaskResult {
+                    id: job.id.clone(),
+                    log_size: 0,
+                    outcome,
+                }));
             }
             ToAgent::Job(job) => drop(jobs.send((**job).clone())),
             ToAgent::ImageCheck(check) => {

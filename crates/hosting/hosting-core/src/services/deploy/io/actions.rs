@@ -20,6 +20,13 @@ use crate::services::deploy::trash::{self, ReturnInputs};
 use crate::services::deploy::undo::{self, ProjectHistory, UndoDraft, UndoRange, UndoRequest};
 use crate::services::deploy::{DeployError, DeploymentPlan, ProjectIntent, Undo, rollback};
 
+/// How two releases differ.
+#[derive(Debug, Default)]
+pub struct Changes {
+    pub lines: Vec<String>,
+    pub has_other_variables: bool,
+}
+
 impl Services {
     /// Plans a rollback. The default target is the last successful release with replicas that differs from the current one.
     pub async fn plan_rollback(
@@ -49,10 +56,14 @@ impl Services {
     }
 
     /// How the new release of a deployment's item differs from the one before.
-    pub async fn changes_of(&self, item: &DeploymentItem) -> Result<Vec<String>, StoreError> {
-        let Some((from, to)) = item.from.clone().zip(item.to.clone()) else { return Ok(Vec::new()) };
+    pub async fn changes_of(&self, item: &DeploymentItem) -> Result<Changes, StoreError> {
+        let Some((from, to)) = item.from.clone().zip(item.to.clone()) else { return Ok(Changes::default()) };
         let (from, to) = (self.store.release(from).await?, self.store.release(to).await?);
-        Ok(Diff::between(from.as_ref(), to.as_ref()).lines)
+        let has_other_variables = from
+            .as_ref()
+            .zip(to.as_ref())
+            .is_some_and(|(from, to)| from.spec.container.env != to.spec.container.env);
+        Ok(Changes { lines: Diff::between(from.as_ref(), to.as_ref()).lines, has_other_variables })
     }
 
     /// Plans the return of the services in the snapshot's deployment to their previous releases.
