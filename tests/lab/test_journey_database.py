@@ -221,7 +221,7 @@ def a_rehearsal_of_a_dropped_column_fails_while_production_serves_and_the_copy_r
 def undo_brings_back_every_row_from_before_that_migration(shop):
     orders = shop.customers.orders()
     said = shop.muster("deploy", "--file", shop.file(DROP_COLUMN), "--yes", code=1)
-    failed = re.search(r"deployment/(\d+) of shop", said)
+    failed = re.search(r"deployment/(\d+) of shop: failed", said)
     check("backup of volume data first" in said and "muster rollback shop --data" in said and failed, said)
     equal(shop.sql("SELECT count(*) FROM pg_attribute WHERE attrelid = 'users'::regclass AND attname = 'email'"), "0", "the column")
 

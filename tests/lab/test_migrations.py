@@ -143,20 +143,20 @@ def only_migrations_change_the_schema(database, history, migrations, cluster):
         }
         return cluster.plane.deploy(name, *databases.project({"db": database}, backup=False, app=app), seconds=PATIENCE)
 
-    def next_step(version, code):
+    def fail(version, code):
         exit_code, output = deploy(version, f"{code}; exit 3")
         check(exit_code == 1 and "exited with code 3" in output, output)
-        return Site(cluster, name).deployment()["next_step"]
+        return Site(cluster, name).deployment()
 
     exit_code, output = deploy(1, "touch /tmp/up; sleep 9999")
     equal(exit_code, 0, output)
     client.fill(1)
     client.run(history)
-    equal(next_step(2, "write 2"), None, "the advice after an ordinary write")
-    equal(client.count(), 2, "the rows")
+    deployment = fail(2, "write 2")
+    equal((deployment["state"], deployment["next_step"], client.count()), ("rolled back", None, 2), f"the end of {deployment}")
     for version, migration in enumerate(migrations, 3):
-        advice = next_step(version, migration)
-        check(advice and "has changed" in advice, f"the advice after {migration}: {advice}")
+        deployment = fail(version, migration)
+        check("the data of db was migrated" in f"{deployment['reason']} {deployment['next_step']}", f"after {migration}: {deployment}")
 
 
 @full_only
