@@ -5212,7 +5212,7 @@ export interface components {
             /** @description The Collector's image. */
             image?: string | null;
         };
-        /** @description Body of `PUT /backup-schedules`. It replaces the volume's schedule. */
+        /** @description Body of `PUT /backup-schedules`. It sets the volume's schedule, and keeps what it does not name. */
         SetBackupSchedule: {
             /** @description When a continuous backup takes its bases. Default: `daily`. */
             base_schedule?: string | null;
@@ -5600,7 +5600,7 @@ export interface components {
              */
             command: string;
         };
-        /** @description A build, a job run, a backup or a restore. */
+        /** @description A build, a job run, a backup, a restore or a look at a schema. */
         Task: {
             /** @description Cancellation was requested, and the host has not confirmed it. */
             cancelling: boolean;
@@ -5625,7 +5625,7 @@ export interface components {
             id: string;
             /** @description The image that a build pushed, by digest. */
             image: string | null;
-            /** @description `build`, `pre_deploy`, `cron`, `one_off`, `backup` or `restore`. */
+            /** @description `build`, `pre_deploy`, `cron`, `one_off`, `backup`, `restore` or `schema`. */
             kind: components["schemas"]["TaskKind"];
             /** @description The name of the job or volume; absent for builds and ad hoc commands. */
             name: string | null;

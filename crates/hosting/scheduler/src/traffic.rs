@@ -136,18 +136,12 @@ impl History {
         from: RunningTime,
         now: RunningTime,
     ) -> Option<Requests> {
-        self.failing_from_start(before, from, now)
-            .or_else(|| self.lasting_regression(before.requests, from, now))
+        self.failing_from_start(before, from, now).or_else(|| self.lasting_regression(before, from, now))
     }
 
-    fn lasting_regression(
-        &self,
-        baseline: Requests,
-        from: RunningTime,
-        now: RunningTime,
-    ) -> Option<Requests> {
+    fn lasting_regression(&self, before: &Baseline, from: RunningTime, now: RunningTime) -> Option<Requests> {
         let windows = self.since(from);
-        let limit = error_rate_limit(baseline);
+        let limit = error_rate_limit(before, before.requests);
         let is_worse = |window: &Window| window.requests.error_rate() > limit;
         let latest = windows.last()?;
         if !is_worse(latest) || now.since(latest.reported_at) > EVIDENCE_LIFETIME {
@@ -169,12 +163,14 @@ impl History {
     }
 }
 
-/// The highest error rate that is no worse than the baseline's.
-fn error_rate_limit(baseline: Requests) -> f64 {
+/// The highest error rate that is no worse than that of `baseline`, which is one way to count the requests `before`.
+fn error_rate_limit(before: &Baseline, baseline: Requests) -> f64 {
     let old_rate = baseline.error_rate();
     // Where errors are common their rate wanders, so it must double, or the answers must halve.
     let doubled = (2.0 * old_rate).min(f64::midpoint(old_rate, 1.0));
-    doubled.max(error_rate_bounds(baseline).end + TOLERANCE)
+    let limit = doubled.max(error_rate_bounds(baseline).end + TOLERANCE);
+    // Few requests prove little, but a quiet domain that answered without an error was not failing.
+    if before.answered && baseline.errors == 0 { limit.min(FAILING_RATE) } else { limit }
 }
 
 /// The requests in windows of this `length`, and the time that they span.

@@ -49,7 +49,8 @@ impl History {
     ) -> FirstRequests {
         let requests = sum(&self.reports_since(from));
         let is_worse = |measure: &fn(Requests) -> Requests| {
-            measure(requests).error_rate() > error_rate_limit(measure(before.requests)).max(MIN_RATE / 2.0)
+            measure(requests).error_rate()
+                > error_rate_limit(before, measure(before.requests)).max(MIN_RATE / 2.0)
         };
         let age = now.since(from);
         if MEASURES.iter().any(is_worse) {
@@ -76,7 +77,7 @@ impl History {
         let reports = self.reports_since(from);
         let requests = sum(&reports);
         let is_failing = |measure: fn(Requests) -> Requests| {
-            let limit = error_rate_limit(measure(before.requests));
+            let limit = error_rate_limit(before, measure(before.requests));
             let is_worse_in = |part: u32| {
                 let range = from.after(span * part / PARTS)..=from.after(span * (part + 1) / PARTS);
                 let inside = reports.iter().filter(|report| range.contains(&report.reported_at));

@@ -293,9 +293,11 @@ fn the_errors_of_a_later_release_are_not_charged_to_the_deployment_before() {
     let good = site.sim.last_deployment.clone().unwrap();
     site.broken_image = Some("web:3");
     site.sim.deploy(&[("web", web("web:3"))]);
-    while site.sim.state() != RolledBack {
+    let rolls_back = (0..WHOLE_WATCH).any(|_| {
         site.run_for(1);
-    }
+        site.sim.state() == RolledBack
+    });
+    assert!(rolls_back, "a quiet baseline must not excuse a release");
     site.sim.last_deployment = Some(good);
     site.run_for(WHOLE_WATCH);
     assert_eq!(site.sim.state(), Done, "{}", site.sim.reason());
