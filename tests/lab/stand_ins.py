@@ -44,6 +44,8 @@ class Release:
     start_seconds: int = 0
     # `closed`, or the status of every answer.
     while_starting: str = "closed"
+    # For this long after it has opened its port, requests hang.
+    warm_up_seconds: int = 0
     root_status: int = 200
     # If set, `/` and the real pages all have this status.
     every_status: str = ""

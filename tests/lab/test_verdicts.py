@@ -39,12 +39,19 @@ def an_app_that_turns_200_into_403_is_rolled_back(cluster):
     never_gets_a_visitor(Site(cluster, "own"), NEXT.but(every_status="403"), "answers with 403, against 200 before")
 
 
-def behind_nginx_a_start_of_20_seconds_fails_no_request(cluster):
-    site = Site(cluster, "slow", behind_nginx=True)
-    site.deploy(GOOD)
+def updates_without_a_failed_request(site, old, new):
+    site.deploy(old)
     with Visitors(site) as visitors:
-        site.deploy(NEXT.but(start_seconds=20))
+        site.deploy(new)
         visitors.check_unharmed("v1", "v2")
+
+
+def behind_nginx_a_start_of_20_seconds_fails_no_request(cluster):
+    updates_without_a_failed_request(Site(cluster, "slow", behind_nginx=True), GOOD, NEXT.but(start_seconds=20))
+
+
+def behind_nginx_an_open_port_gets_no_visitor_before_it_answers(cluster):
+    updates_without_a_failed_request(Site(cluster, "cold", behind_nginx=True), GOOD, NEXT.but(start_seconds=15, warm_up_seconds=8))
 
 
 def seconds_of_harm(site):
@@ -70,6 +77,7 @@ def test_a_release_is_compared_with_the_one_before_from_where_visitors_enter(wor
         behind_nginx_an_app_that_moves_to_another_port_is_rolled_back,
         behind_nginx_an_app_that_answers_400_is_rolled_back,
         behind_nginx_a_start_of_20_seconds_fails_no_request,
+        behind_nginx_an_open_port_gets_no_visitor_before_it_answers,
         an_app_that_turns_200_into_403_is_rolled_back,
         a_release_that_fails_half_of_its_real_pages_is_rolled_back,
     )
@@ -78,13 +86,6 @@ def test_a_release_is_compared_with_the_one_before_from_where_visitors_enter(wor
 def behind_nginx_an_app_that_answers_403_is_rolled_back(cluster):
     site = Site(cluster, "index", behind_nginx=True, health_check=HEALTH_CHECK)
     never_gets_a_visitor(site, NEXT.but(every_status="403"), "answers with 403, against 200 before", deadline=None)
-
-
-def updates_without_a_failed_request(site, old, new):
-    site.deploy(old)
-    with Visitors(site) as visitors:
-        site.deploy(new)
-        visitors.check_unharmed("v1", "v2")
 
 
 def an_app_without_a_health_check_may_start_for_90_seconds(cluster):

@@ -22,6 +22,10 @@ page() {
 request() {
   if [ ! -e /tmp/started ]; then
     respond "$WHILE_STARTING" starting
+  elif [ -e /tmp/cold ]; then
+    while [ -e /tmp/cold ]; do sleep 0.2; done
+    # Probes ask for `/`. A visitor who had to wait counts as failed.
+    if [ -n "${QUERY_STRING:-}" ]; then respond 500 'too early'; else request; fi
   elif [ -n "$EVERY_STATUS" ]; then
     respond "$EVERY_STATUS" refused
   elif [ -n "${QUERY_STRING:-}" ]; then
@@ -66,6 +70,10 @@ start() {
   sleep "$START_SECONDS" &
   wait $!
   [ -z "$CRASHES" ] || { echo 'cannot load a module' >&2 && exit 3; }
+  if [ "${WARM_UP_SECONDS:-0}" != 0 ]; then
+    touch /tmp/cold
+    { sleep "$WARM_UP_SECONDS" && rm /tmp/cold; } &
+  fi
   touch /tmp/started
   [ "$WHILE_STARTING" != closed ] || httpd -p "$PORT" -h /www
   sleep 86400 &
