@@ -28,6 +28,7 @@ services:
     restart: RESTART
     stop_grace_period: GRACE
     healthcheck: {test: [CMD, sh, -c, 'HEALTH'], interval: 500ms, retries: 8}
+    x-muster: {deadline: DEADLINE}
     ports: ["8080:80"]
     volumes: ["data:/data", /scratch, "./files:/files"]
   sidecar:
@@ -79,12 +80,12 @@ class Writer:
 class Shop:
     """The project on h1, with h2 beside it."""
 
-    def __init__(self, world, health="true", grace="0s", restart="always"):
+    def __init__(self, world, health="true", grace="0s", restart="always", deadline="5m"):
         self.cluster = Cluster(world, hosts=2, flags=("--host-offline-after", "15s"))
         self.plane = self.cluster.plane
         self.plane.must("hosts", "drain", "h2", "--yes")
         (world.folder / "shop/files").mkdir(parents=True)
-        self.text = ROWS.replace("HEALTH", health).replace("GRACE", grace).replace("RESTART", restart)
+        self.text = ROWS.replace("HEALTH", health).replace("DEADLINE", deadline).replace("GRACE", grace).replace("RESTART", restart)
         self.plane.deployed("shop", self.text, {"files/seed": "seed"})
         self.plane.must("hosts", "undrain", "h2")
         self.writer = Writer(self.cluster)
@@ -128,7 +129,7 @@ class Shop:
 
 @full_only
 def test_a_service_that_does_not_start_after_a_move_returns_with_what_it_wrote(world):
-    shop = Shop(world, health="[ $$(wc -l </data/starts) != 2 ]", grace="3s", restart="on-failure")
+    shop = Shop(world, health="[ $$(wc -l </data/starts) != 2 ]", grace="3s", restart="on-failure", deadline="30s")
     shop.plane.must("hosts", "drain", "h1", "--yes")
     shop.refused("db is back on h1 with all its data", "services", "move", "shop/db")
     shop.check_rows("h1")
