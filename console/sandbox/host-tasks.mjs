@@ -1,7 +1,9 @@
 // The builds, jobs, backups and restores of a simulated host. A build or a job runs until a test finishes it. A backup
-// uploads a few bytes, and a restore succeeds at once.
+// uploads a few bytes, and a restore or a look at a schema succeeds at once.
 import { createHash } from 'node:crypto';
 import { until } from './server.mjs';
+
+const readsSchema = ({ kind, command }) => kind === 'exec' && /; (schema|try_login)$/.test(command.trim());
 
 export class HostTasks {
   #running = new Map();
@@ -25,7 +27,7 @@ export class HostTasks {
         return;
       }
       await this.finish(id, { digest: `sha256:${createHash('sha256').update(body).digest('hex')}` });
-    } else if (kind === 'restore') await this.finish(id);
+    } else if (kind === 'restore' || readsSchema(request)) await this.finish(id);
   }
 
   async print(id, text) {

@@ -22,6 +22,8 @@ const PROJECT: &str = "site";
 const REQUESTS_PER_SECOND: u64 = 5;
 /// Longer than any deadline, and than the slowest app's upgrade.
 const LIMIT: Duration = Duration::from_mins(40);
+/// How long a person lets an upgrade run despite an alert. Every default deadline is shorter.
+const PATIENCE: Duration = Duration::from_mins(20);
 /// Longer than a deployment is watched.
 const WATCH: Duration = Duration::from_mins(7);
 /// How long a release that fails its visitors may be shown as done.
@@ -236,7 +238,8 @@ impl<'a> Life<'a> {
 
     /// Waits until the deployment has failed, or an alert calls a person.
     async fn await_failure(&mut self) -> Checked<Value> {
-        let deadline = Instant::now() + LIMIT;
+        let began_at = Instant::now();
+        let deadline = began_at + LIMIT;
         let mut false_status = Duration::ZERO;
         let step = Duration::from_secs(5);
         loop {
@@ -244,7 +247,9 @@ impl<'a> Life<'a> {
             let deployment = self.latest().await;
             match text(&deployment["state"]) {
                 "rolled back" | "failed" => return Ok(deployment),
-                "running" if self.is_alerting().await => return Ok(deployment),
+                "running" if began_at.elapsed() > PATIENCE && self.is_alerting().await => {
+                    return Ok(deployment);
+                }
                 "done" if !is_served => false_status += step,
                 _ => {}
             }
@@ -253,13 +258,7 @@ impl<'a> Life<'a> {
         }
     }
 
-    /// Whether a start that no deadline ends is reported as a fault.
     async fn is_alerting(&self) -> bool {
-        let service = self.api.get(&format!("/services/{PROJECT}/app")).await.unwrap();
-        service["conditions"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .any(|condition| condition["reason"] == "slow_upgrade")
+        self.api.items("/alerts").await.iter().any(|alert| alert["state"] == "firing")
     }
 }

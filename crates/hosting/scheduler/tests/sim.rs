@@ -524,6 +524,8 @@ proptest! {
             }
             let order = if stop_first { Order::StopFirst } else { Order::StartFirst };
             let changed = spec(&image).replicas(count).order(order).with_health_check();
+            // The default deadline would only add steps in which nothing happens.
+            let changed = changed.with(|spec| spec.update.deadline_ms = Some(60_000));
             let mut specs: Vec<_> = sim.current();
             specs.retain(|(name, _)| *name != names[service]);
             specs.push((names[service], changed));

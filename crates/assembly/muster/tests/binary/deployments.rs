@@ -182,7 +182,7 @@ fn rollback_skips_releases_that_never_served() {
         .lock()
         .unwrap()
         .image_behaviors
-        .insert("docker.io/library/bad:1".to_owned(), ImageBehavior::Unhealthy);
+        .insert("docker.io/library/bad:1".to_owned(), ImageBehavior::Crashes);
     fixture.compose("bad:1", 1);
     assert_eq!(run(sandbox, &["deploy", "--yes"]).0, 1);
     let stderr = run_err(sandbox, &["services", "rollback", "shop/web", "--yes"], 3);

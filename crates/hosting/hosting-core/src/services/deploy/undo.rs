@@ -180,11 +180,17 @@ impl<'a> UndoRange<'a> {
     }
 
     fn warn_of_migration(&self, plan: &mut DeploymentPlan) {
-        let mut findings =
-            self.undone.iter().filter(|it| it.took_effect()).filter_map(|it| it.data.migration.as_ref());
-        if let Some(finding) = findings.find(|finding| **finding != Migration::Unchanged) {
-            plan.warnings.push(PlanWarning::OldCodeOnNewData { finding: finding.clone() });
-        }
+        let returned_data =
+            |it: &Deployment| it.took_effect() && it.data.undoes.is_some() && !it.data.reloads.is_empty();
+        // The migration of an attempt that was rolled back is still in the data.
+        let finding =
+            self.undone.iter().take_while(|it| !returned_data(it)).find_map(|it| match &it.data.migration {
+                Some(finding @ Migration::Changed { .. }) => Some(finding),
+                Some(finding @ Migration::Unknown { .. }) if it.took_effect() => Some(finding),
+                _ => None,
+            });
+        plan.warnings
+            .extend(finding.map(|finding| PlanWarning::OldCodeOnNewData { finding: finding.clone() }));
     }
 
     /// An earlier migration must not run on data that a later one has changed: it would fail, or write again.
