@@ -94,6 +94,10 @@ fn web(project: &str, image: &str, option: &str) -> Value {
         // Without HTTPS, nothing asks a certificate authority or DNS about the name.
         web["x-muster"]["domains"] = json!({ "name": domain(project), "port": 80, "https": false });
     }
+    // The lab replays these deployments in real time.
+    if image == "unhealthy" {
+        web["x-muster"]["deadline"] = json!("30s");
+    }
     match option {
         "foreign-host" => {
             let other = TEAMS.into_iter().find(|it| *it != super::team_of(project)).unwrap();

@@ -3,7 +3,7 @@
 use host_proto::probe::DomainProbe;
 use hosting_model::database::Database;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
-use hosting_model::service::Order;
+use hosting_model::service::{Check, Order};
 
 use super::probes::{ProjectDomains, request_path, serving};
 use crate::jobs::dependencies;
@@ -95,6 +95,10 @@ pub(super) fn internal_probes(domains: &ProjectDomains<'_>, replica: &Replica) -
         entrances.find_map(|domain| Some((domain.to_string(), request_path(domain)?, domain.https)));
     let mut ports = used_ports(project, service, old);
     if entrance.is_none() {
+        // Without a domain's name and path, a probe says less than the service's own health check.
+        if target.spec.container.health.as_ref().is_some_and(|health| health.check != Check::None) {
+            return Vec::new();
+        }
         // The other well-known ports belong to protocols whose servers log a stranger's request as an attack.
         let may_be_web = |port: u16| port == 80 || port >= 1024;
         ports.retain(|port| may_be_web(*port) && target.spec.ports.iter().any(|it| it.container == *port));
