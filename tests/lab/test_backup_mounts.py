@@ -234,7 +234,8 @@ def test_a_backup_asks_before_it_stops_a_service(world):
         ours, theirs = pty.openpty()
         os.write(ours, answer)
         env = {"PATH": "/usr/bin:/bin", **plane.environment()}
-        subprocess.run(plane.command("volumes", "backup", "app/data"), stdin=theirs, stdout=theirs, stderr=theirs, env=env, timeout=PATIENCE)
+        command = plane.command("volumes", "backup", "app/data", "--mode", "stop")
+        subprocess.run(command, stdin=theirs, stdout=theirs, stderr=theirs, env=env, timeout=PATIENCE)
         shown = os.read(ours, 4096).decode()
         os.close(ours)
         os.close(theirs)

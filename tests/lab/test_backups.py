@@ -117,7 +117,7 @@ def test_req_2_postgresql_is_restored_from_s3_after_its_host_is_destroyed_and_al
     equal(set_target(plane, bucket.endpoint)[0], 0, "setting the target")
     commands = dict(re.findall(r"(--(?:dump|restore)-command) '(.*)'", GUIDE))
     dump = back_up(plane, "shop/data", "--target", "offsite", *(word for pair in commands.items() for word in pair))
-    backup = back_up(plane, "shop/data", "--target", "offsite")
+    backup = back_up(plane, "shop/data", "--target", "offsite", "--mode", "stop")
     code, _, err = set_target(plane, s3.Faulty(world, cluster.lab).endpoint)
     check(code != 0 and backup["id"] in err, f"an endpoint without the backups: {err}")
     check(backup["state"] == "succeeded" and backup["size_bytes"] > 9_000_000, str(backup))
@@ -332,7 +332,7 @@ def test_a_service_moves_with_all_its_volumes_and_the_old_ones_stay(world):
     until("the image's volume", lambda: len(volumes(plane)), 2)
     back_up(plane, SCRATCH, "--mode", "live")
     equal(cluster.one("app", "files")[1]["State"]["StartedAt"], started, "the start time after a live backup")
-    back_up(plane, "app/data")
+    back_up(plane, "app/data", "--mode", "stop")
     check(cluster.one("app", "files")[1]["State"]["StartedAt"] != started, "the stop mode did not stop the container")
 
     fails(plane, 1, "also uses volume files-1:/scratch", "restore", "app/data", "--host", "h2", "--yes")
@@ -361,7 +361,7 @@ def test_a_container_that_is_stopped_for_a_backup_starts_again_when_the_server_o
     cluster.inside("app", "files", "sh", "-c", "head -c 400000000 /dev/urandom >/data/noise")
     for kill, recover in ((plane.kill, plane.start), (lambda: host.kill_unit(AGENT), lambda: None)):
         plane.until_host("h1", "online")
-        backup = back_up(plane, "app/data", "--no-wait")
+        backup = back_up(plane, "app/data", "--mode", "stop", "--no-wait")
         wait_for("the transfer", lambda: any(it.stat().st_size for it in pathlib.Path(plane.data, "volume-backups/.incoming").glob("*")))
         equal(cluster.running("app", "files"), [], "containers during the backup")
         kill()
