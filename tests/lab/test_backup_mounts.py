@@ -229,13 +229,14 @@ def test_sqlite_in_a_host_directory_is_copied_under_a_writer_and_restored_on_its
 def test_a_backup_asks_before_it_stops_a_service(world):
     cluster = Cluster(world, hosts=1)
     plane = cluster.plane
-    plane.deployed("app", "services: {web: {image: 'lab/web:v1', init: true, volumes: ['data:/www']}}\nvolumes: {data: {}}")
+    # This image's files cannot be copied while it runs.
+    cluster.hosts[0].run("docker", "tag", "lab/web:v1", "lab/prometheus:3")
+    plane.deployed("app", "services: {web: {image: 'lab/prometheus:3', init: true, volumes: ['data:/www']}}\nvolumes: {data: {}}")
     for answer, backups in ((b"n\n", 0), (b"y\n", 1)):
         ours, theirs = pty.openpty()
         os.write(ours, answer)
         env = {"PATH": "/usr/bin:/bin", **plane.environment()}
-        command = plane.command("volumes", "backup", "app/data", "--mode", "stop")
-        subprocess.run(command, stdin=theirs, stdout=theirs, stderr=theirs, env=env, timeout=PATIENCE)
+        subprocess.run(plane.command("volumes", "backup", "app/data"), stdin=theirs, stdout=theirs, stderr=theirs, env=env, timeout=PATIENCE)
         shown = os.read(ours, 4096).decode()
         os.close(ours)
         os.close(theirs)
