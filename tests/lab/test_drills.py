@@ -12,15 +12,26 @@ import wire
 from journey import follow
 from test_install import says
 from test_recovery import FILE, GUIDE, NOTE, PATIENCE, Site
-from world import check, equal, wait_for
+from world import Failed, check, equal, wait_for
 
 unready = test_backups.unready
+
+# Version 2 of `web` is healthy only while `note` serves the post.
+BLOG = """services:
+  note: {{image: 'lab/busybox:1', command: [httpd, -f, -h, /data], init: true, volumes: ['data:/data']}}
+  web:
+    image: lab/web:v{version}
+    depends_on: [note]
+    healthcheck: {{test: 'grep v1 /www/index.html || wget -qO- http://note/note | grep post', interval: 1s, start_period: 15m}}
+volumes: {{data: {{}}}}
+"""
 
 
 def test_journey_a_drill_leaves_production_alone(world):
     follow(
         world, Site(world, s3.Seaweed),
         production_has_a_backup,
+        the_server_is_backed_up_during_a_deployment,
         a_drill_restores_the_data_and_writes_nothing,
         two_servers_on_one_bucket_both_say_so,
         a_recovery_asks_which_server_is_meant,
@@ -55,8 +66,25 @@ def production_has_a_backup(site):
     site.plane.deployed("app", NOTE.replace("backup: daily", "backup: false"))
     site.inside("app", "note", "sh", "-c", "echo real >/data/note")
     site.backup = test_backups.back_up(site.plane, "app/data", "--target", "offsite", "--mode", "live")
-    site.save_file()
     equal(site.backup["installation"], installation(site.plane), "the backup's installation")
+
+
+def the_server_is_backed_up_during_a_deployment(site):
+    site.plane.deployed("blog", BLOG.format(version=1))
+    site.inside("blog", "note", "sh", "-c", "echo post >/data/note")
+    test_backups.back_up(site.plane, "blog/data", "--target", "offsite", "--mode", "live")
+    site.inside("blog", "note", "sh", "-c", "echo draft >/data/note")
+    site.plane.must("deploy", "--file", site.plane.files("blog", BLOG.format(version=2), None), "--yes", "--no-wait")
+    wait_for("the new release", lambda: len(site.running("blog", "web")) == 2, PATIENCE, pause=0.5)
+    site.save_file()
+
+
+def has_recovered(plane):
+    restores = [it["state"] for it in plane.api("GET", "/api/v1/restores")["items"]]
+    services = {name: it["state"] for name, it in plane.services("blog").items()}
+    if (restores, services) != (["succeeded"] * 2, {"note": "running", "web": "healthy"}):
+        raise Failed(f"restores: {restores}, services: {services}\n{plane.tool('status')[1]}")
+    return True
 
 
 def a_drill_restores_the_data_and_writes_nothing(site):
@@ -65,15 +93,16 @@ def a_drill_restores_the_data_and_writes_nothing(site):
     says(site.recover("--drill", "--data-dir", directory), "This is a drill")
     drill = start_second_server(site, "drill")
     site.replace_host(site.hosts[1])
-    wait_for("the note", lambda: drill.tool("exec", "app/note", "--", "cat", "/data/note")[1] == "real\n", PATIENCE, pause=1)
-    wait_for("the restore", lambda: drill.api("GET", "/api/v1/restores")["items"][0]["state"] == "succeeded", PATIENCE, pause=0.5)
+    wait_for("both projects", lambda: has_recovered(drill), PATIENCE, pause=1)
+    equal([drill.must("exec", f"{it}/note", "--", "cat", "/data/note") for it in ("app", "blog")], ["real\n", "post\n"], "the notes")
+    equal([it["id"] for it in drill.api("GET", "/api/v1/holds")["items"]], ["history:server"], "the holds")
     own = test_backups.back_up(drill, "app/data", "--target", "offsite", "--mode", "live")
     equal((own["target"], own["data_set"]), ("server", site.backup["data_set"]), "the target and the data set of its backup")
     drill.must("volumes", "rm", site.backup["id"], "--purge", "--yes")
     wait_for("the deletion", lambda: all(it["state"] != "deleting" for it in drill.table("backups", "list")), PATIENCE, pause=0.5)
     says(drill.tool("holds", "release", "history:server", "--yes")[2], "without --drill")
     drill.stop()
-    equal((len(keys), foreign_keys(site)), (1, keys), "the bucket")
+    equal((len(keys), foreign_keys(site)), (2, keys), "the bucket")
     says(site.recover("--data-dir", directory, fails=True), "is not empty")
 
 
