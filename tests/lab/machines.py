@@ -376,6 +376,23 @@ class Host:
     def thaw(self):
         self.group.freeze(False)
 
+    def snapshot(self):
+        """Copies the disks of the running host at one instant, as a provider does."""
+        copy = self.folder / "snapshot"
+        copy.mkdir()
+        self.freeze()
+        try:
+            run("cp", "--archive", str(self.folder / "disk"), str(self.folder / "data"), str(copy))
+        finally:
+            self.thaw()
+
+    def return_to_snapshot(self):
+        self.kill()
+        for part in ("disk", "data"):
+            run("find", str(self.folder / part), "-mindepth", "1", "-delete")
+            run("cp", "--archive", str(self.folder / "snapshot" / part), str(self.folder))
+        self.boot()
+
     def stop_engine(self):
         """Stops the socket too, through which any client would start the engine again."""
         self.run("systemctl", "stop", "docker.socket", "docker", seconds=120)
