@@ -211,7 +211,7 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
         plane.must("volumes", "schedule", "app/data", cron, "--mode", "live", "--target", "offsite", "--keep-last", str(keep))
 
     leap_day = "0 0 29 2 *"
-    lost, on_disk = offsite("lost"), back_up(plane, "app/data", "--mode", "live")
+    lost, on_disk = offsite("lost"), back_up(plane, "app/data", "--mode", "live", "--target", "server")
     schedule("*/2 * * * * *", keep=100)
     wait_for("two scheduled backups", lambda: sum(it["scheduled"] for it in succeeded(plane)) >= 2, 120, pause=0.2)
     schedule(leap_day, keep=100)
@@ -306,7 +306,7 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
     until("the volumes", lambda: [it[2] for it in volumes(plane) if it[0] == "data"], ["in_use", "replaced"])
     equal(cluster.one("app", "files")[1]["Id"], container, "the container")
 
-    plane.must("volumes", "schedule", "app/data", "* * * * * *", "--mode", "live", "--keep-last", "2")
+    plane.must("volumes", "schedule", "app/data", "* * * * * *", "--mode", "live", "--target", "server", "--keep-last", "2")
     first = wait_for("a scheduled backup", lambda: [it["id"] for it in succeeded(plane) if it["scheduled"]], 120, pause=0.2)[-1]
     wait_for("its expiry", lambda: all(it["id"] != first for it in succeeded(plane)), 120, pause=0.2)
     plane.must("volumes", "unschedule", "app/data")
