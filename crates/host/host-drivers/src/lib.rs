@@ -15,6 +15,7 @@ pub mod mesh;
 pub mod metrics;
 pub mod netd;
 pub mod nft;
+pub mod postgres_dump;
 pub mod ready_ports;
 pub mod uploads;
 pub mod used_subnets;
