@@ -25,14 +25,12 @@
     {/each}
   </div>
 </fieldset>
-{#if form.databases.length > 0}
-  {#if (targets.value?.length ?? 0) > 1}
-    <label>Back up daily to <select class="field" bind:value={form.target}>{#each targets.value ?? [] as { name } (name)}<option>{name}</option>{/each}</select></label>
-  {/if}
-  <p class="muted small">
-    The app gets {variables}, with a generated password.
-    {#if form.target === 'server'}Daily backups stay with this server and are lost with it, unless they go to an S3 target. <ManualLink to="guide/backups#targets" />{/if}
-  </p>
+{#if form.databases.length > 0}<p class="muted small">The app gets {variables}, with a generated password.</p>{/if}
+{#if (targets.value?.length ?? 0) > 1}
+  <label>Back up daily to <select class="field" bind:value={form.target}>{#each targets.value ?? [] as { name } (name)}<option>{name}</option>{/each}</select></label>
+{/if}
+{#if form.databases.length > 0 && form.target === 'server'}
+  <p class="muted small">Daily backups stay with this server and are lost with it, unless they go to an S3 target. <ManualLink to="guide/backups#targets" /></p>
 {/if}
 <label>App port <input class="field" type="number" min="1" max="65535" bind:value={form.port} placeholder="automatic" /></label>
 

@@ -19,12 +19,13 @@
   };
   const PERIODS = { last: 'Keep last', daily: 'Daily', weekly: 'Weekly', monthly: 'Monthly' };
   const old = untrack(() => volume.schedule);
-  const options = $state<BackupOptions>({ ...old?.options, target: old?.options.target ?? untrack(() => targets.find(({ offsite }) => offsite)?.name) ?? 'server', mode: old?.options.mode ?? (untrack(() => volume.database) ? 'dump' : 'stop') });
-  const retention = $state<Retention>({ last: 7, daily: 0, weekly: 0, monthly: 0, ...old?.retention });
-  let cron = $state(old?.cron ?? '0 3 * * *');
+  const policy = untrack(() => volume.policy);
+  const options = $state<BackupOptions>({ ...policy?.options });
+  const retention = $state<Retention>({ last: 0, daily: 0, weekly: 0, monthly: 0, ...policy?.retention });
+  let cron = $state(policy?.cron ?? '');
   let zone = $state(old?.time_zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone);
-  let testCron = $state(old?.restore_test?.cron ?? '');
-  let check = $state(old?.restore_test?.check ?? '');
+  let testCron = $state(policy?.restore_test?.cron ?? '');
+  let check = $state(policy?.restore_test?.check ?? '');
   let continuous = $state(untrack(() => scheduled) && Boolean(old?.continuous));
   let enabled = $state(true);
   const canBeContinuous = $derived(volume.supports_continuous || old?.continuous);
@@ -33,21 +34,24 @@
   const why = $derived.by(() => {
     if (!scheduled || !enabled || !old) return null;
     const remedy = old.declared_by ? 'change `x-muster.backup`' : 'remove the schedule and set it again';
-    if (old.restore_test && !testCron) return `Saving cannot turn the restore test off. To do that, ${remedy}.`;
     if (!continuous && options.mode === 'dump' && old.options.dump_command && !options.dump_command) return `Saving cannot remove the dump command. To do that, ${remedy}.`;
     return null;
   });
 
-  function schedule(): Schedule {
-    const common = { time_zone: zone, retention, restore_test: testCron ? { cron: testCron, check: check || null } : null };
-    if (continuous) return { ...common, cron: 'continuous', base_schedule: cron, options: { target: options.target } };
-    // Naming the mode would take it over from x-muster.backup.
+  /** Naming an unchanged mode would keep the host from stopping a database that it finds among the files. */
+  function changedOptions(): BackupOptions {
     const { mode, ...others } = cleanOptions(options);
-    return { ...common, cron, options: mode === old?.options.mode ? others : { ...others, mode } };
+    return mode === policy?.options.mode ? others : { ...others, mode };
+  }
+
+  function schedule(): Schedule {
+    const common = { time_zone: zone, retention, restore_test: { cron: testCron || 'off', check: check || null } };
+    if (continuous) return { ...common, cron: 'continuous', base_schedule: cron, options: { target: options.target } };
+    return { ...common, cron, options: changedOptions() };
   }
 
   async function act(): Promise<void> {
-    if (!scheduled) await volumes.backUp(volume, cleanOptions(options));
+    if (!scheduled) await volumes.backUp(volume, changedOptions());
     else if (enabled) await volumes.schedule(volume, schedule());
     else await volumes.unschedule(volume);
     ondone();
@@ -72,7 +76,7 @@
           {#each Object.entries(PERIODS) as [period, label] (period)}<label>{label} <input class="field" type="number" min="0" required bind:value={retention[period as keyof Retention]} /></label>{/each}
         </div>
         <div class="row">
-          <label>Restore test <input class="field mono" bind:value={testCron} placeholder={old?.restore_test ? 'weekly' : 'never; or weekly'} spellcheck="false" /></label>
+          <label>Restore test <input class="field mono" bind:value={testCron} placeholder="never; or weekly" spellcheck="false" /></label>
           <label>Check command <input class="field mono" disabled={!testCron} bind:value={check} placeholder={volume.database ? 'reads every table' : 'optional'} spellcheck="false" /></label>
         </div>
       {/if}

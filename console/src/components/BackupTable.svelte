@@ -40,7 +40,8 @@
   {#if id === 'volume'}{nameOf(backup)}<span class="detail">{backup.database ? `${backup.database} ${KINDS[backup.continuous?.kind ?? 'dump']}` : `${backup.mode} mode`}, from {backup.host}</span>
   {:else if id === 'state'}<StatusMark kind="task" word={backup.state} />{#if backup.error}<bdi class="detail"><Prose text={oneLine(backup.error, 400)} /></bdi>{/if}
     {#if backup.line === 'other_installation'}<span class="detail">Taken by another server ({oneLine(backup.installation ?? '', 60)})</span>
-    {:else if backup.line === 'other_data_set'}<span class="detail">Of another data set than the one in use</span>{/if}
+    {:else if backup.line === 'other_data_set'}<span class="detail">Of another data set than the one in use</span>
+    {:else if backup.line === 'ahead'}<span class="detail">Newer than the data in use</span>{/if}
     {#each backup.warnings ?? [] as warning (warning)}<bdi class="detail">Warning: <Prose text={oneLine(warning, 400)} /></bdi>{/each}
   {:else if id === 'created'}<Age time={backup.created_at} /> <span class="muted">by {backup.scheduled ? 'schedule' : oneLine(backup.created_by, 60)}</span>
   {:else if id === 'size'}{backup.size_bytes === null ? '–' : bytes(backup.size_bytes)}

@@ -28,7 +28,7 @@ export const formOf = (app?: App | null): AppForm => ({
 });
 
 export const appOf = ({ service, port, domain, databases, target }: AppForm): App => ({
-  service: service.trim() || null, port, domain: domain.trim() || null, databases, backup_target: target === 'server' || databases.length === 0 ? null : target,
+  service: service.trim() || null, port, domain: domain.trim() || null, databases, backup_target: target === 'server' ? null : target,
 });
 
 export const appFiles = async (project: string, body: Schema['NewApp']) => (await api.write<Schema['AppFiles']>('POST', `${projectPath(project)}/app-files`, body)).value;

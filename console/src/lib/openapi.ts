@@ -877,7 +877,7 @@ export interface components {
          * @description How a backup is related to the data that its volume has.
          * @enum {string}
          */
-        BackupLine: "current" | "other_data_set" | "other_installation";
+        BackupLine: "current" | "other_data_set" | "other_installation" | "ahead";
         /** @description Response of `GET /backups`. */
         BackupList: {
             /** @description Newest first. */
@@ -908,7 +908,7 @@ export interface components {
              */
             service?: string | null;
             /**
-             * @description The target's name. Default: the schedule's, or `server`.
+             * @description The target's name. Default: the schedule's, else the off-site target, else `server`.
              * @default null
              */
             target?: string | null;
@@ -2588,6 +2588,8 @@ export interface components {
         };
         /** @description What the recovery of a host has started. */
         HostRecovery: {
+            /** @description Whether the host runs, so that it was not fenced. */
+            is_running?: boolean;
             /** @description One for each project with backups on the host. */
             restores: components["schemas"]["Restore"][];
             /** @description A sentence for each service or project that stays on the host, with the reason. */
@@ -2648,6 +2650,7 @@ export interface components {
             last_success_at: string | null;
             /** @description Its name in the project. */
             name: string;
+            policy?: components["schemas"]["BackupSchedule"] | null;
             /** @description Its project. */
             project: string;
             /** @description The periods in which continuous backups can restore any time, the oldest first. */
@@ -4042,6 +4045,8 @@ export interface components {
             services: components["schemas"]["Service"][];
             /** @description Volumes with the hosts that they are on. */
             volumes: components["schemas"]["Volume"][];
+            /** @description The volumes and directories with data that no backup schedule covers. Lists leave it out. */
+            without_backup?: string[];
         };
         /** @description Response of `GET /projects`. */
         ProjectList: {
@@ -4573,11 +4578,38 @@ export interface components {
         RestoreTestSchedule: {
             /** @description A shell command that must succeed in the service's container. Default: read every table of a recognised database. */
             check?: string | null;
-            /** @description A cron expression, in the time zone of the backup schedule. */
+            /** @description A cron expression, in the time zone of the backup schedule. In a request, `off` ends the tests. */
             cron: string;
         };
         /** @enum {string} */
         RestoreTestState: "running" | "passed" | "failed" | "cancelled";
+        /** @description The rules of a retention to set. The others stay as they are, or are 0 in a new schedule. */
+        RetentionChange: {
+            /**
+             * Format: int32
+             * @description The last backup of each of this many days (UTC) that have one.
+             * @default null
+             */
+            daily?: number | null;
+            /**
+             * Format: int32
+             * @description The most recent backups.
+             * @default null
+             */
+            last?: number | null;
+            /**
+             * Format: int32
+             * @description The last backup of each of this many months that have one.
+             * @default null
+             */
+            monthly?: number | null;
+            /**
+             * Format: int32
+             * @description The last backup of each of this many weeks that have one.
+             * @default null
+             */
+            weekly?: number | null;
+        };
         /** @description Body of `POST /assignments/{id}/retry`: another rollout of the assignment's current revision. */
         Retry: {
             /**
@@ -5218,12 +5250,12 @@ export interface components {
             base_schedule?: string | null;
             /** @description A cron expression such as `0 3 * * *`, or `hourly`, `daily`, `weekly`, `monthly` or `continuous`. */
             cron: string;
-            /** @description Backup mode and target. Default: those of the current schedule. */
+            /** @description Backup mode and target. Default: those of the volume's policy. */
             options?: components["schemas"]["BackupOptions"];
             /** @description The project. */
             project: string;
             restore_test?: components["schemas"]["RestoreTestSchedule"] | null;
-            retention?: components["schemas"]["BackupRetention"] | null;
+            retention?: components["schemas"]["RetentionChange"] | null;
             /** @description An IANA time zone. Default: that of the current schedule, or UTC. */
             time_zone?: string | null;
             /** @description The volume's name. */

@@ -133,6 +133,7 @@
       {#if all.length > 0}<Section title="Map" picture><ProjectMap {project} domains={watched.value?.domains ?? []} hosts={watched.value?.hosts ?? []} /></Section>{/if}
       <Rehearsals project={name} />
       {#if all.length > 0}<ServiceDomains project={name} />{/if}
+      {#if project.without_backup?.length}<p class="muted">No backup schedule covers {project.without_backup.join(', ')}. <a href="/backups?project={encodeURIComponent(name)}">Schedule backups</a></p>{/if}
       <div class="two">
         <div>
           <Section title="Environment"><ProjectVariables project={name} /></Section>

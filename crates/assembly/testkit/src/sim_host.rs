@@ -111,6 +111,8 @@ pub struct SimHostState {
     pub image_behaviors: BTreeMap<String, ImageBehavior>,
     /// What each image reference resolves to for new containers.
     pub images: BTreeMap<String, host_proto::report::ResolvedImage>,
+    /// The `VOLUME` of each image reference that has one.
+    pub image_volumes: BTreeMap<String, String>,
     /// Items that cannot be applied.
     pub items: Vec<ItemResult>,
     /// Address blocks used by foreign networks. Creating a network with one of them fails.
@@ -160,7 +162,7 @@ impl SimHostState {
 
 /// A connected host.
 pub struct SimHost {
-    connection: Connection,
+    pub connection: Connection,
     base: Base,
     /// Shared so that a test can inspect it while the host runs.
     pub state: Arc<Mutex<SimHostState>>,
@@ -331,6 +333,15 @@ impl SimHost {
                 Some(existing) => existing.resolved_image.clone(),
                 None => host.images.get(&spec.image.reference).cloned(),
             };
+            if let Some(target) = host.image_volumes.get(&spec.image.reference) {
+                let name = spec.inherited_volumes.get(target).cloned();
+                let new_name = || {
+                    let digits: String =
+                        spec.replica_id.as_str().bytes().map(|byte| format!("{byte:02x}")).collect();
+                    format!("{digits:0>64}")
+                };
+                report.anonymous_volumes.insert(target.clone(), name.unwrap_or_else(new_name));
+            }
             if let Some(ImageBehavior::ListensOn(open)) = behavior
                 && let Some(required) = state.ready_ports.get(&spec.replica_id)
                 && let Some(closed) = required.iter().find(|port| **port != open)

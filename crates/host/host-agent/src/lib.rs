@@ -6,6 +6,7 @@
 //! `units`, `status` and `leave`.
 
 mod atomic;
+mod backup_notes;
 mod blobs;
 pub mod boot;
 pub mod cache;

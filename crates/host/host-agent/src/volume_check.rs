@@ -1,4 +1,4 @@
-//! Answers `volume_check`: the free space for volumes, and the size of one.
+//! Answers `volume_check`: the free space for volumes, the size of one, and the backups noted for a data set.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,16 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn answer(deps: LogsDeps, reply_to: Option<String>, check: VolumeCheck) {
     let (engine, docker) = (deps.engine.borrow().clone(), deps.snapshot.borrow().docker.clone());
-    let disk = docker.and_then(|it| rustix::fs::statvfs(Path::new(&it.root_dir).join("volumes")).ok());
+    let engine_root = docker.as_ref().map(|it| Path::new(&it.root_dir));
+    let disk = engine_root.and_then(|root| rustix::fs::statvfs(root.join("volumes")).ok());
     let mut checked = VolumeChecked {
         check_id: check.check_id,
         free_bytes: disk.map(|it| it.f_bavail.saturating_mul(it.f_frsize)),
         ..VolumeChecked::default()
     };
+    if let Some((root, data_set)) = engine_root.zip(check.data_set) {
+        checked.noted_backups = crate::backup_notes::read(root, &data_set).ok();
+    }
     if let Some((engine, name)) = engine.zip(check.volume) {
         checked.in_use = engine.is_volume_in_use(&name).await.ok();
         match engine.volume_directory(&name).await {

@@ -99,8 +99,10 @@ pub struct ResolvedImage {
     pub versions: BTreeMap<String, String>,
 }
 
-/// The variables in which database images state their server's version and build. Other variables may hold secrets.
-pub const VERSION_VARIABLES: [&str; 10] = [
+/// The variables in which database images state their server's version, build and data directory. Other variables may
+/// hold secrets.
+pub const VERSION_VARIABLES: [&str; 11] = [
+    "PGDATA",
     "PG_MAJOR",
     "PG_VERSION",
     "DOCKER_PG_LLVM_DEPS",

@@ -226,6 +226,9 @@ pub struct Outcome {
     /// Whether a backup's archive has extended attributes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub xattrs: bool,
+    /// Whether the host has noted a backup under its data set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_noted: bool,
 }
 
 impl Outcome {

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::id::DataSetId;
 use crate::limits::MAX_TEXT_CHARS;
+use crate::task::backup::MAX_NOTED_BACKUPS;
 use crate::trim::{Trim, sanitize_line};
 
 /// A request for hosts with the feature [`crate::task::sync::FEATURE`].
@@ -17,6 +19,9 @@ pub struct VolumeCheck {
     /// Whether to count the volume's size, which takes time.
     #[serde(default)]
     pub measure: bool,
+    /// Asks for the backups that the host has noted under this data set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_set: Option<DataSetId>,
 }
 
 /// Response to `VolumeCheck`.
@@ -33,10 +38,14 @@ pub struct VolumeChecked {
     pub in_use: Option<bool>,
     /// Why the volume cannot be read.
     pub error: Option<String>,
+    /// The IDs of the noted backups, the oldest first; absent if they cannot be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub noted_backups: Option<Vec<String>>,
 }
 
 impl Trim for VolumeChecked {
     fn trim(&mut self) {
         self.error.iter_mut().for_each(|it| sanitize_line(it, MAX_TEXT_CHARS));
+        self.noted_backups.iter_mut().for_each(|noted| noted.truncate(MAX_NOTED_BACKUPS));
     }
 }

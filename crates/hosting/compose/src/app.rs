@@ -31,7 +31,7 @@ pub struct Settings {
     pub port: Option<u16>,
     pub domain: Option<String>,
     pub databases: Vec<AppDatabase>,
-    /// Where the backups of the databases go.
+    /// Where the backups go.
     pub backup_target: Option<String>,
 }
 
@@ -198,6 +198,8 @@ impl Settings {
         };
         let mut lines = Lines { keys: vec![source], ..Lines::default() };
         lines.extension.push("project_variables: true".to_owned());
+        // Any image may have a `VOLUME`, also from its base.
+        lines.extension.push(format!("backup: {}", self.backup()));
         let known = self.port.or(detected);
         let Some(port) = known.or_else(|| self.domain.as_ref().map(|_| 80)) else {
             let warning =
@@ -296,6 +298,14 @@ impl Settings {
         text
     }
 
+    /// The value of `x-muster.backup`.
+    fn backup(&self) -> String {
+        match &self.backup_target {
+            Some(target) => format!("{{schedule: daily, target: {}}}", quote(&json!(target))),
+            None => "daily".to_owned(),
+        }
+    }
+
     fn database_service(&self, database: AppDatabase, networks: &[&str]) -> String {
         let name = database.name();
         let keys = database.service_keys;
@@ -303,10 +313,7 @@ impl Settings {
             [] | ["default"] => String::new(),
             _ => format!("    networks: {}\n", quote(&json!(networks))),
         };
-        let backup = self.backup_target.as_ref().map_or_else(
-            || "daily".to_owned(),
-            |target| format!("{{schedule: daily, target: {}}}", quote(&json!(target))),
-        );
+        let backup = self.backup();
         format!(
             "\n  {name}:\n{keys}      interval: 5s\n      start_period: 2m\n    restart: unless-stopped\n    \
              secrets: [{name}-password]\n{networks}    x-muster:\n      backup: {backup}\n"

@@ -35,7 +35,7 @@ pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<Back
         );
         return None;
     };
-    let mut spec = BackupSpec { cron: expand_schedule("daily", BACKUP_HOUR), ..BackupSpec::default() };
+    let mut spec = BackupSpec::daily();
     if cursor.is_map() {
         options(&cursor, &mut spec, problems);
     } else if cursor.is_off() {

@@ -1,7 +1,7 @@
 //! Top-level `secrets`, `configs` and `volumes`.
 
 use host_proto::desired::VolumeOrigin;
-use hosting_model::service::{VolumeSpec, bind};
+use hosting_model::service::{StorageKind, VolumeSpec};
 
 use super::problem::Problems;
 use super::service::{Context, check_name, unsupported};
@@ -69,7 +69,7 @@ pub(super) fn volume(
     problems: &mut Problems<'_>,
 ) -> VolumeSpec {
     check_name(name, cursor, problems);
-    if bind::is_bind_volume(name) {
+    if StorageKind::of(name).holds_bind_mounts() {
         problems.error(cursor, "this name is reserved for relative bind mounts; rename the volume");
     }
     let (external, engine_name) = external_name(name, cursor, problems);

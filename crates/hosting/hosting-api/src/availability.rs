@@ -66,6 +66,9 @@ pub struct HostRecovery {
     pub restores: Vec<crate::volumes::Restore>,
     /// A sentence for each service or project that stays on the host, with the reason.
     pub stranded: Vec<String>,
+    /// Whether the host runs, so that it was not fenced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_running: bool,
 }
 
 /// Starts a drain.

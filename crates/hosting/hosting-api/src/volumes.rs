@@ -47,6 +47,9 @@ pub struct HostVolume {
     /// Its backup schedule.
     #[schema(required)]
     pub schedule: Option<BackupSchedule>,
+    /// The defaults of its backups and of a change to its schedule: its schedule, or what `backup: daily` would give it.
+    #[serde(default)]
+    pub policy: Option<BackupSchedule>,
     /// Its most recent backup, in any state.
     #[schema(required)]
     pub last_backup: Option<Backup>,
@@ -126,9 +129,9 @@ impl BackupMode {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BackupOptions {
-    /// The target's name. Default: the schedule's, or `server`.
+    /// The target's name. Default: the schedule's, else the off-site target, else `server`.
     pub target: Option<String>,
-    /// Default: `dump` if there is a dump command, else the schedule's mode, or `stop`.
+    /// Default: `dump` if there is a dump command, else the schedule's mode, else that of `backup: daily`.
     pub mode: Option<BackupMode>,
     /// A shell command that writes the dump to standard output. A recognised database needs none.
     pub dump_command: Option<String>,
@@ -242,6 +245,8 @@ pub enum BackupLine {
     OtherDataSet,
     /// Another server took it.
     OtherInstallation,
+    /// It has writes that the volume lacks, because its host has returned to an earlier state.
+    Ahead,
 }
 
 /// Which scheduled backups to keep. A backup is kept if any rule selects it.
@@ -256,6 +261,24 @@ pub struct BackupRetention {
     pub weekly: u32,
     /// The last backup of each of this many months that have one.
     pub monthly: u32,
+}
+
+/// The rules of a retention to set. The others stay as they are, or are 0 in a new schedule.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RetentionChange {
+    /// The most recent backups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last: Option<u32>,
+    /// The last backup of each of this many days (UTC) that have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub daily: Option<u32>,
+    /// The last backup of each of this many weeks that have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weekly: Option<u32>,
+    /// The last backup of each of this many months that have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monthly: Option<u32>,
 }
 
 /// Body of `PUT /backup-schedules`. It sets the volume's schedule, and keeps what it does not name.
@@ -273,12 +296,12 @@ pub struct SetBackupSchedule {
     pub base_schedule: Option<String>,
     /// An IANA time zone. Default: that of the current schedule, or UTC.
     pub time_zone: Option<String>,
-    /// Default: that of the current schedule, or the last 7.
-    pub retention: Option<BackupRetention>,
-    /// Backup mode and target. Default: those of the current schedule.
+    /// Default: that of the current schedule, or the last 7, 7 daily and 4 weekly ones.
+    pub retention: Option<RetentionChange>,
+    /// Backup mode and target. Default: those of the volume's policy.
     #[serde(default)]
     pub options: BackupOptions,
-    /// When to test the latest backup. Default: as in the current schedule, or never.
+    /// When to test the latest backup. Default: as in the current schedule, or weekly for a recognised database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_test: Option<RestoreTestSchedule>,
 }
@@ -287,7 +310,7 @@ pub struct SetBackupSchedule {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreTestSchedule {
-    /// A cron expression, in the time zone of the backup schedule.
+    /// A cron expression, in the time zone of the backup schedule. In a request, `off` ends the tests.
     pub cron: String,
     /// A shell command that must succeed in the service's container. Default: read every table of a recognised database.
     pub check: Option<String>,

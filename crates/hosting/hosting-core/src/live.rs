@@ -219,6 +219,12 @@ impl LiveHosts {
         }
     }
 
+    /// The connected hosts, and when each has connected.
+    pub fn connection_times(&self) -> BTreeMap<HostId, RunningTime> {
+        let hosts = lock(&self.hosts);
+        hosts.iter().filter_map(|(id, entry)| Some((id.clone(), entry.link.as_ref()?.connected_at))).collect()
+    }
+
     /// Captures a host's connection state.
     pub fn host_presence(&self, host: &Host) -> HostPresence {
         HostPresence::new(host, self.presence(&host.id), self.is_without_engine(&host.id))

@@ -7,13 +7,25 @@ use crate::Context;
 
 /// Refuses while a project has a deployment, a restore or a move. The caller holds the lock on backup changes.
 pub(crate) async fn require_idle(context: &Context, snapshot: &ProjectSnapshot) -> Result<(), ApiError> {
+    if snapshot.deployment.is_some() {
+        let project = &snapshot.project.name;
+        return Err(ApiError::conflict(format!(
+            "{project} has a deployment in progress; wait for it to end"
+        )));
+    }
+    require_no_replacement(context, snapshot).await
+}
+
+/// Refuses while a project has a restore or a move.
+pub(crate) async fn require_no_replacement(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+) -> Result<(), ApiError> {
     let project = &snapshot.project.name;
     // A restore that has yet to load its dump can still switch back.
-    let is_loading = snapshot.volumes.iter().any(|volume| volume.spec.isolated && !volume.pending_deletion);
-    if snapshot.deployment.is_some() || is_loading || context.store.is_restoring(project).await? {
-        return Err(ApiError::conflict(format!(
-            "{project} has a deployment or restore in progress; wait for it to end"
-        )));
+    let is_loading = snapshot.volumes.iter().any(|volume| volume.state.isolated && !volume.pending_deletion);
+    if is_loading || context.store.is_restoring(project).await? {
+        return Err(ApiError::conflict(format!("{project} has a restore in progress; wait for it to end")));
     }
     context.services.require_no_move(project).await?;
     Ok(())

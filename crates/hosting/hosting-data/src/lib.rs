@@ -7,6 +7,7 @@ mod copies;
 mod lost_hosts;
 mod moves;
 pub mod recovery;
+mod replacement;
 mod restore_tests;
 mod space;
 mod trash;
@@ -88,6 +89,7 @@ impl Runtime {
         base.supervise("recovery", &context, recovery::run);
         base.supervise("trash", &context, trash::run);
         base.supervise("volume backups", &context, volumes::run);
+        base.supervise("rewound hosts", &context, volumes::rewinds::run);
         base.supervise("continuous backups", &context, volumes::continuous::run);
         base.supervise("restore tests", &context, restore_tests::run);
         base.supervise("data steps", &context, undo::run);

@@ -4,9 +4,10 @@
 //! Until that switch, a failure restarts the services on the original. From then on the new copy may have acknowledged
 //! writes, so the way back is another move, in the opposite direction.
 //!
-//! Reading order: [`records`], [`plan`], [`change`], [`steps`], [`reasons`], [`relay`], [`routes`].
+//! Reading order: [`records`], [`plan`], [`steps`], [`observe`], [`change`], [`reasons`], [`relay`], [`routes`].
 
 mod change;
+mod observe;
 mod plan;
 mod reasons;
 mod records;

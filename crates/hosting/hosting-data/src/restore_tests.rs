@@ -107,7 +107,7 @@ async fn start_due(context: &Context) -> Result<bool, ApiError> {
                 && protection.tested(&schedule.volume).is_due(now)
         });
         let Some(schedule) = due else { continue };
-        let Some(backup) = protection.verified(&schedule.volume).next() else { continue };
+        let Some(backup) = protection.latest(&schedule.volume) else { continue };
         let entry = AuditEntry::system(now, "restore-test.start", format!("volume/{}", schedule.id()));
         let test = match launch(context, &snapshot, &protection, backup, None, &entry).await {
             Ok(test) => test,
@@ -139,7 +139,7 @@ async fn start(
     // A backup of another line is tested only by its ID.
     let wanted = match &request.backup {
         Some(id) => context.store.record::<BackupRecord>(id).await?,
-        None => protection.verified(&request.volume).next().cloned(),
+        None => protection.latest(&request.volume).cloned(),
     };
     let is_testable = |backup: &&BackupRecord| {
         let is_of_volume = backup.project == snapshot.project.name && backup.volume == request.volume;
@@ -253,7 +253,7 @@ fn backups_for(
     let mut backups = vec![tested.id.clone()];
     for volume in data_volumes(snapshot, service) {
         if volume != tested.volume && is_copied(&volume) {
-            backups.extend(protection.verified(&volume).next().map(|latest| latest.id.clone()));
+            backups.extend(protection.latest(&volume).map(|latest| latest.id.clone()));
         }
     }
     Ok(backups)

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use host_proto::id::HostId;
+use host_proto::id::{DataSetId, HostId};
 use host_proto::task::sync::FEATURE;
 use host_proto::volume_check::{VolumeCheck, VolumeChecked};
 use host_proto::{Frame, ToAgent, ToServer};
 use hosting_core::live::{LinkCommand, disks};
 use hosting_model::hosting::{Host, ProjectSnapshot, VolumePlacement};
-use hosting_model::service::bind;
+use hosting_model::service::StorageKind;
 use scheduler::desired::engine_volume_name;
 use server_base::http::problem::ApiError;
 use store::StoreError;
@@ -33,8 +33,22 @@ pub(crate) async fn is_in_use(context: &Context, host: &HostId, volume: String) 
     ask(context, host, VolumeCheck { volume: Some(volume), ..free_space_check() }).await?.in_use
 }
 
+/// Asks a host for the backups that it has noted under a data set.
+pub(crate) async fn noted_backups(
+    context: &Context,
+    host: &HostId,
+    data_set: DataSetId,
+) -> Option<Vec<String>> {
+    ask(context, host, VolumeCheck { data_set: Some(data_set), ..free_space_check() }).await?.noted_backups
+}
+
 fn free_space_check() -> VolumeCheck {
-    VolumeCheck { check_id: server_base::random::number(1 << 48), volume: None, measure: false }
+    VolumeCheck {
+        check_id: server_base::random::number(1 << 48),
+        volume: None,
+        measure: false,
+        data_set: None,
+    }
 }
 
 /// Returns `None` if the host is not connected, its agent is too old, or it does not answer in time.
@@ -68,7 +82,7 @@ pub(crate) async fn volume_bytes(
     snapshot: &ProjectSnapshot,
     volume: &VolumePlacement,
 ) -> Option<u64> {
-    if volume.spec.name.as_live().is_some_and(bind::is_directory) {
+    if volume.spec.name.as_live().is_some_and(|name| StorageKind::of(name).is_bind_mount()) {
         return None;
     }
     measure(context, &volume.host_id, engine_volume_name(snapshot, volume)).await?.bytes

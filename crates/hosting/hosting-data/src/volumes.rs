@@ -2,8 +2,8 @@
 //! that to the target and reads it back. A restore fills new volumes and then switches services to them.
 //!
 //! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`restore`], [`schedule`], [`retention`],
-//! [`declared`], [`method`], [`manifest`], [`scan`], [`tested`], [`conditions`], [`continuous`].
-//! [`installation`], [`lines`] and [`writers`] keep the backups of different servers and data sets apart.
+//! [`declared`], [`policy`], [`manifest`], [`scan`], [`tested`], [`conditions`], [`continuous`].
+//! [`installation`], [`lines`], [`rewinds`] and [`writers`] keep the backups of different histories apart.
 //! [`refusal`] and [`backup_failure`] name what can go wrong.
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
@@ -16,13 +16,14 @@ pub(crate) mod declared;
 pub(crate) mod installation;
 pub(crate) mod lines;
 pub(crate) mod manifest;
-mod method;
 mod parts;
+mod policy;
 mod ranges;
 pub(crate) mod records;
 mod refusal;
 pub(crate) mod restore;
 mod retention;
+pub(crate) mod rewinds;
 mod routes;
 pub(crate) mod scan;
 mod schedule;
@@ -216,7 +217,7 @@ pub(crate) async fn has_schedules(context: &Context) -> Result<bool, StoreError>
 }
 
 /// When an earlier release restored the server's database. Those releases recorded no loss, and had only one clock.
-async fn legacy_restore(context: &Context) -> Result<Option<RunningTime>, StoreError> {
+pub(crate) async fn legacy_restore(context: &Context) -> Result<Option<RunningTime>, StoreError> {
     let setting = context.store.setting(RESTORED_AT).await?;
     if context.history.lost_at().is_some() {
         return Ok(None);

@@ -10,6 +10,7 @@ mod host;
 pub mod ingress;
 mod mesh;
 mod migration;
+mod placement;
 mod project;
 mod project_snapshot;
 mod registry_grant;
@@ -27,9 +28,10 @@ pub use effect::Effect;
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
 pub use mesh::{MeshHost, MeshSettings, Segment};
 pub use migration::{Migration, Reading, SchemaCheck, SchemaSource};
+pub use placement::{Moving, PlacementState, VolumeDocument, VolumePlacement};
 pub use project::{
     FileKind, FileVersion, InvalidSubnet, NetworkPlacement, Project, RegistryCredential, Release, Service,
-    Subnet, VolumePlacement,
+    Subnet,
 };
 pub use project_snapshot::{DesiredReplicas, ProjectSnapshot};
 pub use registry_grant::RegistryGrant;

@@ -22,6 +22,7 @@ pub mod mount;
 pub mod net;
 pub mod project;
 pub mod rollout;
+mod storage_kind;
 mod volume_name;
 
 pub use health::{Check, Health};
@@ -35,6 +36,7 @@ pub use mount::{FileAccess, Mount, MountSource};
 pub use net::{Attachment, ExtraHost, HostAddress, Port, Protocol};
 pub use project::{DEFAULT_NETWORK, JoinedNetwork, NetworkSpec, SharedResources, VolumeSpec};
 pub use rollout::{Condition, Dependency, Order, Placement, Reservation, Scale, Spread, Update};
+pub use storage_kind::StorageKind;
 pub use volume_name::{VolumeName, VolumeRole};
 
 /// The format version that this build writes, and the newest that it reads.
@@ -384,7 +386,7 @@ pub fn has_byte_order_mark(bytes: &[u8]) -> bool {
     matches!(bytes, [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

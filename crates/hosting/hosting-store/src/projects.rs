@@ -6,7 +6,8 @@ use std::sync::Arc;
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
 use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, JobContainer,
-    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service, VolumePlacement, Watch,
+    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service, VolumeDocument,
+    VolumePlacement, Watch,
 };
 use hosting_model::service::{NetworkSpec, ServiceSpec, SharedResources};
 use model::RunningTime;
@@ -481,11 +482,13 @@ pub(super) fn network(row: &Row<'_>) -> Result<NetworkPlacement, StoreError> {
 }
 
 pub(super) fn volume(row: &Row<'_>) -> Result<VolumePlacement, StoreError> {
+    let VolumeDocument { spec, state } = json::read(row, 3, "volume")?;
     Ok(VolumePlacement {
         id: json::parsed(row, 0, "volume id")?,
         project_id: json::parsed(row, 1, "project id")?,
         host_id: json::parsed(row, 2, "host id")?,
-        spec: json::read(row, 3, "volume")?,
+        spec,
+        state,
         pending_deletion: row.get(4)?,
         created_at: millis(row, 5)?,
     })

@@ -8,7 +8,7 @@ use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, Service
 use host_proto::report::ReplicaReport;
 use hosting_model::hosting::{
     DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, Replica, ReplicaHistory,
-    VolumePlacement, Watch,
+    VolumeDocument, VolumePlacement, Watch,
 };
 use model::RunningTime;
 use store::audit::{AuditEntry, record};
@@ -312,11 +312,12 @@ fn insert_network(db: &Db<'_>, placement: &NetworkPlacement) -> Result<(), Store
 pub(super) fn insert_volume(db: &Db<'_>, placement: &VolumePlacement) -> Result<(), StoreError> {
     let sql = "INSERT INTO volume_place (id, project_id, host_id, spec, doomed, created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
                ON CONFLICT (id) DO UPDATE SET spec = excluded.spec";
+    let document = VolumeDocument { spec: placement.spec.clone(), state: placement.state.clone() };
     db.conn.prepare_cached(sql)?.execute((
         placement.id.as_str(),
         placement.project_id.as_str(),
         placement.host_id.as_str(),
-        json::encode(&placement.spec, "volume")?,
+        json::encode(&document, "volume")?,
         placement.pending_deletion,
         placement.created_at.0,
     ))?;

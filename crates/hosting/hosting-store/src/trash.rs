@@ -6,8 +6,7 @@ mod projects;
 use std::time::Duration;
 
 use host_proto::id::{HostId, ProjectId, VolumeId};
-use hosting_model::hosting::VolumePlacement;
-use hosting_model::service::VolumeSpec;
+use hosting_model::hosting::{PlacementState, VolumePlacement};
 use model::RunningTime;
 pub use projects::TrashedProject;
 pub(super) use projects::{LIVE, drop_if_running, is_hidden, remove_project, restore_project, trash_project};
@@ -248,8 +247,8 @@ pub(super) fn trash_volume(
     };
     conn.execute("UPDATE volume_place SET doomed = 1 WHERE id = ?1", [id.as_str()])?;
     let project_id = Some(volume.project_id.clone());
-    let spec = VolumeSpec { isolated: false, moving: None, ..volume.spec };
-    let item = Item::Volume(Box::new(VolumePlacement { pending_deletion: false, spec, ..volume }));
+    let state = PlacementState { isolated: false, moving: None, ..volume.state };
+    let item = Item::Volume(Box::new(VolumePlacement { pending_deletion: false, state, ..volume }));
     insert(conn, &Entry { project_id, ..Entry::new(id.as_str(), &project, item, deletion.clone(), now) })
 }
 

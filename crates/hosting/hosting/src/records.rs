@@ -87,7 +87,7 @@ fn is_at_rest(project: &ProjectSnapshot) -> bool {
 }
 
 fn is_in_transfer(volume: &VolumePlacement) -> bool {
-    volume.spec.name.is_restoring() || volume.spec.moving.is_some() || volume.spec.isolated
+    volume.spec.name.is_restoring() || volume.state.moving.is_some() || volume.state.isolated
 }
 
 /// The hosts that are to keep a project's record.

@@ -9,7 +9,9 @@ use hosting_model::database::mount_at;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
 use hosting_model::service::VolumeSpec;
 
+use crate::host_view::{HostView, find_view};
 use crate::moves::mount_name;
+use crate::place::matches_placement;
 use crate::restore::anonymous_owner;
 use crate::storage::mounted_volume;
 
@@ -126,6 +128,18 @@ pub fn required_host<'a>(
     });
     let newest = returning.into_iter().max_by_key(|volume| volume.placement.created_at);
     newest.map(|volume| &volume.placement.host_id).or_else(|| volume_host(snapshot, service, number))
+}
+
+/// The [`required_host`], unless the release's placement excludes it.
+pub fn bound_host<'a>(
+    snapshot: &ProjectSnapshot,
+    service: &Service,
+    number: u32,
+    release: &Release,
+    hosts: &'a [HostView],
+) -> Option<&'a HostView> {
+    let host = find_view(hosts, required_host(snapshot, service, number, release)?)?;
+    matches_placement(release, host).then_some(host)
 }
 
 /// The volume or directory that a service mounts in place of the anonymous volume with this name.

@@ -34,7 +34,7 @@ pub fn pending(snapshot: &ProjectSnapshot) -> Option<&Deployment> {
 /// Whether a container runs without a network, because a dump is taken from it or loaded into its volume.
 pub fn is_isolated(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
     let mut loading =
-        snapshot.volumes.iter().filter(|volume| volume.spec.isolated && volume.host_id == replica.host_id);
+        snapshot.volumes.iter().filter(|volume| volume.state.isolated && volume.host_id == replica.host_id);
     if loading.any(|volume| uses_volume(snapshot, replica, &volume.spec.name)) {
         return true;
     }

@@ -24,7 +24,7 @@ use hosting_model::hosting::{
     Address, Host, HostMode, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Service,
     VolumePlacement,
 };
-use hosting_model::service::bind;
+use hosting_model::service::{StorageKind, bind};
 use model::RunningTime;
 pub use routes::{route_of, routes_of};
 
@@ -32,9 +32,7 @@ use self::part::Part;
 use crate::blocks::is_internal;
 use crate::host_view::IsolatedNetworks;
 use crate::mobility::uses_volume;
-use crate::restore::is_anonymous;
 use crate::storage::data_sets;
-use crate::storage::directories::is_for_directory;
 
 /// DNS zone that only containers can resolve.
 pub const DOMAIN: &str = "internal";
@@ -218,7 +216,7 @@ fn volume(project: &ProjectSnapshot, placement: &VolumePlacement) -> Volume {
         state: VolumeState::Present,
         delete_confirmation: None,
         owner_service_id: None,
-        incarnation: placement.spec.is_local().then_some(placement.spec.incarnation),
+        incarnation: placement.spec.is_local().then_some(placement.state.incarnation),
         data_set: needs_proof.then(|| placement.data_set()),
         has_data: needs_proof
             && data_sets::is_expected(placement)
@@ -229,8 +227,8 @@ fn volume(project: &ProjectSnapshot, placement: &VolumePlacement) -> Volume {
 /// Whether a restore needs the host to create a volume again, although its data is gone.
 fn is_needed_by_restore(project: &ProjectSnapshot, placement: &VolumePlacement) -> bool {
     // The job that loads a dump mounts its service's other volumes. The service itself waits for a lost one.
-    if placement.spec.lost {
-        return project.volumes.iter().any(|other| other.spec.loader.is_some() && !other.pending_deletion);
+    if placement.state.lost {
+        return project.volumes.iter().any(|other| other.state.loader.is_some() && !other.pending_deletion);
     }
     placement.spec.name.is_live_named(bind::DATA_VOLUME)
         && is_restoring_directory(project, &placement.host_id)
@@ -238,15 +236,15 @@ fn is_needed_by_restore(project: &ProjectSnapshot, placement: &VolumePlacement) 
 
 /// How the host finds a volume. `None` stands for a private volume, which the host creates if it is missing.
 fn volume_origin(project: &ProjectSnapshot, placement: &VolumePlacement) -> Option<VolumeOrigin> {
-    let spec = &placement.spec;
-    let is_named = !is_anonymous(&spec.name.base);
-    let is_host_path = spec.name.base.starts_with('/');
+    let VolumePlacement { spec, state, .. } = placement;
+    let is_named = placement.storage() != StorageKind::Anonymous;
+    let is_host_path = placement.storage() == StorageKind::HostPath;
     // Hosts let no container mount a private volume by name, and a move creates containers before its switch.
     if is_move_target(placement) && is_named && !is_host_path {
         return None;
     }
     // The job that loads a dump also mounts its volume before the switch.
-    if spec.loader.is_some() && is_named {
+    if state.loader.is_some() && is_named {
         return None;
     }
     // A restored directory needs this volume, even on a host that has lost it.
@@ -254,7 +252,7 @@ fn volume_origin(project: &ProjectSnapshot, placement: &VolumePlacement) -> Opti
         return None;
     }
     let origin = spec.engine_name.as_ref().map(|(origin, _)| *origin);
-    let had_data = !spec.claims.is_empty() || spec.name.is_replaced();
+    let had_data = !state.claims.is_empty() || spec.name.is_replaced();
     // A host never creates an external volume, so it cannot hide the loss of this data behind an empty one.
     if had_data && origin != Some(VolumeOrigin::Anonymous) && !is_mounted(project, placement) {
         return Some(VolumeOrigin::External);
@@ -267,13 +265,13 @@ fn volume_origin(project: &ProjectSnapshot, placement: &VolumePlacement) -> Opti
 
 /// Whether a move is filling this volume.
 fn is_move_target(volume: &VolumePlacement) -> bool {
-    volume.spec.name.is_restoring() && volume.spec.moving.is_some()
+    volume.spec.name.is_restoring() && volume.state.moving.is_some()
 }
 
 fn is_restoring_directory(project: &ProjectSnapshot, host: &HostId) -> bool {
     let mut local =
         project.volumes.iter().filter(|volume| volume.host_id == *host && !volume.pending_deletion);
-    local.any(|volume| volume.spec.name.is_restoring() && is_for_directory(volume))
+    local.any(|volume| volume.spec.name.is_restoring() && volume.storage().is_bind_mount())
 }
 
 fn is_mounted(project: &ProjectSnapshot, volume: &VolumePlacement) -> bool {

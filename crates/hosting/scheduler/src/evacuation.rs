@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::HostId;
 use hosting_model::hosting::{ProjectSnapshot, Replica, Service, VolumePlacement};
-use hosting_model::service::{Scale, bind};
+use hosting_model::service::{Scale, StorageKind, bind};
 
 use crate::moves::services_on;
 use crate::place::PlacementFailure;
@@ -113,7 +113,9 @@ pub fn divide(snapshot: &ProjectSnapshot, dead: &HostId, hosts: &[HostView], dat
 /// Relative bind mounts are in one volume, which ties their services only if it is restored or lost as a whole.
 fn ties_services(volume: &VolumePlacement, data: &NeededData) -> bool {
     let Some(name) = volume.spec.name.as_live() else { return false };
-    !bind::is_bind_volume(name) || data.restorable.contains(name) || data.without_backup.contains(name)
+    !StorageKind::of(name).holds_bind_mounts()
+        || data.restorable.contains(name)
+        || data.without_backup.contains(name)
 }
 
 fn data_obstacle(
@@ -135,7 +137,7 @@ fn data_obstacle(
 }
 
 fn is_in_use(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
-    !volume.spec.claims.is_empty() || users(snapshot, volume).next().is_some()
+    !volume.state.claims.is_empty() || users(snapshot, volume).next().is_some()
 }
 
 fn placement_obstacle(
@@ -202,8 +204,8 @@ fn release_claims(
 ) {
     let position = switch.claimed.iter().position(|changed| changed.id == volume.id);
     let mut released = position.map_or_else(|| volume.clone(), |index| switch.claimed.remove(index));
-    released.spec.claims.retain(|(service, _)| !services.contains(service));
-    for (_, path) in volume.spec.claims.iter().filter(|(service, _)| services.contains(service)) {
+    released.state.claims.retain(|(service, _)| !services.contains(service));
+    for (_, path) in volume.state.claims.iter().filter(|(service, _)| services.contains(service)) {
         release_former_claims(snapshot, &mut released, path);
     }
     if released != *volume {

@@ -172,7 +172,7 @@ pub fn fenced<'a>(snapshot: &'a ProjectSnapshot, host: &Host, stateful: Stateful
     let mut volumes = Vec::new();
     for volume in snapshot.volumes.iter().filter(|volume| volume.host_id == host.id) {
         // Every host has its own copy of the uploads.
-        if volume.spec.name.is_live_named(bind::UPLOAD_VOLUME) {
+        if !volume.storage().can_be_lost() {
             continue;
         }
         let is_user = |replica: &&Replica| uses_volume(snapshot, replica, &volume.spec.name);

@@ -12,14 +12,13 @@ pub use checks::{MoveRefusal, TargetRefusal};
 use host_proto::desired::{Section, VolumeKind};
 use host_proto::id::{HostId, VolumeId};
 use host_proto::report::ItemState;
-use hosting_model::hosting::{ProjectSnapshot, Release, Replica, VolumePlacement};
-use hosting_model::service::project::Moving;
-use hosting_model::service::{VolumeName, VolumeRole, VolumeSpec, bind};
+use hosting_model::hosting::{Moving, ProjectSnapshot, Release, Replica, VolumePlacement};
+use hosting_model::service::{StorageKind, VolumeRole};
 use model::RunningTime;
 
 use crate::HostView;
 use crate::desired::route_of;
-use crate::restore::{self, ServiceRelease, is_anonymous, services_using, users};
+use crate::restore::{self, ServiceRelease, services_using, users};
 use crate::verdict::{Evidence, Fault, FaultKind, Verdict};
 
 /// How long a host may take to confirm that it has opened the ports of a prepared replica.
@@ -28,7 +27,7 @@ const PORTS_TIMEOUT: Duration = Duration::from_secs(15);
 /// The move that holds a service.
 pub fn moving<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Option<&'a Moving> {
     let volumes = snapshot.volumes.iter().filter(|volume| !volume.pending_deletion);
-    volumes.filter_map(|volume| volume.spec.moving.as_ref()).find(|moving| moving.services.contains(service))
+    volumes.filter_map(|volume| volume.state.moving.as_ref()).find(|moving| moving.services.contains(service))
 }
 
 /// When a move stopped a service, unless that move has ended.
@@ -42,7 +41,7 @@ pub(crate) fn mount_name(volume: &VolumePlacement) -> Option<&str> {
     match name.role {
         VolumeRole::Live => Some(&name.base),
         // A move creates its containers before it switches to their volumes.
-        VolumeRole::Restoring if volume.spec.moving.is_some() => Some(&name.base),
+        VolumeRole::Restoring if volume.state.moving.is_some() => Some(&name.base),
         VolumeRole::Restoring | VolumeRole::Replaced => None,
     }
 }
@@ -62,31 +61,30 @@ pub fn staged(
 ) -> VolumePlacement {
     let mut new = restore::staged(snapshot, &old.spec.name.base, id, host.clone(), now);
     new.spec.options.clone_from(&old.spec.options);
-    new.spec.moving.clone_from(&old.spec.moving);
-    new.spec.data_set = Some(old.data_set());
+    new.state.moving.clone_from(&old.state.moving);
+    new.state.data_set = Some(old.data_set());
+    new.state.inherit(&old.state);
     new
 }
 
 /// A staged volume with the name and the claims of `old`.
 pub fn promoted(staged: &VolumePlacement, old: &VolumePlacement) -> VolumePlacement {
-    let name = &old.spec.name.base;
-    let spec = VolumeSpec {
-        name: VolumeName::live(name),
-        // Only an anonymous volume's engine name cannot be derived.
-        engine_name: if is_anonymous(name) { staged.spec.engine_name.clone() } else { None },
-        claims: old.spec.claims.clone(),
-        targets: old.spec.targets.clone(),
-        restored_directories: old.spec.restored_directories.clone(),
-        ..staged.spec.clone()
-    };
-    VolumePlacement { spec, ..staged.clone() }
+    let mut live = staged.clone();
+    live.spec.name.role = VolumeRole::Live;
+    // Only an anonymous volume's engine name cannot be derived.
+    if old.storage() != StorageKind::Anonymous {
+        live.spec.engine_name = None;
+    }
+    live.state.claims.clone_from(&old.state.claims);
+    live.state.inherit(&old.state);
+    live
 }
 
 /// The volumes with data that a service uses, on any host.
 pub fn volumes_of<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Vec<&'a VolumePlacement> {
     let mut volumes = Vec::new();
     for volume in &snapshot.volumes {
-        let has_data = !volume.pending_deletion && !volume.spec.name.is_live_named(bind::UPLOAD_VOLUME);
+        let has_data = !volume.pending_deletion && volume.storage().can_be_lost();
         if has_data && services_on(snapshot, volume).contains(service) {
             volumes.push(volume);
         }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::HostId;
 use hosting_model::hosting::{FileKind, Host, Phase, ProjectSnapshot, Release, Service};
-use hosting_model::service::{MountSource, NetworkSpec, Placement, Port, Protocol, Scale, bind};
+use hosting_model::service::{MountSource, NetworkSpec, Placement, Port, Protocol, Scale, StorageKind};
 use model::{Attributes, Selector};
 
 use self::filter::HostFilter;
@@ -155,9 +155,9 @@ fn hosts_in_use(snapshot: &ProjectSnapshot) -> BTreeSet<&HostId> {
     }
     let has_global_service = snapshot.releases.values().any(is_global);
     for volume in &snapshot.volumes {
-        let has_data = !volume.spec.claims.is_empty();
-        let may_be_per_host =
-            has_global_service || volume.spec.name.as_live().is_some_and(bind::is_bind_volume);
+        let has_data = !volume.state.claims.is_empty();
+        let may_be_per_host = has_global_service
+            || volume.spec.name.as_live().is_some_and(|name| StorageKind::of(name).holds_bind_mounts());
         if has_data || !may_be_per_host {
             hosts.insert(&volume.host_id);
         }

@@ -55,7 +55,7 @@ pub fn inexpressible(
         return Some(key);
     }
     let of_service = first_used([
-        ("x-muster.backup", matches!(backup, Some(BackupPolicy::Scheduled(_)))),
+        ("x-muster.backup", matches!(backup, Some(BackupPolicy::Scheduled(_))) && container.has_volume()),
         ("x-muster.image_updates", *image_updates != Default::default()),
         ("secrets and configs (uid or gid)", container.mounts.iter().any(|mount| has_owner(&mount.source))),
     ]);
@@ -113,22 +113,7 @@ fn port(Port { host: _, container: _, protocol, host_ip }: &Port) -> Option<&'st
 }
 
 fn volume(spec: &VolumeSpec) -> Option<&'static str> {
-    let VolumeSpec {
-        name: _,
-        claims: _,
-        targets: _,
-        isolated: _,
-        loader: _,
-        lost: _,
-        moving: _,
-        incarnation: _,
-        data_set: _,
-        restored_directories: _,
-        loaded_release: _,
-        options,
-        driver,
-        engine_name,
-    } = spec;
+    let VolumeSpec { name: _, options, driver, engine_name } = spec;
     first_used([
         ("volumes (driver_opts)", !options.is_empty()),
         ("volumes (driver)", driver.as_ref().is_some_and(|name| name != "local")),

@@ -7,14 +7,14 @@ mod switch;
 
 use host_proto::desired::VolumeOrigin;
 use host_proto::id::{HostId, VolumeId};
-use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
-use hosting_model::service::{Mount, VolumeName, VolumeRole, VolumeSpec, bind};
+use hosting_model::hosting::{PlacementState, ProjectSnapshot, Release, Replica, Service, VolumePlacement};
+use hosting_model::service::{Mount, StorageKind, VolumeName, VolumeRole, VolumeSpec, bind};
 use model::RunningTime;
 pub use switch::{OtherVolumes, SwitchRefusal, VolumeSwitch, switch};
 
 use crate::desired::{engine_volume_name, volume_name};
 use crate::mobility::uses_volume;
-use crate::storage::directories::{self, is_for_directory};
+use crate::storage::directories::{self};
 
 /// A service with one of its releases.
 #[derive(Debug, Clone, Copy)]
@@ -23,14 +23,12 @@ pub struct ServiceRelease<'a> {
     pub release: &'a Release,
 }
 
-/// Whether a volume's name is that of an anonymous volume.
-pub fn is_anonymous(name: &str) -> bool {
-    name.contains(":/")
-}
-
 /// The service that an anonymous volume belongs to.
 pub(crate) fn anonymous_owner(name: &str) -> Option<&str> {
-    let (replica, _mount_point) = name.split_once(":/")?;
+    if StorageKind::of(name) != StorageKind::Anonymous {
+        return None;
+    }
+    let (replica, _mount_point) = name.split_once(':')?;
     let (service, _number) = replica.rsplit_once('-')?;
     Some(service)
 }
@@ -68,7 +66,7 @@ pub fn services_using<'a>(snapshot: &'a ProjectSnapshot, name: &VolumeName) -> V
 /// Removes the claims on a path that their services no longer make, as after a rename. They would tie its present users
 /// to a host that they are leaving.
 pub(crate) fn release_former_claims(snapshot: &ProjectSnapshot, volume: &mut VolumePlacement, path: &str) {
-    volume.spec.claims.retain(|(owner, claimed)| {
+    volume.state.claims.retain(|(owner, claimed)| {
         let release = snapshot.service(owner).and_then(|service| snapshot.desired(service).release);
         let mut current = release.into_iter().flat_map(|release| release.spec.claims());
         !bind::overlaps(path, claimed) || current.any(|claim| claim == (bind::DATA_VOLUME, claimed.as_str()))
@@ -91,7 +89,7 @@ pub(crate) fn loaded_by<'a>(snapshot: &'a ProjectSnapshot, job: &Replica) -> Opt
     snapshot
         .volumes
         .iter()
-        .find(|volume| !volume.pending_deletion && volume.spec.loader.as_ref() == Some(&job.id))
+        .find(|volume| !volume.pending_deletion && volume.state.loader.as_ref() == Some(&job.id))
 }
 
 /// Whether a replica may serve without the uptime that stands in for a health check: a loader has shown that its release
@@ -107,18 +105,18 @@ pub fn is_proven_ready(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
     }
     snapshot.volumes.iter().any(|volume| {
         let is_in_use = volume.spec.name.is_live() && volume.host_id == replica.host_id;
-        is_in_use && volume.spec.loaded_release.as_ref() == Some(&replica.release_id)
+        is_in_use && volume.state.loaded_release.as_ref() == Some(&replica.release_id)
     })
 }
 
 /// The volume that keeps a service from starting: it is lost, or its restore is swapping the files of a directory.
 pub fn awaited<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Option<&'a VolumePlacement> {
     let volumes = snapshot.volumes.iter().filter(|volume| !volume.pending_deletion);
-    let is_swapping = volumes.clone().any(|volume| volume.spec.isolated && is_for_directory(volume));
+    let is_swapping = volumes.clone().any(|volume| volume.state.isolated && volume.storage().is_bind_mount());
     for volume in volumes {
-        let is_unavailable = volume.spec.lost || (is_swapping && volume.spec.isolated);
+        let is_unavailable = volume.state.lost || (is_swapping && volume.state.isolated);
         // A directory has no stored placement, so the volumes of its restore stand for it.
-        let is_needed = volume.spec.name.is_live() || is_for_directory(volume);
+        let is_needed = volume.spec.name.is_live() || volume.storage().is_bind_mount();
         if !is_unavailable || !is_needed {
             continue;
         }
@@ -148,20 +146,23 @@ pub fn staged(
         host_id,
         spec,
         pending_deletion: false,
+        state: PlacementState::default(),
         created_at: now,
     }
 }
 
 fn staged_engine_name(project: &str, name: &str, id: &VolumeId) -> String {
-    // Agents pass a volume on to the next replica only if its name looks like one that the engine generated.
-    if is_anonymous(name) {
-        return crate::hash::spec_hash(id.as_str(), []);
+    match StorageKind::of(name) {
+        // Agents pass a volume on to the next replica only if its name looks like one that the engine generated.
+        StorageKind::Anonymous => crate::hash::spec_hash(id.as_str(), []),
+        StorageKind::Directory | StorageKind::HostPath => {
+            let name = name.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+            volume_name(project, format!("{name:.100}"), id)
+        }
+        StorageKind::Named | StorageKind::DirectoryVolume | StorageKind::UploadVolume => {
+            volume_name(project, name, id)
+        }
     }
-    if bind::is_directory(name) {
-        let name = name.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
-        return volume_name(project, format!("{name:.100}"), id);
-    }
-    volume_name(project, name, id)
 }
 
 /// Whether a relative bind mount has uploaded files that the container only reads, such as a database's init scripts.
@@ -199,8 +200,8 @@ pub fn retired(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> VolumePl
         .engine_name
         .get_or_insert_with(|| (VolumeOrigin::Named, engine_volume_name(snapshot, volume)));
     retired.spec.name.role = VolumeRole::Replaced;
-    retired.spec.loader = None;
-    retired.spec.claims.clear();
-    retired.spec.isolated = false;
+    retired.state.loader = None;
+    retired.state.claims.clear();
+    retired.state.isolated = false;
     retired
 }

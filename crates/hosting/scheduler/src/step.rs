@@ -239,7 +239,7 @@ fn wait_for_restore(
 ) {
     let name = &volume.spec.name.base;
     step.wait(service, format!("`{name}` to be restored"));
-    if volume.spec.lost {
+    if volume.state.lost {
         failed.insert(service.id.clone(), format!("`{name}` must be restored first; see muster status"));
     } else {
         step.requeue_by(now.after(crate::data_steps::POLL_INTERVAL));
@@ -333,14 +333,11 @@ impl ServiceContext<'_> {
 
     /// The hosts that a replica number may go to. It stays with its anonymous volumes unless the placement excludes their host.
     fn candidates(&self, number: u32, release: &Release) -> &[HostView] {
-        let required_host = match self.slots.get(&number) {
-            Some(Some(host)) => Some(host),
-            _ => anonymous::required_host(self.snapshot, self.service, number, release),
+        let bound = match self.slots.get(&number) {
+            Some(Some(host)) => find_view(self.hosts, host).filter(|view| matches_placement(release, view)),
+            _ => anonymous::bound_host(self.snapshot, self.service, number, release, self.hosts),
         };
-        match required_host.and_then(|id| find_view(self.hosts, id)) {
-            Some(view) if matches_placement(release, view) => std::slice::from_ref(view),
-            _ => self.hosts,
-        }
+        bound.map_or(self.hosts, std::slice::from_ref)
     }
 
     fn order(&self) -> Order {

@@ -7,6 +7,7 @@ mod checkouts;
 mod compose;
 mod compose_parity;
 mod cost;
+mod data_safety;
 mod declared_backups;
 pub(crate) mod deployment_watch;
 mod domains;

@@ -434,6 +434,7 @@ fn plans() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("DELETE", "/trash/{id}/plan"),
         ("POST", "/trash/{id}/restore/plan"),
         ("DELETE", "/volumes/{id}/plan"),
+        ("PUT", "/backup-schedules/plan"),
         ("POST", "/restores/plan"),
         ("POST", "/services/{project}/{service}/move/plan"),
         ("POST", "/moves/{id}/cancel/plan"),

@@ -107,7 +107,13 @@ pub(super) static OPERATIONS: [Operation; 19] = [
     ),
     operation(
         ("volume-backup", "volume backups", 6),
-        &["POST /backups", "DELETE /backups/{id}", "PUT /backup-schedules", "DELETE /backup-schedules"],
+        &[
+            "POST /backups",
+            "DELETE /backups/{id}",
+            "PUT /backup-schedules",
+            "PUT /backup-schedules/plan",
+            "DELETE /backup-schedules",
+        ],
         &[PROJECT, USER, &["stop", "stop", "stop", "live", "schedule", "schedule", "unschedule", "delete"]],
         |world, it| Box::pin(back_up(world, it)),
     ),
@@ -305,6 +311,7 @@ async fn back_up(world: &mut World, arguments: Arguments<'_>) {
             let (cron, retention) = ("*/3 * * * *", json!({ "last": 2 }));
             let schedule =
                 json!({ "project": project, "volume": "data", "cron": cron, "retention": retention });
+            world.api.call(user(arguments), "PUT", "/backup-schedules/plan", schedule.clone()).await;
             ("PUT", "/backup-schedules".to_owned(), schedule)
         }
         "unschedule" => ("DELETE", format!("/backup-schedules?project={project}&volume=data"), Value::Null),

@@ -5,6 +5,7 @@ mod command;
 mod databases;
 pub(super) mod exchange;
 mod loader;
+mod postgres;
 mod replay;
 mod schema;
 pub(super) mod sync;
@@ -32,7 +33,20 @@ const VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Takes a backup. The outcome has the digest of what the server received.
 pub(super) async fn backup(task: &Task, job: &Backup) -> Outcome {
-    run_once(task, send(task, job)).await
+    let mut outcome = run_once(task, send(task, job)).await;
+    outcome.is_noted = outcome.status == Status::Succeeded && note(task, job).await.is_some();
+    outcome
+}
+
+async fn note(task: &Task, job: &Backup) -> Option<()> {
+    let engine_root = PathBuf::from(&task.context.snapshot.borrow().docker.as_ref()?.root_dir);
+    let (data_set, id) = (job.data_set.clone()?, job.backup_id.clone());
+    let noted = tokio::task::spawn_blocking(move || crate::backup_notes::add(&engine_root, &data_set, &id));
+    noted
+        .await
+        .ok()?
+        .inspect_err(|error| tracing::warn!("cannot note backup {}: {error}", job.backup_id))
+        .ok()
 }
 
 /// Restores backups one after the other, and verifies each one's digest.
@@ -203,16 +217,25 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
 }
 
 async fn load(task: &Task, item: &RestoreItem, replica: &ReplicaId, command: &Secret) -> Result<(), String> {
+    if item.is_postgres_dump {
+        return postgres::load(task, item, replica, command).await;
+    }
     let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
     let mut stdin = SyncIoBridge::new(writer);
     let download = transfer::download(&task.context.options.identity, item, move |dump| {
-        match io::copy(&mut io::BufReader::with_capacity(PIPE_CAPACITY / 4, dump), &mut stdin) {
-            // The command has ended, and its exit code decides.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            copied => copied.map(drop),
-        }
+        unless_closed(
+            io::copy(&mut io::BufReader::with_capacity(PIPE_CAPACITY / 4, dump), &mut stdin).map(drop),
+        )
     });
     join_transfer(download, command::run(task, replica, command, reader, tokio::io::sink())).await.map(drop)
+}
+
+/// A command that has stopped reading has ended, and its exit code decides.
+fn unless_closed(written: io::Result<()>) -> io::Result<()> {
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
 }
 
 /// Waits for a volume of the desired state. A restore only writes to an empty managed volume.

@@ -134,6 +134,11 @@ impl Engine {
 }
 
 impl Process {
+    /// Its ID on the host, unless it had exited before the engine said.
+    pub const fn pid(&self) -> Option<i32> {
+        self.session.leader
+    }
+
     /// Resizes the terminal. Errors are ignored, since the process may have exited.
     pub async fn resize(&self, size: TerminalSize) {
         let size = ResizeExecOptions { height: size.rows, width: size.cols };

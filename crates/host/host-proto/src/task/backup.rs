@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ReplicaId, ServiceId};
+use crate::id::{DataSetId, ReplicaId, ServiceId};
 use crate::inventory::Storage;
 use crate::secret::Secret;
 
@@ -23,6 +23,10 @@ pub const DIRECTORIES: &str = "backup_directories";
 pub const LOADERS: &str = "restore_loaders";
 /// The feature of an agent that restores an item with a [`Replay`].
 pub const REPLAY: &str = "log_replay";
+/// Tells the command of a [`RestoreItem`] that the agent adapts its dump.
+pub const ADAPTS_VARIABLE: &str = "MUSTER_ADAPTS_DUMP";
+/// How many backups a host notes for each data set.
+pub const MAX_NOTED_BACKUPS: usize = 100;
 /// The error of a backup whose volume has no files. Older agents and servers know that case only by this text.
 pub const EMPTY_VOLUME_ERROR: &str = "cannot archive the volume: it is empty";
 
@@ -42,6 +46,10 @@ pub struct Backup {
     /// Fail if the files include such a database. Older agents copy it as it is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fail_if_stop_needed: bool,
+    /// After a success, note the backup's ID under this data set, on the disk of the volumes. Older agents do not, which
+    /// their outcome shows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_set: Option<DataSetId>,
 }
 
 /// Restore one backup.
@@ -56,6 +64,10 @@ pub struct RestoreItem {
     /// Set for a base backup of PostgreSQL. `into` is then a loader, whose command gets no input.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
+    /// The command is Muster's own loader for PostgreSQL. With [`ADAPTS_VARIABLE`] set, it first prints one line with a
+    /// directory for pipes, which may be empty, and then expects an adapted dump. Without, it adapts the dump itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_postgres_dump: bool,
 }
 
 /// Unpack a base backup into the loader's `PGDATA` before it starts, with the write-ahead log that follows the base.

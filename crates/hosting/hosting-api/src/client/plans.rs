@@ -12,7 +12,7 @@ use super::hosting::{host_path, project_path, service_path};
 use crate::hosts::ChangeHost;
 use crate::services::image_updates::UpdateImages;
 use crate::services::{Plan, ProjectRollback};
-use crate::volumes::NewRestore;
+use crate::volumes::{NewRestore, SetBackupSchedule};
 
 /// A request whose route has a twin at `<route>/plan`.
 #[derive(Debug, Clone)]
@@ -98,6 +98,11 @@ impl Change {
     /// `POST /moves/{id}/cancel`.
     pub fn cancel_move(id: &str) -> Self {
         Self::new(Method::POST, format!("/moves/{}/cancel", percent_encode(id)))
+    }
+
+    /// `PUT /backup-schedules`.
+    pub fn set_backup_schedule(set: &SetBackupSchedule) -> Self {
+        Self::new(Method::PUT, "/backup-schedules".to_owned()).with_body(set)
     }
 
     /// `POST /restores`.

@@ -6,9 +6,8 @@ use reqwest::Method;
 
 use super::Client;
 use crate::volumes::{
-    Backup, BackupKey, BackupList, BackupSchedule, BackupTarget, BackupTargetList, KeyFile, NewBackup,
-    NewRestoreTest, Restore, RestoreTest, RestoreTestList, ServerBackup, SetBackupSchedule, SetBackupTarget,
-    VolumeList,
+    Backup, BackupKey, BackupList, BackupTarget, BackupTargetList, KeyFile, NewBackup, NewRestoreTest,
+    Restore, RestoreTest, RestoreTestList, ServerBackup, SetBackupTarget, VolumeList,
 };
 
 fn path_with_filters(path: &str, project: Option<&str>, volume: Option<&str>) -> String {
@@ -67,11 +66,6 @@ impl Client {
     /// `POST /restore-tests`.
     pub async fn start_restore_test(&self, test: &NewRestoreTest) -> Result<RestoreTest, ClientError> {
         self.send(Method::POST, "/restore-tests", Some(test)).await
-    }
-
-    /// `PUT /backup-schedules`.
-    pub async fn set_backup_schedule(&self, set: &SetBackupSchedule) -> Result<BackupSchedule, ClientError> {
-        self.send(Method::PUT, "/backup-schedules", Some(set)).await
     }
 
     /// `DELETE /backup-schedules`.

@@ -18,7 +18,7 @@ pub(crate) struct AppFlags {
     /// Add a database with a daily backup and a connection variable (repeatable)
     #[arg(long, value_name = "NAME", value_parser = database_names())]
     pub(crate) database: Vec<String>,
-    /// Target of the databases' backups [default: server]
+    /// Target of the backups [default: the off-site target, else server]
     #[arg(long, value_name = "NAME")]
     pub(crate) backup_target: Option<String>,
     /// Service that gets the domain and the connection variable [default: web]

@@ -280,7 +280,7 @@ pub(crate) struct HostsRecover {
     /// Host for the restored volumes [default: the least loaded one that can run their services]
     #[arg(long, value_name = "HOST", add = names(ResourceKind::Host))]
     pub(crate) to: Option<String>,
-    /// Also start services that have data without a backup; only that data starts empty
+    /// Also start services that have data without a backup, on other hosts or on a replaced one; only that data starts empty
     #[arg(long)]
     pub(crate) empty_volumes: bool,
     #[command(flatten)]

@@ -112,10 +112,10 @@ pub(crate) enum VolumesVerb {
 /// Backup mode and target flags.
 #[derive(Debug, Args)]
 pub(crate) struct BackupModeArgs {
-    /// Where to store the backup [default: the schedule's target, or server]
+    /// Where to store the backup [default: the schedule's target, else the off-site target, else server]
     #[arg(long, value_name = "NAME")]
     pub(crate) target: Option<String>,
-    /// Stop the volume's containers meanwhile, copy it live, or dump it; a recognised database needs no dump command [default: the schedule's mode, or stop]
+    /// Stop the volume's containers meanwhile, copy it live, or dump it; a recognised database needs no dump command [default: the schedule's mode, else dump for a database and live for other files]
     #[arg(long, value_parser = ["stop", "live", "dump"])]
     pub(crate) mode: Option<String>,
     /// Shell command that writes a dump to standard output, in the service's container; implies --mode dump
@@ -197,7 +197,7 @@ pub(crate) struct VolumesSchedule {
     /// IANA time zone, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     pub(crate) time_zone: Option<String>,
-    /// Keep the last N backups [default: 7, if no --keep flag is given]
+    /// Keep the last N backups [default: unchanged; a new schedule without --keep flags keeps the last 7, 7 daily and 4 weekly]
     #[arg(long, value_name = "N")]
     pub(crate) keep_last: Option<u32>,
     /// Keep the last backup of each of N days
@@ -209,12 +209,15 @@ pub(crate) struct VolumesSchedule {
     /// Keep the last backup of each of N months
     #[arg(long, value_name = "N")]
     pub(crate) keep_monthly: Option<u32>,
-    /// Test the latest backup on this schedule, such as weekly [default: never]
+    /// Test the latest backup on this schedule, such as weekly, or off [default: unchanged; weekly in a database's new schedule]
     #[arg(long, value_name = "CRON")]
     pub(crate) restore_test: Option<String>,
     /// Shell command that must succeed in a restore test [default: read every table of a database]
     #[arg(long, value_name = "COMMAND", requires = "restore_test")]
     pub(crate) check: Option<String>,
+    /// Do not ask if the schedule stops a service, leaves the bucket or keeps fewer backups
+    #[arg(long, short)]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) mode_args: BackupModeArgs,
     #[command(flatten)]

@@ -186,7 +186,7 @@ pub(super) async fn recover(args: &HostsRecover, global: &Global) -> Result<(), 
     if !plans::confirm_change(&client, &change, args.confirmation, Format::Table).await? {
         return Ok(());
     }
-    let HostRecovery { restores, stranded: mut problems } = client.apply(&change).await?;
+    let HostRecovery { restores, stranded: mut problems, is_running } = client.apply(&change).await?;
     let began = Instant::now();
     for started in restores {
         let id = started.id.clone();
@@ -212,11 +212,11 @@ pub(super) async fn recover(args: &HostsRecover, global: &Global) -> Result<(), 
     if !problems.is_empty() {
         return Err(Failure::new(Kind::Partial, sanitize(&problems.join("; "))));
     }
+    let result = if is_running { "starts without that data" } else { "fenced" };
     output::line(&format!(
-        "host/{} fenced; follow its replicas with muster ps --watch",
+        "host/{} {result}; follow its replicas with muster ps --watch",
         sanitize(&args.host)
-    ))?;
-    Ok(())
+    ))
 }
 
 pub(super) async fn placement(args: &ServicesShow, global: &Global) -> Result<(), Failure> {

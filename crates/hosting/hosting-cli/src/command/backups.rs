@@ -8,6 +8,7 @@ use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
 use hosting_api::Client;
 use hosting_api::volumes::HostVolume;
+use hosting_model::service::StorageKind;
 
 use super::target::{has_project, local_project, project_or_local};
 use crate::args::daily::{BackupsArgs, BackupsVerb};
@@ -119,8 +120,10 @@ async fn resolve(client: &Client, text: &str) -> Result<Named, Failure> {
         return resolve_in(client, project, name).await;
     }
     if has_project(client, text).await? {
-        let used = client.project(text).await?.volumes.into_iter().filter(|volume| volume.used);
-        return Ok(Named::Project(used.map(|volume| format!("{text}/{}", volume.name)).collect()));
+        let volumes = client.volumes(Some(text)).await?.items;
+        return Ok(Named::Project(with_data(
+            volumes.iter().filter(|volume| !volume.services.is_empty()).collect(),
+        )));
     }
     // The name of a removed project must not lead to another project's data.
     if has_backups(client, text, None).await? {
@@ -160,10 +163,20 @@ fn matching(volumes: &[HostVolume], name: &str) -> BTreeSet<String> {
     }
     let is_meant =
         |volume: &&HostVolume| volume.name == name || volume.services.iter().any(|service| service == name);
-    let mut meant: Vec<&HostVolume> = volumes.iter().filter(is_meant).collect();
-    // A relative bind mount is listed both by itself and as part of the volume of all of them.
-    if meant.iter().any(|volume| volume.name.starts_with("./")) {
-        meant.retain(|volume| volume.name != hosting_model::service::bind::DATA_VOLUME);
-    }
-    meant.iter().map(|volume| format!("{}/{}", volume.project, volume.name)).collect()
+    with_data(volumes.iter().filter(is_meant).collect())
+}
+
+/// The names of these volumes, without those that nobody means while the others are there.
+fn with_data(all: Vec<&HostVolume>) -> BTreeSet<String> {
+    let kind = |volume: &HostVolume| StorageKind::of(&volume.name);
+    let is_meant = |volume: &&&HostVolume| match kind(volume) {
+        // A relative bind mount is listed both by itself and as part of the volume of all of them.
+        StorageKind::DirectoryVolume => all.iter().all(|other| kind(other) != StorageKind::Directory),
+        // A database's image also declares volumes for its settings and logs.
+        StorageKind::Anonymous if volume.database.is_none() && volume.schedule.is_none() => {
+            all.iter().all(|other| other.database.is_none() || other.services != volume.services)
+        }
+        _ => true,
+    };
+    all.iter().filter(is_meant).map(|volume| format!("{}/{}", volume.project, volume.name)).collect()
 }

@@ -95,6 +95,9 @@ fn details(project: &Project) -> String {
         fields.extend(origin.commit.iter().map(|it| ("source", sanitize(&it.to_string()))));
         fields.extend(origin.overrides.iter().map(|it| ("differs", sanitize(&it.text))));
     }
+    if !project.without_backup.is_empty() {
+        fields.push(("not backed up", sanitize(&project.without_backup.join(", "))));
+    }
     let head = key_value_lines(&fields);
     let services = output::table(&super::services::COLUMNS, project.services.iter().map(service_row));
     let volumes = project.volumes.iter().map(|volume| {

@@ -4,6 +4,8 @@ mod restore_tests;
 mod targets;
 pub(super) mod transfers;
 
+use std::io::IsTerminal;
+
 use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::failure::Failure;
 use cli_base::output::{bytes, sanitize};
@@ -13,8 +15,8 @@ use hosting_api::Client;
 use hosting_api::client::plans::Change;
 use hosting_api::services::Plan;
 use hosting_api::volumes::{
-    Backup, BackupMode, BackupOptions, BackupRetention, ContinuousPart, HostVolume, RestoreTestSchedule,
-    SetBackupSchedule,
+    Backup, BackupMode, BackupOptions, BackupSchedule, ContinuousPart, HostVolume, RestoreTestSchedule,
+    RetentionChange, SetBackupSchedule,
 };
 
 use super::{or_dash, plans, trash};
@@ -202,24 +204,33 @@ fn restorable_periods(volume: &HostVolume) -> Option<String> {
 
 async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure> {
     let (project, volume) = split(&args.volume)?;
-    let keep = [args.keep_last, args.keep_daily, args.keep_weekly, args.keep_monthly];
-    let [last, daily, weekly, monthly] = keep.map(Option::unwrap_or_default);
+    let retention = RetentionChange {
+        last: args.keep_last,
+        daily: args.keep_daily,
+        weekly: args.keep_weekly,
+        monthly: args.keep_monthly,
+    };
     let set = SetBackupSchedule {
         project: project.to_owned(),
         volume: volume.to_owned(),
         cron: args.cron,
         base_schedule: None,
         time_zone: args.time_zone,
-        retention: keep.iter().any(Option::is_some).then_some(BackupRetention {
-            last,
-            daily,
-            weekly,
-            monthly,
-        }),
+        retention: (retention != RetentionChange::default()).then_some(retention),
         options: options(args.mode_args),
         restore_test: args.restore_test.map(|cron| RestoreTestSchedule { cron, check: args.check }),
     };
-    let schedule = client.set_backup_schedule(&set).await?;
+    let change = Change::set_backup_schedule(&set);
+    let plan = plans::fetch(client, &change).await?;
+    if !plan.destructive.is_empty() {
+        // Scripts have always set schedules without an answer.
+        if std::io::stdin().is_terminal() && !args.yes {
+            cli_base::confirmation::confirm(&plans::text(&plan))?;
+        } else {
+            plan.destructive.iter().for_each(|it| output::warning(&sanitize(it)));
+        }
+    }
+    let schedule: BackupSchedule = client.apply(&change).await?;
     schedule.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
     output::line(&format!(
         "volume/{} scheduled: mode {}, target {}, next backup at {}",

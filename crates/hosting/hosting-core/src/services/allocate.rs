@@ -7,7 +7,8 @@ use std::net::Ipv4Addr;
 use host_proto::desired::SERVICE_ADDRESSES;
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use hosting_model::hosting::{
-    Address, Adoption, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Subnet, VolumePlacement,
+    Address, Adoption, NetworkPlacement, Phase, PlacementState, ProjectSnapshot, Release, Replica, Subnet,
+    VolumePlacement,
 };
 use hosting_model::service::{JoinedNetwork, NetworkSpec, Order, VolumeSpec};
 use hosting_store::{Consent, ProjectWrite};
@@ -254,8 +255,7 @@ impl Allocator<'_> {
             let Some(volume) = self.volumes.iter_mut().find(|volume| is_live_on(volume, name, host)) else {
                 continue;
             };
-            let has_changed =
-                scheduler::storage::review::claim(&mut volume.spec, &service.name, release, path);
+            let has_changed = scheduler::storage::review::claim(volume, &service.name, release, path);
             if has_changed {
                 self.writes.push(ProjectWrite::PutVolume(volume.clone()));
             }
@@ -439,6 +439,7 @@ fn new_volume_placement(
         host_id,
         spec,
         pending_deletion: false,
+        state: PlacementState::default(),
         created_at: now,
     })
 }

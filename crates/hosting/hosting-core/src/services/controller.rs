@@ -12,9 +12,8 @@ use model::RunningTime;
 use scheduler::jobs::{JobStep, gated_step};
 use scheduler::{Change, HostView, Step, migration};
 use serde_json::json;
-use server_base::clock;
-use server_base::error_chain;
 use server_base::tasks::stopped;
+use server_base::{clock, error_chain};
 use store::{AuditEntry, Expected, StoreError};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -230,8 +229,11 @@ impl Services {
         }
         // Only in a step of its own, because other writes may change the same volumes.
         if step.changes.is_empty() {
-            let proven = scheduler::storage::data_sets::newly_proven(snapshot, hosts);
-            writes.extend(proven.into_iter().map(ProjectWrite::PutVolume));
+            let mut learned = scheduler::storage::data_sets::newly_proven(snapshot, hosts);
+            if learned.is_empty() {
+                learned = scheduler::storage::newly_located(snapshot);
+            }
+            writes.extend(learned.into_iter().map(ProjectWrite::PutVolume));
         }
         let readdressed = self.with_stable_addresses(snapshot, &writes, now).await?;
         writes.extend(readdressed.into_iter().map(ProjectWrite::PutNetwork));

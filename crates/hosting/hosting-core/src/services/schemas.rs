@@ -11,7 +11,7 @@ use hosting_model::database::Database;
 use hosting_model::hosting::{
     DataStage, Deployment, Phase, ProjectSnapshot, Reading, SchemaSource, Task, TaskKind,
 };
-use hosting_model::service::bind;
+use hosting_model::service::StorageKind;
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
 use model::RunningTime;
@@ -55,7 +55,7 @@ fn look_at(snapshot: &ProjectSnapshot, service: &str, source: &SchemaSource) -> 
     if let SchemaSource::Files(name) = source {
         let placed = with_directories(snapshot);
         let volume = primary_copy(&placed, name).ok_or(Obstacle::NoVolume)?;
-        let source = if bind::is_directory(name) {
+        let source = if StorageKind::of(name).is_bind_mount() {
             BackupLocation::Directory(locate(&placed, name, &volume.host_id, &[]).ok_or(Obstacle::NoVolume)?)
         } else {
             BackupLocation::Volume(engine_volume_name(&placed, volume))

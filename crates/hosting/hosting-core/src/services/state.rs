@@ -58,7 +58,7 @@ fn withhold_unclaimed_volumes(project: &mut ProjectSnapshot, host: &HostId) {
     if project.containers().any(|replica| replica.host_id == *host && replica.phase != Phase::Removing) {
         return;
     }
-    project.volumes.retain(|volume| volume.host_id != *host || !volume.spec.claims.is_empty());
+    project.volumes.retain(|volume| volume.host_id != *host || !volume.state.claims.is_empty());
 }
 
 /// A desired state that has passed the guard and is recorded as sent. Only [`Services::next_state`] builds one.

@@ -8,7 +8,8 @@ use host_proto::id::HostId;
 use hosting_api::volumes::NewRestore;
 use hosting_model::hosting::copy::{CopyStep, Purpose};
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
-use hosting_model::service::bind::{DATA_VOLUME, UPLOAD_VOLUME, is_directory};
+use hosting_model::service::StorageKind;
+use hosting_model::service::bind::DATA_VOLUME;
 use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::Filter;
 use scheduler::restore::{services_of, users};
@@ -20,6 +21,7 @@ use super::reasons::{Failure, NoFreshBackup};
 use super::steps::{Next, Run};
 use super::{all_hosts, audit_entry, author};
 use crate::space;
+use crate::volumes::backup::{Need, Trigger};
 use crate::volumes::records::{BackupRecord, RestoreRecord};
 use crate::volumes::{backup, restore};
 
@@ -39,25 +41,19 @@ fn is_copied(run: &Run<'_>, volume: &VolumePlacement) -> bool {
     if volume.pending_deletion || volume.spec.kind() == VolumeKind::Memory {
         return false;
     }
-    if !is_mounted(&run.copy, name) {
+    if services_of(&run.copy, name).is_empty() {
         return false;
     }
-    // A copy has no host paths, apart from those of databases.
-    if name.starts_with('/') {
-        return database_service(run.original, name).is_some();
+    match volume.storage() {
+        StorageKind::Named => true,
+        // It is named after its replica, and a copy runs only the first.
+        StorageKind::Anonymous => name.split_once(':').is_some_and(|(replica, _)| replica.ends_with("-1")),
+        StorageKind::Directory => splits_relative_mounts(run.original),
+        StorageKind::DirectoryVolume => !splits_relative_mounts(run.original),
+        // A copy has no host paths, apart from those of databases.
+        StorageKind::HostPath => database_service(run.original, name).is_some(),
+        StorageKind::UploadVolume => false,
     }
-    if name == DATA_VOLUME {
-        return !splits_relative_mounts(run.original);
-    }
-    !is_directory(name) || splits_relative_mounts(run.original)
-}
-
-fn is_mounted(copy: &ProjectSnapshot, volume: &str) -> bool {
-    // An anonymous volume is named after its replica, and a copy runs only the first.
-    if volume.split_once(":/").is_some_and(|(replica, _)| !replica.ends_with("-1")) {
-        return false;
-    }
-    volume != UPLOAD_VOLUME && !services_of(copy, volume).is_empty()
 }
 
 /// Relative bind mounts are copied together, unless a database among them needs its own dump.
@@ -142,10 +138,9 @@ fn blocks_backups(restore: &RestoreRecord, original: &ProjectSnapshot) -> bool {
 
 async fn start_backup(run: &Run<'_>, volume: &VolumePlacement) -> FreshBackup {
     let entry = audit_entry(run.record, "backup.create");
-    match backup::start_online(run.context, run.original, volume, entry, backup::Trigger::IsolatedCopy).await
-    {
-        Ok(Some(_)) => FreshBackup::Started,
-        Ok(None) => FreshBackup::Unavailable(NoFreshBackup::NeedsStop),
+    let (project, id) = (&run.original.project.name, volume.id.as_str());
+    match backup::start(run.context, project, id, Need::Online, entry, Trigger::IsolatedCopy).await {
+        Ok(_) => FreshBackup::Started,
         Err(error) => FreshBackup::Unavailable(NoFreshBackup::Refused(error)),
     }
 }

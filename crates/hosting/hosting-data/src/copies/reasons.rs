@@ -49,8 +49,6 @@ pub(super) enum Cancellation {
 pub(super) enum NoFreshBackup {
     #[error("its service is down")]
     ServiceDown,
-    #[error("a new one would stop its service")]
-    NeedsStop,
     #[error("{}", .0.detail())]
     Refused(ApiError),
 }

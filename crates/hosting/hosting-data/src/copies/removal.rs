@@ -10,7 +10,7 @@ use host_proto::message::OrphanedVolume;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::deploy::DeployError;
 use hosting_model::hosting::copy::CopyRecord;
-use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
+use hosting_model::hosting::{PlacementState, ProjectSnapshot, VolumePlacement};
 use hosting_model::service::VolumeSpec;
 use hosting_model::states::BackupState;
 use hosting_store::backups::Filter;
@@ -201,6 +201,7 @@ async fn claim_and_purge(context: &Context, host: &HostId, volume: OrphanedVolum
         project_id: project_id.clone(),
         host_id: host.clone(),
         pending_deletion: false,
+        state: PlacementState::default(),
         created_at: now,
     };
     purge(context, project_id, vec![placement]).await

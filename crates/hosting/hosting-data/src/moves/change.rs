@@ -1,30 +1,30 @@
-//! The transitions of a move. Each collects changes to the record, the project and the tasks, which are committed together.
+//! The work of a move: its passes, and the replicas that it creates on the new host and removes from the old one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use host_proto::id::{HostId, ReplicaId, VolumeId};
+use host_proto::id::{HostId, VolumeId};
 use host_proto::task::JobKind;
 use host_proto::task::sync::SyncPass;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::tasks::new_id;
-use hosting_model::hosting::{HostMode, Phase, ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement};
-use hosting_model::service::project::Moving;
-use hosting_store::trash::Deletion;
-use hosting_store::{Consent, ProjectWrite};
+use hosting_model::hosting::{
+    HostMode, Moving, Phase, ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement,
+};
+use hosting_store::ProjectWrite;
 use model::RunningTime;
 use scheduler::HostView;
 use scheduler::desired::engine_volume_name;
 use scheduler::moves::{is_copied, promoted, staged};
-use scheduler::restore::retired;
 use serde_json::json;
 use server_base::clock;
-use store::{AuditEntry, Expected, StoreError};
+use store::{AuditEntry, StoreError};
 
-use super::reasons::Failure;
-use super::records::{Leg, MoveRecord, MoveState, Pass, Slot};
+use super::reasons::WaitingFor;
+use super::records::{MoveRecord, MoveState, Pass, Slot};
 use crate::Context;
-use crate::volumes::{launch, notify_changed};
+use crate::replacement::Edit;
+use crate::volumes::launch;
 
 /// The page size of most databases.
 const MIN_BLOCK_BYTES: u64 = 8 << 10;
@@ -33,28 +33,15 @@ const MAX_BLOCKS: u64 = 1 << 20;
 /// How long the old host may take to remove the containers, beyond their grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// What happens to a copy that is given up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Disposal {
-    /// The original is known to have everything.
-    Purge,
-    /// The original cannot be checked.
-    Trash,
-    /// It may have writes that the original lacks.
-    Keep,
-}
-
+/// One step of a move.
 pub(super) struct Change<'a> {
     pub(super) context: &'a Context,
-    /// The project, with the changes to its volumes so far.
-    pub(super) snapshot: ProjectSnapshot,
     pub(super) hosts: Vec<HostView>,
     pub(super) record: MoveRecord,
-    pub(super) entry: Option<AuditEntry>,
+    pub(super) edit: Edit,
     pub(super) now: RunningTime,
-    writes: Vec<ProjectWrite>,
-    /// The replicas that the move has created and gives up again.
-    abandoned: Vec<ReplicaId>,
+    /// What keeps the services from stopping, after a verified pass.
+    pub(super) awaited: Option<WaitingFor>,
 }
 
 impl<'a> Change<'a> {
@@ -64,52 +51,11 @@ impl<'a> Change<'a> {
         hosts: Vec<HostView>,
         record: MoveRecord,
     ) -> Self {
-        Self {
-            context,
-            snapshot,
-            hosts,
-            record,
-            entry: None,
-            now: clock::now(),
-            writes: Vec::new(),
-            abandoned: Vec::new(),
-        }
-    }
-
-    /// Fails with `StoreError::Changed` if the project has changed since it was read.
-    pub(super) async fn commit(self) -> Result<MoveRecord, StoreError> {
-        let consent = self.consent();
-        let Self { context, snapshot, record, entry, now, writes, .. } = self;
-        let project = &snapshot.project;
-        let services = &context.services;
-        let expected = Expected::OneOf(vec![project.version]);
-        let writes = consent.confirm(writes);
-        context
-            .store
-            .put_record_with_steps(record.clone(), project.id.clone(), expected, writes, entry, now)
-            .await?;
-        services.ingress.project_changed(&project.id);
-        services.enqueue_reconcile(project.id.clone());
-        snapshot.hosts().into_iter().for_each(|host| services.live.state_changed(host));
-        notify_changed(context, &project.name);
-        Ok(record)
-    }
-
-    /// The plan of a move covers its own volumes and replicas, and no others.
-    fn consent(&self) -> Consent {
-        let mut volumes = self.record.replaced.clone();
-        for (original, copy) in &self.record.leg.volumes {
-            volumes.extend([original.id.clone(), copy.clone()]);
-        }
-        Consent::default().detach(&volumes).delete(&volumes).forget(&self.abandoned)
+        Self { context, hosts, record, edit: Edit::new(snapshot), now: clock::now(), awaited: None }
     }
 
     pub(super) fn host(&self, id: &HostId) -> Option<&HostView> {
         self.hosts.iter().find(|view| view.host.id == *id)
-    }
-
-    pub(super) fn volume(&self, id: &VolumeId) -> Option<&VolumePlacement> {
-        self.snapshot.volumes.iter().find(|volume| volume.id == *id && !volume.pending_deletion)
     }
 
     /// The originals that the project still has.
@@ -118,14 +64,14 @@ impl<'a> Change<'a> {
             .leg
             .volumes
             .iter()
-            .filter_map(|(original, _)| self.volume(&original.id))
+            .filter_map(|(original, _)| self.edit.volume(&original.id))
             .cloned()
             .collect()
     }
 
     /// The copies that the project still has.
     pub(super) fn copies(&self) -> Vec<VolumePlacement> {
-        self.record.leg.volumes.iter().filter_map(|(_, copy)| self.volume(copy)).cloned().collect()
+        self.record.leg.volumes.iter().filter_map(|(_, copy)| self.edit.volume(copy)).cloned().collect()
     }
 
     pub(super) fn has_all_originals(&self) -> bool {
@@ -141,18 +87,21 @@ impl<'a> Change<'a> {
         volumes
             .iter()
             .filter(|volume| is_copied(volume))
-            .map(|volume| engine_volume_name(&self.snapshot, volume))
+            .map(|volume| engine_volume_name(&self.edit.snapshot, volume))
             .collect()
     }
 
     pub(super) fn is_member(&self, replica: &Replica) -> bool {
-        self.snapshot.service_of(replica).is_some_and(|service| self.record.services.contains(&service.name))
+        self.edit
+            .snapshot
+            .service_of(replica)
+            .is_some_and(|service| self.record.services.contains(&service.name))
     }
 
     /// The replicas of the moving services on the old host.
     pub(super) fn old_replicas(&self) -> Vec<Replica> {
         let local =
-            self.snapshot.replicas.iter().filter(|replica| replica.host_id == self.record.leg.from.id);
+            self.edit.snapshot.replicas.iter().filter(|replica| replica.host_id == self.record.leg.from.id);
         local.filter(|replica| self.is_member(replica)).cloned().collect()
     }
 
@@ -164,6 +113,7 @@ impl<'a> Change<'a> {
             slots.iter().any(|slot| slot.service_id == replica.service_id && slot.number == replica.number)
         };
         let local = self
+            .edit
             .snapshot
             .replicas
             .iter()
@@ -171,26 +121,23 @@ impl<'a> Change<'a> {
         local.filter(has_slot).cloned().collect()
     }
 
-    fn put_volume(&mut self, volume: VolumePlacement) {
-        self.snapshot.volumes.retain(|other| other.id != volume.id);
-        self.snapshot.volumes.push(volume.clone());
-        self.writes.push(ProjectWrite::PutVolume(volume));
-    }
-
-    fn set_phase(&mut self, replicas: &[Replica], phase: Phase) {
-        self.writes.extend(replicas.iter().map(|replica| ProjectWrite::Phase(replica.id.clone(), phase)));
+    pub(super) fn set_phase(&mut self, replicas: &[Replica], phase: Phase) {
+        self.edit
+            .writes
+            .extend(replicas.iter().map(|replica| ProjectWrite::Phase(replica.id.clone(), phase)));
     }
 
     /// Replaces the mark on every volume that has one.
-    fn mark(&mut self, moving: Option<&Moving>) {
+    pub(super) fn mark(&mut self, moving: Option<&Moving>) {
         let marked = self
+            .edit
             .snapshot
             .volumes
             .iter()
-            .filter(|volume| volume.spec.moving.is_some() && !volume.pending_deletion);
+            .filter(|volume| volume.state.moving.is_some() && !volume.pending_deletion);
         for mut volume in marked.cloned().collect::<Vec<_>>() {
-            volume.spec.moving = moving.cloned();
-            self.put_volume(volume);
+            volume.state.moving = moving.cloned();
+            self.edit.put(volume);
         }
     }
 
@@ -202,23 +149,29 @@ impl<'a> Change<'a> {
         }
     }
 
-    fn audit(&mut self, action: &'static str) {
+    pub(super) fn audit(&mut self, action: &'static str) {
         let MoveRecord { id, project, service, leg, state, error, .. } = &self.record;
         // Later lines of an error are a container's output.
         let reason = error.as_deref().and_then(|error| error.lines().next());
         let after = json!({ "move": id, "from": leg.from.name, "to": leg.to.name, "state": state.as_str(), "reason": reason });
         let entry = AuditEntry::system(self.now, action, format!("service/{project}/{service}"));
-        self.entry = Some(entry.with(None, Some(after)));
+        self.edit.entry = Some(entry.with(None, Some(after)));
     }
 
     /// Creates the new volumes, and starts the first pass.
     pub(super) fn begin(&mut self, originals: Vec<VolumePlacement>) -> Result<(), StoreError> {
         self.mark(None);
         for mut original in originals {
-            original.spec.moving = Some(self.moving());
+            original.state.moving = Some(self.moving());
             let id = VolumeId::generate(unsigned_millis(self.now), random()?);
-            self.put_volume(staged(&self.snapshot, &original, id.clone(), &self.record.leg.to.id, self.now));
-            self.put_volume(original.clone());
+            self.edit.put(staged(
+                &self.edit.snapshot,
+                &original,
+                id.clone(),
+                &self.record.leg.to.id,
+                self.now,
+            ));
+            self.edit.put(original.clone());
             self.record.leg.volumes.push((original, id));
         }
         self.record.state = MoveState::Copying;
@@ -254,7 +207,7 @@ impl<'a> Change<'a> {
             );
         }
         self.context.moves.relays.open(pass.sender.as_str(), leg.from.id.clone(), leg.to.id.clone());
-        self.writes.extend(writes.into_iter().map(ProjectWrite::Task));
+        self.edit.writes.extend(writes.into_iter().map(ProjectWrite::Task));
         self.record.leg.pass = Some(pass);
         Ok(())
     }
@@ -291,21 +244,21 @@ impl<'a> Change<'a> {
         let originals = self.originals();
         let copies = self.copies();
         // The replicas are allocated as if the switch had happened, but the volumes change only at the switch.
-        let mut after = self.snapshot.clone();
-        after.volumes.retain(|volume| volume.spec.moving.is_none());
+        let mut after = self.edit.snapshot.clone();
+        after.volumes.retain(|volume| volume.state.moving.is_none());
         after.volumes.extend(copies.iter().zip(&originals).map(|(copy, original)| promoted(copy, original)));
         let mut writes = self.add_replicas(&after, &self.record.leg.to.id, |_| Phase::Preparing).await?;
         writes.retain(
-            |write| !matches!(write, ProjectWrite::PutVolume(volume) if volume.spec.moving.is_some()),
+            |write| !matches!(write, ProjectWrite::PutVolume(volume) if volume.state.moving.is_some()),
         );
-        self.writes.extend(writes);
+        self.edit.writes.extend(writes);
         Ok(())
     }
 
     /// Removes the old containers, and starts the last pass. Docker could restart a container that is only stopped.
     pub(super) fn stop(&mut self) -> Result<(), StoreError> {
         let replicas = self.old_replicas();
-        let snapshot = &self.snapshot;
+        let snapshot = &self.edit.snapshot;
         let is_paused =
             self.host(&self.record.leg.from.id).is_some_and(|view| view.host.mode == HostMode::Maintenance);
         let mut stopped = BTreeSet::new();
@@ -330,133 +283,14 @@ impl<'a> Change<'a> {
         self.start_pass(Some(grace + STOP_TIMEOUT))
     }
 
-    /// Makes the copies the project's volumes. The new replicas serve at once, as after a restart, because no other
-    /// replica can take their traffic.
-    pub(super) fn switch(&mut self) {
-        let originals = self.originals();
-        let copies = self.copies();
-        for (original, copy) in originals.iter().zip(&copies) {
-            self.put_volume(retired(&self.snapshot, original));
-            self.put_volume(promoted(copy, original));
-            self.record.replaced.push(original.id.clone());
-        }
-        self.set_phase(&self.old_replicas(), Phase::Removing);
-        self.set_phase(&self.new_replicas(), Phase::Serving);
-        let sent_bytes = self.record.sent_bytes(self.context);
-        if let Some(pass) = &mut self.record.leg.pass {
-            pass.sent_bytes = sent_bytes;
-        }
-        self.record.state = MoveState::Starting;
-        self.audit("move.switch");
-    }
-
-    /// After the switch, moves the services back with everything that they have written.
-    pub(super) fn turn_back(&mut self, reason: &Failure) -> Result<(), StoreError> {
-        let current = self.copies();
-        let leg = &self.record.leg;
-        self.record.leg = Leg::new(leg.to.clone(), leg.from.clone());
-        self.record.return_reason = Some(reason.to_string());
-        self.record.cancellation = None;
-        self.audit("move.return");
-        self.begin(current)
-    }
-
-    /// Gives up the copies, and runs the services on the originals.
-    pub(super) async fn abort(&mut self, reason: &Failure, disposal: Disposal) -> Result<(), StoreError> {
-        let leg = self.record.leg.clone();
-        let copies = self.copies();
-        self.writes.extend(leg.cancel_pass().into_iter().map(ProjectWrite::Task));
-        self.abandon_new_replicas();
-        self.reinstate_originals(disposal);
-        let mut place = format!("{} stays on {}", self.record.service, leg.from.name);
-        if disposal == Disposal::Keep && !copies.is_empty() {
-            place = format!("{place}, and the copy on {} is kept as a replaced volume", leg.to.name);
-        }
-        match self.record.return_reason.clone() {
-            Some(first) => self.fail(&first, &format!("{place}, because it cannot return: {reason}")),
-            None => self.fail(&reason.to_string(), &place),
-        }
-        self.dispose_of(copies, disposal);
-        if leg.stopped_at.is_some() && self.has_all_originals() {
-            self.restart_on_old_host().await?;
-        }
-        Ok(())
-    }
-
-    /// A removal that the new host cannot confirm would keep the services from starting.
-    fn abandon_new_replicas(&mut self) {
-        for replica in self.new_replicas() {
-            self.snapshot.replicas.retain(|other| other.id != replica.id);
-            self.writes.push(ProjectWrite::DeleteReplica(replica.id.clone()));
-            self.abandoned.push(replica.id);
-        }
-    }
-
-    fn reinstate_originals(&mut self, disposal: Disposal) {
-        for (original, copy_id) in self.record.leg.volumes.clone() {
-            self.record.replaced.retain(|id| *id != original.id);
-            if self.volume(&original.id).is_some() {
-                self.put_volume(original.clone());
-            }
-            if disposal == Disposal::Purge {
-                continue;
-            }
-            if let Some(copy) = self.volume(&copy_id) {
-                let kept = retired(&self.snapshot, &promoted(copy, &original));
-                self.put_volume(kept);
-            }
-        }
-    }
-
-    fn dispose_of(&mut self, copies: Vec<VolumePlacement>, disposal: Disposal) {
-        let reason = format!("unfinished move to {}", self.record.leg.to.name);
-        let deletion = match disposal {
-            Disposal::Keep => return,
-            Disposal::Trash => Deletion::new(&self.record.created_by, reason),
-            Disposal::Purge => Deletion::new(&self.record.created_by, reason).purged(),
-        };
-        for copy in copies {
-            self.writes.push(ProjectWrite::TrashVolume(copy.id, deletion.clone()));
-        }
-    }
-
-    async fn restart_on_old_host(&mut self) -> Result<(), StoreError> {
+    pub(super) async fn restart_on_old_host(&mut self) -> Result<(), StoreError> {
         // A completed one-shot service must not run again.
-        let phase = |slot: &Slot| match self.snapshot.releases.get(&slot.release_id) {
+        let phase = |slot: &Slot| match self.edit.snapshot.releases.get(&slot.release_id) {
             Some(release) if release.spec.one_shot => Phase::Serving,
             _ => Phase::Preparing,
         };
-        let writes = self.add_replicas(&self.snapshot, &self.record.leg.from.id, phase).await?;
-        self.writes.extend(writes);
+        let writes = self.add_replicas(&self.edit.snapshot, &self.record.leg.from.id, phase).await?;
+        self.edit.writes.extend(writes);
         Ok(())
-    }
-
-    pub(super) fn succeed(&mut self) {
-        self.record.error = None;
-        self.finish(MoveState::Succeeded);
-    }
-
-    /// `consequence` says where the services are now.
-    pub(super) fn fail(&mut self, cause: &str, consequence: &str) {
-        // A container's output stays at the end.
-        self.record.error = Some(match cause.split_once('\n') {
-            Some((cause, output)) => format!("{cause}; {consequence}\n{output}"),
-            None => format!("{cause}; {consequence}"),
-        });
-        self.finish(if self.record.is_cancelled { MoveState::Cancelled } else { MoveState::Failed });
-    }
-
-    /// Ends the move and hands its services back to the scheduler.
-    fn finish(&mut self, state: MoveState) {
-        self.mark(None);
-        let deletion = Deletion::new(&self.record.created_by, format!("replaced by move {}", self.record.id));
-        for id in &self.record.replaced {
-            if self.volume(id).is_some() {
-                self.writes.push(ProjectWrite::TrashVolume(id.clone(), deletion.clone()));
-            }
-        }
-        self.record.state = state;
-        self.record.finished_at = Some(self.now);
-        self.audit("move.end");
     }
 }

@@ -9,10 +9,9 @@ use hosting_api::moves::NewMove;
 use hosting_api::services::Plan;
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
-use hosting_model::service::HostAccess;
+use hosting_model::service::{HostAccess, StorageKind};
 use scheduler::desired::engine_volume_name;
 use scheduler::moves::{Group, MoveRefusal, TargetRefusal, is_copied, volumes_of};
-use scheduler::restore::is_anonymous;
 use scheduler::{HostView, Presence};
 use serde_json::json;
 use server_base::http::caller::Caller;
@@ -21,7 +20,7 @@ use thiserror::Error;
 
 use super::change::Change;
 use super::records::{Leg, MoveRecord, MoveState, Side};
-use crate::{Context, busy, space};
+use crate::{Context, busy, replacement, space};
 
 /// How many hosts' refusals an error names.
 const MAX_REFUSALS: usize = 3;
@@ -172,8 +171,10 @@ impl PlannedMove {
         busy::require_idle(context, &snapshot).await?;
         let mut change = Change::new(context, snapshot, hosts, record);
         change.begin(volumes)?;
-        change.entry = Some(entry.with(None, Some(json!(change.record.view(context)))));
-        Ok(change.commit().await?)
+        let record = change.record.clone();
+        change.edit.entry = Some(entry.with(None, Some(json!(record.view(context)))));
+        replacement::commit(context, &mut change, record.clone()).await?;
+        Ok(record)
     }
 }
 
@@ -320,7 +321,7 @@ fn describe(snapshot: &ProjectSnapshot, service: &str, group: &Group<'_>, sizes:
             lines.push(format!("+ volume {name} is mounted on {to}, and is not copied"));
         }
         if let Some((_, docker_name)) = &volume.spec.engine_name
-            && !is_anonymous(&name.base)
+            && StorageKind::of(&name.base) != StorageKind::Anonymous
         {
             warnings.push(format!("volume {name} is not called {docker_name} in Docker on {to}"));
         }

@@ -4,6 +4,8 @@ use scheduler::moves::TargetRefusal;
 use server_base::http::problem::ApiError;
 use thiserror::Error;
 
+use crate::replacement::Interruption;
+
 /// Continues "waiting for".
 #[derive(Debug, Error)]
 pub(super) enum WaitingFor {
@@ -30,8 +32,8 @@ pub(super) enum WaitingFor {
 /// A `report` comes from a host, and may end with a container's output.
 #[derive(Debug, Error)]
 pub(super) enum Failure {
-    #[error("it was cancelled")]
-    Cancelled,
+    #[error("{0}")]
+    Interrupted(#[from] Interruption),
     #[error("the project was removed")]
     ProjectRemoved,
     #[error("host {0} went offline")]
@@ -54,14 +56,10 @@ pub(super) enum Failure {
     NewVolume { host: String, volume: String },
     #[error("on {host}: {refusal}")]
     TargetRefused { host: String, refusal: Box<TargetRefusal> },
-    #[error("the server restarted")]
-    ServerRestarted,
-    #[error("the server's database lost the end of the move")]
-    HistoryLost,
-    #[error("its data on {host} was given up")]
-    DataGivenUp { host: String },
     #[error("{service} did not start on {host}: {report}")]
     NotStarted { host: String, service: String, report: String },
+    #[error("{cause}")]
+    CannotReturn { cause: Box<Self>, obstacle: ReturnObstacle },
 }
 
 /// Why services that have failed on the new host cannot move back.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use server_base::clock;
 
 use crate::Context;
+pub(super) use crate::replacement::Cancellation;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct MoveRecord {
@@ -86,14 +87,6 @@ pub(super) struct Slot {
     pub(super) service_id: ServiceId,
     pub(super) release_id: ReleaseId,
     pub(super) number: u32,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Cancellation {
-    Requested,
-    /// A person has accepted the loss of what was written on an unreachable new host.
-    Forced,
 }
 
 impl Record for MoveRecord {

@@ -1,52 +1,23 @@
-//! Decides the next step of a move from its record, its project and its hosts. Each step can be repeated.
+//! A move as a replacement: how its record maps to the machine's stages, and how it switches, turns back and ends.
 
-use std::time::Duration;
-
-use host_proto::id::HostId;
-use host_proto::task::sync::FEATURE;
 use hosting_core::services::views::HostViewQuery;
-use hosting_model::hosting::{Replica, TaskKind};
-use hosting_store::tasks::TaskFilter;
-use scheduler::Presence;
-use scheduler::moves::{Group, evaluate_target};
-use scheduler::verdict::{FaultKind, Verdict};
+use hosting_model::hosting::{Phase, Replica, VolumePlacement};
+use hosting_store::ProjectWrite;
+use hosting_store::trash::Deletion;
+use scheduler::moves::promoted;
+use scheduler::restore::{VolumeSwitch, retired};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::StoreError;
 
-use super::change::{Change, Disposal};
+use super::change::Change;
 use super::reasons::{Failure, ReturnObstacle, WaitingFor};
-use super::records::{Cancellation, MoveRecord, MoveState, Pass};
-use crate::volumes::{failure, outcome};
+use super::records::{Leg, MoveRecord, MoveState};
+use crate::replacement::{
+    self, Began, Config, Disposal, Edit, Ending, Facts, History, Interruption, Judge, Method, Replacement,
+    Side, Stage, StepError, Volumes, Waiting,
+};
 use crate::{Context, space};
-
-/// While the services run, another pass follows one that began longer ago than this.
-const RECENT_PASS: Duration = Duration::from_secs(3);
-const MAX_LIVE_PASSES: u32 = 3;
-/// How long a restarted server waits for the new host before it restarts the services on the old one.
-const RECONNECT_TIME: Duration = Duration::from_secs(15);
-
-enum Progress {
-    Pending,
-    Complete,
-    Failed(Failure),
-}
-
-/// Whether the services could start on the new host.
-enum Target {
-    Ready,
-    Waiting(WaitingFor),
-    Failed(Failure),
-}
-
-/// Whether a container runs on any volume of one side.
-#[derive(Clone, Copy, PartialEq)]
-enum Usage {
-    InUse,
-    Unused,
-    /// The host does not say.
-    Unknown,
-}
 
 /// Takes the next step of a move, if it is due.
 pub(super) async fn advance(context: &Context, mut record: MoveRecord) -> Result<(), ApiError> {
@@ -58,345 +29,215 @@ pub(super) async fn advance(context: &Context, mut record: MoveRecord) -> Result
         return Ok(context.store.put_record(record, cancellations, None, clock::now()).await?);
     };
     let hosts = context.services.host_views(&HostViewQuery::project_hosts(&snapshot, true)).await?;
-    let mut change = Change::new(
-        context,
-        snapshot,
-        hosts,
-        MoveRecord { waiting_for: None, may_have_switched: false, ..record.clone() },
-    );
-    match record.state {
-        MoveState::Starting => change.await_services().await?,
-        _ => change.copy().await?,
-    }
+    let is_host_held = hosts
+        .iter()
+        .any(|view| view.host.adopting && [&record.leg.from.id, &record.leg.to.id].contains(&&view.host.id));
+    let began = Began { at: record.created_at, lost_at: record.lost_at, is_host_held };
+    let history = replacement::history(context, began).await?;
+    let fresh = MoveRecord { waiting_for: None, may_have_switched: false, ..record.clone() };
+    let mut change = Change::new(context, snapshot, hosts, fresh);
+    replacement::step(&mut change, history).await?;
     if change.record == record {
         return Ok(());
     }
-    match change.commit().await {
-        Ok(_) | Err(StoreError::Changed(_)) => Ok(()),
+    let record = change.record.clone();
+    match replacement::commit(context, &mut change, record).await {
+        Ok(()) | Err(StoreError::Changed(_)) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-impl Change<'_> {
-    fn is_connected(&self, host: &HostId) -> bool {
-        self.context.services.live.supports(host, FEATURE)
+impl Replacement for Change<'_> {
+    type Failure = Failure;
+
+    fn config(&self) -> Config {
+        // The way back ends the move, whether or not the services start.
+        let judge = if self.record.return_reason.is_some() { Judge::Report } else { Judge::MoveBack };
+        Config { method: Method::Sync, judge, old_data: Disposal::Trash }
     }
 
-    fn is_gone(&self, host: &HostId) -> bool {
-        self.host(host).is_none_or(|view| view.presence == Presence::Offline)
+    fn stage(&self) -> Stage {
+        match self.record.state {
+            MoveState::Copying => Stage::Loading,
+            MoveState::Finishing => Stage::CatchingUp,
+            _ => Stage::Open,
+        }
     }
 
-    fn is_held(&self, host: &HostId) -> bool {
-        self.host(host).is_some_and(|view| view.host.adopting)
+    fn volumes(&self) -> Volumes {
+        let (previous, new) = self.record.leg.volumes.iter().cloned().unzip();
+        Volumes { new, previous, old: self.record.replaced.clone() }
     }
 
-    fn wait_for(&mut self, what: &WaitingFor) {
-        self.record.waiting_for = Some(what.to_string());
+    fn edit(&mut self) -> &mut Edit {
+        &mut self.edit
     }
 
-    /// Whether the hosts may have gone further than the database knows.
-    fn is_history_lost(&self) -> bool {
-        if self.context.history.lost_at() != self.record.lost_at {
-            return true;
+    async fn observe(&mut self, history: History) -> Result<Facts<Failure>, StoreError> {
+        match self.stage() {
+            Stage::Open => self.facts_after_switch().await,
+            _ => self.facts_before_switch(history).await,
         }
-        self.is_held(&self.record.leg.from.id) || self.is_held(&self.record.leg.to.id)
     }
 
-    fn name_of(&self, replica: &Replica) -> &str {
-        self.snapshot.service_of(replica).map_or("", |service| &service.name)
+    async fn load(&mut self) -> Result<(), StepError<Failure>> {
+        if self.record.leg.slots.is_none() {
+            return Ok(self.prepare().await?);
+        }
+        Ok(self.start_pass(None)?)
     }
 
-    /// The latest pass, if this run of the server has started it.
-    fn own_pass(&self) -> Option<Pass> {
-        let pass = self.record.leg.pass.as_ref()?;
-        self.context.moves.relays.get(pass.sender.as_str())?;
-        Some(pass.clone())
-    }
-
-    /// The steps before the switch.
-    async fn copy(&mut self) -> Result<(), StoreError> {
-        let Some(pass) = self.own_pass() else { return self.recover().await };
-        if self.is_history_lost() {
-            return self.recover().await;
-        }
-        if self.record.cancellation.is_some() {
-            self.record.is_cancelled = true;
-            return self.abort_pass(&pass, &Failure::Cancelled).await;
-        }
-        if let Some(failure) = self.obstacle() {
-            return self.abort_pass(&pass, &failure).await;
-        }
-        match self.verify(&pass).await? {
-            Progress::Pending => return Ok(()),
-            Progress::Failed(failure) => return self.abort_pass(&pass, &failure).await,
-            Progress::Complete => {}
-        }
-        if self.record.state == MoveState::Copying {
-            return self.prepare_stop(&pass).await;
-        }
-        if self.old_replicas().is_empty() {
-            self.switch();
-        }
-        Ok(())
-    }
-
-    async fn abort_pass(&mut self, pass: &Pass, failure: &Failure) -> Result<(), StoreError> {
-        let has_original = self.is_connected(&self.record.leg.from.id) && self.has_all_originals();
-        let disposal = if has_original || pass.number == 1 { Disposal::Purge } else { Disposal::Trash };
-        self.abort(failure, disposal).await
-    }
-
-    fn obstacle(&self) -> Option<Failure> {
-        let leg = &self.record.leg;
-        for side in [&leg.from, &leg.to] {
-            if self.is_gone(&side.id) {
-                return Some(Failure::HostOffline(side.name.clone()));
-            }
-        }
-        // The services are down, so they do not wait for the host to reconnect.
-        if self.record.state == MoveState::Finishing && !self.is_connected(&leg.to.id) {
-            return Some(Failure::HostDisconnected(leg.to.name.clone()));
-        }
-        if !self.has_all_originals() || !self.has_all_copies() {
-            return Some(Failure::VolumeRemoved);
-        }
-        if self.snapshot.deployment.is_some() {
-            return Some(Failure::Rollback);
-        }
-        None
-    }
-
-    /// A pass is complete once both hosts have ended it with the same data.
-    async fn verify(&self, pass: &Pass) -> Result<Progress, StoreError> {
-        let leg = &self.record.leg;
-        let sent = outcome(self.context, &pass.sender).await?;
-        let received = outcome(self.context, &pass.receiver).await?;
-        if let Some(report) = sent.clone().and_then(failure) {
-            return Ok(Progress::Failed(Failure::Pass { host: leg.from.name.clone(), report }));
-        }
-        if let Some(report) = received.clone().and_then(failure) {
-            // A sender that fails ends its stream, and knows the cause better than the receiver.
-            let relay = self.context.moves.relays.get(pass.sender.as_str());
-            let will_report = sent.is_none() && self.is_connected(&leg.from.id);
-            if will_report && relay.is_some_and(|relay| relay.is_complete()) {
-                return Ok(Progress::Pending);
-            }
-            return Ok(Progress::Failed(Failure::Pass { host: leg.to.name.clone(), report }));
-        }
-        let (Some(sent), Some(received)) = (sent, received) else { return Ok(Progress::Pending) };
-        if sent.digest.is_none() || sent.digest != received.digest {
-            return Ok(Progress::Failed(Failure::ChecksumMismatch { host: leg.to.name.clone() }));
-        }
-        Ok(Progress::Complete)
-    }
-
-    /// After a verified pass, does everything that can be done while the services run, and then stops them.
-    async fn prepare_stop(&mut self, pass: &Pass) -> Result<(), StoreError> {
-        let Some(slots) = self.record.leg.slots.as_ref().map(Vec::len) else { return self.prepare().await };
-        let waiting_for = match self.check_target(slots) {
-            Target::Failed(failure) => return self.abort_pass(pass, &failure).await,
-            Target::Waiting(what) => Some(what),
-            Target::Ready => self.running_task().await?,
-        };
-        if let Some(what) = waiting_for {
-            self.wait_for(&what);
-            return Ok(());
-        }
-        // What has changed since the last pass began is copied while the services are down.
-        if pass.number < MAX_LIVE_PASSES && self.now.since(pass.started_at) > RECENT_PASS {
-            return self.start_pass(None);
-        }
+    fn catch_up(&mut self) -> Result<(), StoreError> {
         self.stop()
     }
 
-    fn check_target(&self, slots: usize) -> Target {
-        let leg = &self.record.leg;
-        for side in [&leg.from, &leg.to] {
-            if !self.is_connected(&side.id) {
-                return Target::Waiting(WaitingFor::Host(side.name.clone()));
-            }
+    fn plan_switch(&self) -> Result<VolumeSwitch, Failure> {
+        let mut plan = VolumeSwitch::default();
+        for (original, copy) in self.originals().iter().zip(&self.copies()) {
+            plan.volumes.push(retired(&self.edit.snapshot, original));
+            plan.volumes.push(promoted(copy, original));
         }
-        let host = leg.to.name.clone();
-        let Some(target) = self.host(&leg.to.id) else { return Target::Waiting(WaitingFor::Host(host)) };
-        let replicas = self.new_replicas();
-        if replicas.len() < slots {
-            return Target::Failed(Failure::NoAddress { host });
-        }
-        for replica in &replicas {
-            let service = self.name_of(replica).to_owned();
-            match evaluate_target(&self.snapshot, replica, target, self.now) {
-                Verdict::Works => {}
-                Verdict::Unknown(_) => return Target::Waiting(WaitingFor::Container { host, service }),
-                Verdict::Broken(fault) => {
-                    return Target::Failed(Failure::NotCreated { host, service, report: fault.evidence });
-                }
-            }
-        }
-        let group = Group::of(&self.snapshot, &self.record.service, &leg.from.id);
-        if let Some(new) = group.volumes.iter().find(|volume| volume.spec.moving.is_none()) {
-            return Target::Failed(Failure::NewVolume { host, volume: new.spec.name.to_string() });
-        }
-        // The host that the services return to may be draining.
-        if self.record.return_reason.is_some() {
-            return Target::Ready;
-        }
-        match group.check_target(target, &self.hosts) {
-            Ok(()) => Target::Ready,
-            Err(refusal) => Target::Failed(Failure::TargetRefused { host, refusal: Box::new(refusal) }),
-        }
+        plan.remove = self.old_replicas().into_iter().map(|replica| replica.id).collect();
+        Ok(plan)
     }
 
-    /// A job or a backup of the project that stopping the services would break.
-    async fn running_task(&self) -> Result<Option<WaitingFor>, StoreError> {
-        if let Some(job) = self.snapshot.jobs.iter().find(|job| self.is_member(&job.replica)) {
-            return Ok(Some(WaitingFor::Job(job.task_id.clone())));
-        }
-        let filter = TaskFilter {
-            kinds: vec![TaskKind::Backup],
-            project: Some(self.record.project.clone()),
-            unfinished: true,
-            ..TaskFilter::default()
+    async fn deletion(&self, side: Side) -> Result<Deletion, StoreError> {
+        let reason = match side {
+            Side::Old => format!("replaced by move {}", self.record.id),
+            Side::New => format!("unfinished move to {}", self.record.leg.to.name),
         };
-        let backups = self.context.store.tasks(filter).await?;
-        let local = backups.into_iter().find(|task| task.host_id.as_ref() == Some(&self.record.leg.from.id));
-        Ok(local.map(|task| WaitingFor::Backup { volume: task.name }))
+        Ok(Deletion::new(&self.record.created_by, reason))
     }
 
-    /// Ends a move whose pass was started by another run of the server. That server's database may have been ahead of
-    /// this one, so stored results prove nothing: the hosts are asked which copy is in use.
-    async fn recover(&mut self) -> Result<(), StoreError> {
-        // A host shows that it is ahead of the database when it connects.
-        if self.awaits_hosts() {
-            self.wait_for(&WaitingFor::BothHosts);
-            return Ok(());
-        }
-        let leg = &self.record.leg;
-        let copy = self.usage(&leg.to.id, self.engine_names(&self.copies())).await;
-        if self.is_history_lost() {
-            return self.recover_lost_history(copy).await;
-        }
-        let is_redundant = copy == Usage::Unused && self.is_connected(&leg.from.id);
-        let disposal = if is_redundant { Disposal::Purge } else { Disposal::Trash };
-        self.abort(&Failure::ServerRestarted, disposal).await
-    }
-
-    fn awaits_hosts(&self) -> bool {
-        let is_awaited = |host: &HostId| !self.is_connected(host) && !self.is_gone(host);
-        if is_awaited(&self.record.leg.from.id) {
-            return true;
-        }
-        self.context.services.live.running_for() < RECONNECT_TIME && is_awaited(&self.record.leg.to.id)
-    }
-
-    /// Deletes neither side, because the lost history may have switched.
-    async fn recover_lost_history(&mut self, copy: Usage) -> Result<(), StoreError> {
-        let leg = self.record.leg.clone();
-        let original = self.usage(&leg.from.id, self.engine_names(&self.originals())).await;
-        let has_switched = copy == Usage::InUse && original != Usage::InUse;
-        if has_switched && self.has_all_originals() && self.has_all_copies() {
-            self.switch();
-            self.record.replaced.clear();
-            let place = format!(
-                "{} runs on {} with its data, and the old copy is kept",
-                self.record.service, leg.to.name
-            );
-            self.fail(&Failure::HistoryLost.to_string(), &place);
-            return Ok(());
-        }
-        let is_copy_in_doubt =
-            self.host(&leg.to.id).is_some_and(|view| view.host.adopting || copy == Usage::Unknown);
-        let may_have_switched = is_copy_in_doubt && original != Usage::InUse;
-        if may_have_switched && self.record.cancellation != Some(Cancellation::Forced) {
-            self.wait_for(&WaitingFor::LostSwitch { from: leg.from.name, to: leg.to.name });
-            self.record.may_have_switched = true;
-            return Ok(());
-        }
-        if self.context.history.state().held_loss().is_some() && self.record.cancellation.is_none() {
-            self.wait_for(&WaitingFor::Holds);
-            return Ok(());
-        }
-        self.record.replaced.clear();
-        self.abort(&Failure::HistoryLost, Disposal::Keep).await
-    }
-
-    async fn usage(&self, host: &HostId, volumes: Vec<String>) -> Usage {
-        for name in volumes {
-            match space::is_in_use(self.context, host, name).await {
-                Some(true) => return Usage::InUse,
-                Some(false) => {}
-                None => return Usage::Unknown,
-            }
-        }
-        Usage::Unused
-    }
-
-    /// The steps after the switch. The new copy may have acknowledged writes, so only a person can give it up.
-    async fn await_services(&mut self) -> Result<(), StoreError> {
-        let to = self.record.leg.to.clone();
-        if !self.has_all_copies() {
-            return self.abort(&Failure::DataGivenUp { host: to.name }, Disposal::Keep).await;
-        }
-        if !self.is_connected(&to.id) || self.host(&to.id).is_none_or(|view| view.engine_down) {
-            return self.await_new_host().await;
-        }
-        if let Some(reason) = self.record.return_reason.clone() {
-            return self.await_return(&reason).await;
-        }
-        if self.record.cancellation.is_some() {
-            self.record.is_cancelled = true;
-            return self.return_or_stay(&Failure::Cancelled).await;
-        }
-        match self.readiness().await? {
-            Progress::Pending => {}
-            Progress::Failed(failure) => self.return_or_stay(&failure).await?,
-            Progress::Complete => {
-                self.record.downtime_ms = self.downtime_ms();
-                self.keep_replaced_if_history_lost();
-                self.succeed();
-            }
-        }
-        Ok(())
-    }
-
-    async fn await_new_host(&mut self) -> Result<(), StoreError> {
-        if self.record.cancellation == Some(Cancellation::Forced) && self.has_all_originals() {
-            self.record.is_cancelled = true;
-            return self.abort(&Failure::Cancelled, Disposal::Keep).await;
-        }
+    fn waiting(&mut self, waiting: Waiting) {
         let from = self.record.leg.from.name.clone();
         let to = self.record.leg.to.name.clone();
-        self.wait_for(&WaitingFor::NewerData { from, to });
-        Ok(())
-    }
-
-    /// The way back ends the move, whether or not the services start.
-    async fn await_return(&mut self, reason: &str) -> Result<(), StoreError> {
-        let service = &self.record.service;
-        let host = &self.record.leg.to.name;
-        let place = match self.readiness().await? {
-            Progress::Pending => return Ok(()),
-            Progress::Complete => format!("{service} is back on {host} with all its data"),
-            Progress::Failed(_) => format!("{service} is back on {host}, but is not ready"),
+        let awaited = match waiting {
+            Waiting::Work => self.awaited.take(),
+            Waiting::Hosts => Some(WaitingFor::BothHosts),
+            Waiting::Holds => Some(WaitingFor::Holds),
+            Waiting::LostSwitch => Some(WaitingFor::LostSwitch { from, to }),
+            Waiting::NewerData => Some(WaitingFor::NewerData { from, to }),
         };
-        self.keep_replaced_if_history_lost();
-        self.fail(reason, &place);
-        Ok(())
+        self.record.waiting_for = awaited.map(|awaited| awaited.to_string());
+        self.record.may_have_switched = waiting == Waiting::LostSwitch;
     }
 
-    async fn return_or_stay(&mut self, failure: &Failure) -> Result<(), StoreError> {
-        let Some(obstacle) = self.return_obstacle().await else { return self.turn_back(failure) };
-        let place =
-            format!("{} stays on {}, because {obstacle}", self.record.service, self.record.leg.to.name);
-        self.keep_replaced_if_history_lost();
-        self.fail(&failure.to_string(), &place);
-        Ok(())
-    }
-
-    /// The services may have returned to the replaced volumes in the lost history.
-    fn keep_replaced_if_history_lost(&mut self) {
-        if self.is_history_lost() {
-            self.record.replaced.clear();
+    /// The new replicas serve at once, as after a restart, because no other replica can take their traffic.
+    fn switched(&mut self, _: &VolumeSwitch, previous: Vec<VolumePlacement>) {
+        self.record.replaced.extend(previous.into_iter().map(|volume| volume.id));
+        self.set_phase(&self.new_replicas(), Phase::Serving);
+        let sent_bytes = self.record.sent_bytes(self.context);
+        if let Some(pass) = &mut self.record.leg.pass {
+            pass.sent_bytes = sent_bytes;
         }
+        self.record.state = MoveState::Starting;
+        self.audit("move.switch");
+    }
+
+    async fn move_back(&mut self, cause: Failure) -> Result<(), StepError<Failure>> {
+        self.note_cancellation(&cause);
+        if let Some(obstacle) = self.return_obstacle().await {
+            return Err(StepError::Refused(Failure::CannotReturn { cause: Box::new(cause), obstacle }));
+        }
+        let current = self.copies();
+        let leg = &self.record.leg;
+        self.record.leg = Leg::new(leg.to.clone(), leg.from.clone());
+        self.record.return_reason = Some(cause.to_string());
+        self.record.cancellation = None;
+        self.audit("move.return");
+        Ok(self.begin(current)?)
+    }
+
+    async fn ended(&mut self, ending: Ending<Failure>) -> Result<(), StoreError> {
+        self.record.error = self.describe(&ending);
+        self.mark(None);
+        match &ending {
+            Ending::Succeeded if self.record.error.is_none() => self.record.downtime_ms = self.downtime_ms(),
+            Ending::Succeeded => {}
+            Ending::Stayed(cause) => self.note_cancellation(cause),
+            Ending::Reverted(cause, _) => {
+                self.note_cancellation(cause);
+                self.return_to_originals().await?;
+            }
+        }
+        self.record.state = match self.record.error {
+            None => MoveState::Succeeded,
+            Some(_) if self.record.is_cancelled => MoveState::Cancelled,
+            Some(_) => MoveState::Failed,
+        };
+        self.record.finished_at = Some(self.now);
+        self.audit("move.end");
+        Ok(())
+    }
+}
+
+impl Change<'_> {
+    fn note_cancellation(&mut self, cause: &Failure) {
+        self.record.is_cancelled |= matches!(cause, Failure::Interrupted(Interruption::Cancelled));
+    }
+
+    async fn return_obstacle(&self) -> Option<ReturnObstacle> {
+        let from = &self.record.leg.from;
+        if self.is_gone(&from.id) {
+            return Some(ReturnObstacle::HostOffline(from.name.clone()));
+        }
+        space::require(self.context, &from.id, self.record.size_bytes)
+            .await
+            .err()
+            .map(ReturnObstacle::NoSpace)
+    }
+
+    async fn return_to_originals(&mut self) -> Result<(), StoreError> {
+        self.edit.writes.extend(self.record.leg.cancel_pass().into_iter().map(ProjectWrite::Task));
+        // A removal that the new host cannot confirm would keep the services from starting.
+        for replica in self.new_replicas() {
+            self.edit.forget(&replica.id);
+        }
+        if self.record.leg.stopped_at.is_some() && self.has_all_originals() {
+            self.restart_on_old_host().await?;
+        }
+        Ok(())
+    }
+
+    /// The cause of a failure, and where the services are now. `None` for a success.
+    fn describe(&self, ending: &Ending<Failure>) -> Option<String> {
+        let MoveRecord { service, leg, return_reason, .. } = &self.record;
+        let (from, to) = (&leg.from.name, &leg.to.name);
+        let (cause, place) = match (ending, return_reason) {
+            (Ending::Succeeded, None) => return None,
+            (Ending::Succeeded, Some(first)) => {
+                (first.clone(), format!("{service} is back on {to} with all its data"))
+            }
+            (Ending::Stayed(lost @ Failure::Interrupted(Interruption::HistoryLost)), _) => {
+                (lost.to_string(), format!("{service} runs on {to} with its data, and the old copy is kept"))
+            }
+            (Ending::Stayed(_), Some(first)) => {
+                (first.clone(), format!("{service} is back on {to}, but is not ready"))
+            }
+            (Ending::Stayed(cause), None) => {
+                let obstacle = match cause {
+                    Failure::CannotReturn { obstacle, .. } => obstacle,
+                    _ => &ReturnObstacle::HistoryLost,
+                };
+                (cause.to_string(), format!("{service} stays on {to}, because {obstacle}"))
+            }
+            (Ending::Reverted(cause, disposal), first) => {
+                let mut place = format!("{service} stays on {from}");
+                if *disposal == Disposal::Keep && !self.copies().is_empty() {
+                    place = format!("{place}, and the copy on {to} is kept as a replaced volume");
+                }
+                match first {
+                    Some(first) => (first.clone(), format!("{place}, because it cannot return: {cause}")),
+                    None => (cause.to_string(), place),
+                }
+            }
+        };
+        // A container's output stays at the end.
+        Some(match cause.split_once('\n') {
+            Some((cause, output)) => format!("{cause}; {place}\n{output}"),
+            None => format!("{cause}; {place}"),
+        })
     }
 
     fn downtime_ms(&self) -> Option<u64> {
@@ -407,44 +248,5 @@ impl Change<'_> {
         };
         let ready_at = self.new_replicas().iter().map(ready_at).max()?;
         Some(ready_at.since(self.record.leg.stopped_at?).as_millis() as u64)
-    }
-
-    /// Whether the services that worked on the old host work on the new one.
-    async fn readiness(&self) -> Result<Progress, StoreError> {
-        let mut progress = Progress::Complete;
-        for replica in &self.new_replicas() {
-            let service = self.name_of(replica);
-            if self.snapshot.is_completed(replica) || !self.record.awaited.contains(service) {
-                continue;
-            }
-            match self.context.services.verdict_after_return(&self.snapshot, replica, self.now).await? {
-                Verdict::Unknown(_) => progress = Progress::Pending,
-                Verdict::Broken(fault) if fault.kind == FaultKind::Container => {
-                    let (host, service) = (self.record.leg.to.name.clone(), service.to_owned());
-                    return Ok(Progress::Failed(Failure::NotStarted {
-                        host,
-                        service,
-                        report: fault.evidence,
-                    }));
-                }
-                // Nothing shows that it answered better before, and its domain's condition reports the rest.
-                Verdict::Works | Verdict::Broken(_) => {}
-            }
-        }
-        Ok(progress)
-    }
-
-    async fn return_obstacle(&self) -> Option<ReturnObstacle> {
-        let from = &self.record.leg.from;
-        if self.is_history_lost() {
-            return Some(ReturnObstacle::HistoryLost);
-        }
-        if self.is_gone(&from.id) {
-            return Some(ReturnObstacle::HostOffline(from.name.clone()));
-        }
-        space::require(self.context, &from.id, self.record.size_bytes)
-            .await
-            .err()
-            .map(ReturnObstacle::NoSpace)
     }
 }

@@ -1,6 +1,6 @@
 //! Chooses the backups of a host's lost volumes, and starts their restore.
 
-use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use host_proto::id::HostId;
 use hosting_api::volumes::{NewRestore, SERVER_TARGET};
@@ -29,7 +29,7 @@ pub(super) async fn on_host(
     let mut backups: Vec<BackupRecord> =
         store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
     backups.retain(is_candidate);
-    backups.sort_by_key(|backup| Reverse(backup.last_current()));
+    backups.sort_by(|first, second| lines::recency(second).cmp(&lines::recency(first)));
     let placed = with_directories(snapshot);
     backups.retain(|backup| is_of_current_data(backup, &placed, host));
     for backup in &mut backups {
@@ -39,8 +39,17 @@ pub(super) async fn on_host(
     Ok(backups)
 }
 
+/// The volumes and directories in which their schedules have never found a file. An empty start restores them.
+pub(super) async fn always_empty(
+    store: &hosting_store::Store,
+    snapshot: &ProjectSnapshot,
+) -> Result<BTreeSet<String>, StoreError> {
+    let all: Vec<BackupRecord> = store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
+    Ok(all.iter().filter(|backup| backup.is_still_empty(&all)).map(|backup| backup.volume.clone()).collect())
+}
+
 fn is_candidate(backup: &BackupRecord) -> bool {
-    if backup.point.is_some() || backup.temporary {
+    if !lines::is_lasting(backup) {
         return false;
     }
     let was_stored = backup.file.is_some() || backup.scanned_size.is_some();
@@ -75,7 +84,7 @@ fn is_of_host(backup: &BackupRecord, snapshot: &ProjectSnapshot, host: &HostId) 
 /// The volumes and directories on a host that are marked as lost.
 pub(super) fn lost_names<'a>(snapshot: &'a ProjectSnapshot, host: &HostId) -> Vec<&'a str> {
     let local = snapshot.volumes.iter().filter(|volume| volume.host_id == *host && !volume.pending_deletion);
-    local.filter(|volume| volume.spec.lost).map(|volume| volume.spec.name.base.as_str()).collect()
+    local.filter(|volume| volume.state.lost).map(|volume| volume.spec.name.base.as_str()).collect()
 }
 
 /// Starts the restore of a project's lost volumes on a host, unless one is running.
@@ -108,7 +117,7 @@ pub(super) async fn restore_lost(
     Ok(())
 }
 
-/// A person must choose if the previous server outlived its recovery, and has newer backups than the chosen ones.
+/// A person must choose if other backups have writes that the chosen ones lack.
 pub(super) async fn require_one_line(
     context: &Context,
     project: &str,
@@ -122,6 +131,11 @@ pub(super) async fn require_one_line(
         if rivals.any(|rival| rival.restores_to() > backup.restores_to()) {
             return Err(ApiError::conflict(format!(
                 "another server has a newer backup of {volume}; choose one with muster backups restore {project}/{volume}"
+            )));
+        }
+        if all.iter().any(|other| other.volume == *volume && other.is_ahead && other.id != backup.id) {
+            return Err(ApiError::conflict(format!(
+                "its host once went back in time, so {volume} has two latest backups; choose one with muster backups restore {project}/{volume}"
             )));
         }
     }

@@ -2,6 +2,7 @@
 //! the host. Once the machine has listed its volumes, the missing ones are marked as lost, which keeps their services
 //! from starting empty. The hold then ends, and the volumes are restored. A host that only reconnects keeps what it has.
 
+mod empty_start;
 pub(crate) mod evacuation;
 pub(crate) mod stranded;
 
@@ -163,7 +164,7 @@ impl<'a> HostRecovery<'a> {
         for snapshot in projects {
             // A move that is given up writes its volumes back as they were, without the mark.
             let local = lost_volumes::local_volumes(&snapshot, &host.id);
-            if local.iter().any(|volume| volume.spec.moving.is_some()) {
+            if local.iter().any(|volume| volume.state.moving.is_some()) {
                 return Ok(Check::Blocked(Obstacle::Moving { project: snapshot.project.name }));
             }
         }
@@ -222,7 +223,8 @@ async fn scan_targets(context: &Context) -> Result<(), ApiError> {
 fn may_have_newer_records(context: &Context, host: &Host) -> bool {
     let live = &context.services.live;
     if live.presence(&host.id) == Presence::Awaited {
-        return true;
+        // The hosts of the real server never connect to a drill.
+        return !context.history.is_drill();
     }
     let has_records = host.adopting && live.supports(&host.id, host_proto::records::FEATURE);
     has_records && !live.with_entry(&host.id, |entry| entry.state.has_caught_up)

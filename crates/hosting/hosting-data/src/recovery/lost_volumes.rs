@@ -8,15 +8,15 @@ use hosting_api::volumes::BackupMode;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_model::hosting::{Phase, ProjectSnapshot, Replica, VolumePlacement};
 use hosting_model::service::backup::BackupPolicy;
-use hosting_model::service::bind::{DATA_VOLUME, UPLOAD_VOLUME};
-use hosting_model::service::{HostAccess, VolumeRole};
+use hosting_model::service::bind::DATA_VOLUME;
+use hosting_model::service::{HostAccess, StorageKind, VolumeRole};
 use hosting_store::ProjectWrite;
 use hosting_store::host_holds::HostHold;
 use hosting_store::recovery::{RecoveryProgress, RestoreBy};
 use hosting_store::tasks::TaskWrite;
 use scheduler::desired::engine_volume_name;
 use scheduler::restore::{services_of, users};
-use scheduler::storage::directories::{is_for_directory, with_directories};
+use scheduler::storage::directories::with_directories;
 use scheduler::storage::{VolumeHost, data_sets, data_volumes, mount_points};
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -25,15 +25,14 @@ use store::{Expected, StoreError};
 use super::backups;
 use crate::volumes::records::BackupRecord;
 use crate::volumes::restore;
-use crate::{Context, space};
+use crate::{Context, replacement, space};
 
 /// A project's volumes and directories whose data is on a host's own disks.
 pub(super) fn local_volumes(snapshot: &ProjectSnapshot, host: &HostId) -> Vec<VolumePlacement> {
     let mut volumes = with_directories(snapshot).volumes;
     volumes.retain(|volume| volume.host_id == *host && !volume.pending_deletion);
     volumes.retain(|volume| volume.spec.kind() != VolumeKind::Remote);
-    // The server has the uploads, and sends them again.
-    volumes.retain(|volume| !volume.spec.name.is_live_named(UPLOAD_VOLUME));
+    volumes.retain(|volume| volume.storage().can_be_lost());
     volumes
 }
 
@@ -61,18 +60,19 @@ pub(super) async fn mark(
             }
         }
         if has_relative_mounts {
-            missing.retain(|volume| !is_relative_mount(volume));
+            missing.retain(|volume| volume.storage() != StorageKind::Directory);
         }
-        let mut lost =
-            needed(snapshot, missing.clone(), &backups::on_host(&context.store, snapshot, host).await?);
-        lacks_host_path |= lost.iter().any(is_host_path);
+        let backups = backups::on_host(&context.store, snapshot, host).await?;
+        let mut lost = needed(&context.store, snapshot, missing.clone(), &backups).await?;
+        lacks_host_path |= lost.iter().any(|volume| volume.storage() == StorageKind::HostPath);
         let mut writes = give_up_rest(missing, &lost);
         let marked = backups::lost_names(snapshot, host);
         lost.retain(|volume| !marked.contains(&volume.spec.name.base.as_str()));
         if !lost.is_empty() {
             let local = snapshot.replicas.iter().filter(|replica| replica.host_id == *host);
-            writes
-                .extend(restore::replace(local.filter(|replica| must_be_replaced(snapshot, replica, &lost))));
+            writes.extend(replacement::replace(
+                local.filter(|replica| must_be_replaced(snapshot, replica, &lost)),
+            ));
             writes.extend(marks(snapshot, host, lost)?);
         }
         if !writes.is_empty() {
@@ -89,8 +89,8 @@ pub(super) async fn mark(
 
 /// A host would refuse to create even the missing volumes that services can do without.
 fn give_up_rest(mut missing: Vec<VolumePlacement>, lost: &[VolumePlacement]) -> Vec<ProjectWrite> {
-    missing.retain(|volume| volume.spec.data_set.is_some() && !is_for_directory(volume));
-    missing.retain(|volume| !volume.spec.lost && !lost.contains(volume));
+    missing.retain(|volume| volume.state.data_set.is_some() && !volume.storage().is_bind_mount());
+    missing.retain(|volume| !volume.state.lost && !lost.contains(volume));
     missing.into_iter().map(|volume| ProjectWrite::PutVolume(volume.with_new_data_set())).collect()
 }
 
@@ -104,7 +104,10 @@ pub(super) async fn mark_removed_directories(
     let host = &view.host.id;
     // A person may still have to decide whether a host path is restored.
     for project in context.store.projects_on(host.clone()).await? {
-        if backups::lost_names(&project, host).iter().any(|name| name.starts_with('/')) {
+        if backups::lost_names(&project, host)
+            .iter()
+            .any(|name| StorageKind::of(name) == StorageKind::HostPath)
+        {
             return Ok(());
         }
     }
@@ -114,10 +117,12 @@ pub(super) async fn mark_removed_directories(
     let mut missing = local_volumes(snapshot, host);
     let marked = backups::lost_names(snapshot, host);
     missing.retain(|volume| volume.spec.name.as_live().is_some_and(|name| !marked.contains(&name)));
-    missing.retain(|volume| is_relative_mount(volume) || data_sets::is_reported_missing(view, volume));
+    missing.retain(|volume| {
+        volume.storage() == StorageKind::Directory || data_sets::is_reported_missing(view, volume)
+    });
     let backups = backups::on_host(&context.store, snapshot, host).await?;
-    let lost = needed(snapshot, missing.clone(), &backups);
-    let mut directories = lost.iter().filter(|volume| is_relative_mount(volume));
+    let lost = needed(&context.store, snapshot, missing.clone(), &backups).await?;
+    let mut directories = lost.iter().filter(|volume| volume.storage() == StorageKind::Directory);
     if !directories.any(|directory| backups.iter().any(|backup| backup.volume == directory.spec.name.base)) {
         return Ok(());
     }
@@ -129,7 +134,7 @@ pub(super) async fn mark_removed_directories(
     };
     context.store.change_recovery_progress(begin).await?;
     let mut writes = give_up_rest(missing, &lost);
-    writes.extend(restore::replace(
+    writes.extend(replacement::replace(
         snapshot.replicas.iter().filter(|replica| uses_any(snapshot, replica, &lost)),
     ));
     writes.extend(marks(snapshot, host, lost)?);
@@ -162,7 +167,7 @@ impl Machine<'_> {
         if matches!(found, DataSetState::Present | DataSetState::Substituted) {
             return Ok(true);
         }
-        if is_for_directory(volume) {
+        if volume.storage().is_bind_mount() {
             // The hold lets through only the replicas whose containers the machine has reported.
             let withheld = services.withheld_replicas(hold, std::slice::from_ref(snapshot));
             return Ok(users(snapshot, volume)
@@ -182,20 +187,13 @@ impl Machine<'_> {
     }
 }
 
-fn is_host_path(volume: &VolumePlacement) -> bool {
-    volume.spec.name.base.starts_with('/')
-}
-
-pub(super) fn is_relative_mount(volume: &VolumePlacement) -> bool {
-    is_for_directory(volume) && !is_host_path(volume)
-}
-
 /// The missing volumes that services must wait for: those to restore, and those with data that no backup has.
-pub(super) fn needed(
+pub(super) async fn needed(
+    store: &hosting_store::Store,
     snapshot: &ProjectSnapshot,
     missing: Vec<VolumePlacement>,
     backups: &[BackupRecord],
-) -> Vec<VolumePlacement> {
+) -> Result<Vec<VolumePlacement>, StoreError> {
     let latest = |name: &str| backups.iter().find(|backup| backup.volume == name);
     let all_relative_mounts = latest(DATA_VOLUME);
     let mut lost = Vec::new();
@@ -205,23 +203,25 @@ pub(super) fn needed(
             without_backup.push(volume);
             continue;
         };
-        let is_superseded = is_relative_mount(&volume)
+        let is_superseded = volume.storage() == StorageKind::Directory
             && all_relative_mounts.is_some_and(|all| all.created_at > own.created_at);
         if !is_superseded {
             lost.push(volume);
         }
     }
     // An earlier dump of all relative bind mounts would be loaded over the directories.
-    if lost.iter().any(is_relative_mount)
+    if lost.iter().any(|volume| volume.storage() == StorageKind::Directory)
         && all_relative_mounts.is_some_and(|all| all.mode == BackupMode::Dump)
     {
-        lost.retain(|volume| volume.spec.name.base != DATA_VOLUME);
+        lost.retain(|volume| volume.storage() != StorageKind::DirectoryVolume);
     }
-    if lost.iter().any(|volume| volume.spec.name.base == DATA_VOLUME) {
-        without_backup.retain(|volume| !is_relative_mount(volume));
+    if lost.iter().any(|volume| volume.storage() == StorageKind::DirectoryVolume) {
+        without_backup.retain(|volume| volume.storage() != StorageKind::Directory);
     }
+    let always_empty = backups::always_empty(store, snapshot).await?;
+    without_backup.retain(|volume| !always_empty.contains(&volume.spec.name.base));
     lost.extend(without_backup.into_iter().filter(|volume| holds_data(snapshot, volume)));
-    lost
+    Ok(lost)
 }
 
 /// Whether a service writes to a volume, and has not declared that it can do without that data.
@@ -250,9 +250,9 @@ fn marks(
         writes.push(ProjectWrite::Task(TaskWrite::Cancel(job.task_id.clone())));
     }
     for mut volume in lost {
-        volume.spec.lost = true;
+        volume.state.lost = true;
         // A directory has no stored placement, so a placeholder carries its mark.
-        if is_for_directory(&volume) {
+        if volume.storage().is_bind_mount() {
             volume.id = VolumeId::generate(unsigned_millis(clock::now()), random()?);
             volume.spec.name.role = VolumeRole::Replaced;
             volume.spec.engine_name = Some((VolumeOrigin::External, volume.id.to_string()));

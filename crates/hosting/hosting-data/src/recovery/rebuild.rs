@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use host_proto::id::HostId;
 use hosting_api::volumes::SetBackupTarget;
-use hosting_model::service::bind;
+use hosting_model::service::{StorageKind, bind};
 use model::WallTime;
 use serde::{Deserialize, Serialize};
 use server_base::blobs::files;
@@ -142,7 +142,7 @@ struct ListedBackup {
 fn list_backups(volume: &IndexedVolume, objects: &BTreeMap<String, u64>) -> Vec<ListedBackup> {
     let mut names = vec![volume.name.as_str()];
     // A backup of all relative bind mounts has this one too.
-    if bind::is_directory(&volume.name) && !volume.name.starts_with('/') {
+    if StorageKind::of(&volume.name) == StorageKind::Directory {
         names.push(bind::DATA_VOLUME);
     }
     let mut backups = Vec::new();

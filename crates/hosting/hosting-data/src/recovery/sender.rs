@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use host_proto::desired::VolumeKind;
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
-use hosting_model::service::bind;
 use hosting_store::backups::Filter;
 use model::{RunningTime, WallTime};
 use scheduler::restore::services_using;
@@ -412,7 +411,7 @@ fn is_indexed(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
         return false;
     }
     // Its directories are listed instead.
-    if bind::is_bind_volume(&volume.spec.name.base) {
+    if volume.storage().holds_bind_mounts() {
         return false;
     }
     !services_using(snapshot, &volume.spec.name).is_empty()

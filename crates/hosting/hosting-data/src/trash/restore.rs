@@ -9,9 +9,8 @@ use hosting_api::services::Plan;
 use hosting_core::services::deploy::{DeployError, render};
 use hosting_core::services::trash;
 use hosting_core::services::views::HostViewQuery;
-use hosting_model::hosting::RiskKind;
-use hosting_model::hosting::{Phase, ProjectSnapshot, VolumePlacement};
-use hosting_model::service::{VolumeRole, bind};
+use hosting_model::hosting::{Phase, ProjectSnapshot, RiskKind, VolumePlacement};
+use hosting_model::service::{StorageKind, VolumeRole};
 use hosting_store::trash::{Entry, Item};
 use hosting_store::{Consent, ProjectWrite};
 use scheduler::desired::engine_volume_name;
@@ -184,7 +183,7 @@ fn switch_to(
         return Err(Refusal::HostOffline(host.host.name.clone()));
     }
     let name = &volume.spec.name.base;
-    if bind::is_directory(name) {
+    if StorageKind::of(name).is_bind_mount() {
         return Err(Refusal::Directory {
             name: name.clone(),
             project: snapshot.project.name.clone(),
@@ -203,7 +202,7 @@ fn switch_to(
         if changed.id == volume.id {
             let mut restored = volume.clone();
             restored.spec.name = changed.spec.name;
-            restored.spec.claims = changed.spec.claims;
+            restored.state.claims = changed.state.claims;
             if scheduler::desired::has_own_name(snapshot, &restored) {
                 restored.spec.engine_name = None;
             }

@@ -18,7 +18,7 @@ use server_base::http::problem::ApiError;
 use store::{AuditEntry, StoreError};
 
 use crate::Context;
-use crate::volumes::backup::{self, Trigger};
+use crate::volumes::backup::{self, Need, Trigger};
 use crate::volumes::lines;
 use crate::volumes::records::{BackupRecord, BackupState, BackupWarning};
 
@@ -128,10 +128,9 @@ async fn start(
         return Err(ApiError::conflict("that would take long; give it a schedule with x-muster.backup"));
     }
     let entry = AuditEntry::system(clock::now(), "backup.start", "volume");
-    let started =
-        backup::start_online(context, snapshot, volume, entry, Trigger::Precaution { is_last_resort })
-            .await?;
-    let id = started.ok_or_else(|| ApiError::conflict("that would stop its database"))?.id;
+    let trigger = Trigger::Precaution { is_last_resort };
+    let project = &snapshot.project.name;
+    let id = backup::start(context, project, volume.id.as_str(), Need::Online, entry, trigger).await?.id;
     let number = deployment.id.0;
     let link = move |backup: &mut BackupRecord| {
         backup.deployment = Some(number);

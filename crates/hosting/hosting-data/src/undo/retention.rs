@@ -24,7 +24,10 @@ pub(super) async fn expire(context: &Context) -> Result<(), ApiError> {
     }
     let mut successes = BTreeMap::new();
     for backup in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
-        let Some(number) = backup.deployment.filter(|_| backup.finished_at.is_some()) else { continue };
+        let Some(number) = backup.deployment.filter(|_| backup.finished_at.is_some() && !backup.is_ahead)
+        else {
+            continue;
+        };
         let deployment = context.store.deployment(DeploymentId(number)).await?;
         let newer = successes.entry((backup.project.clone(), backup.volume.clone())).or_insert(0);
         if is_expired(&backup, deployment.as_ref(), newer) && !is_awaited(context, &backup).await? {

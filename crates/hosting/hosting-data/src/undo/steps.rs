@@ -1,7 +1,7 @@
 //! Carries out a deployment's data steps until a restore takes over. Each can be repeated after a crash.
 
 use host_proto::task::JOBS;
-use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup};
+use hosting_api::volumes::{BackupMode, BackupOptions};
 use hosting_model::hosting::{
     DataStage, DataSteps, Deployment, DeploymentState, LinkedBackup, ProjectSnapshot,
 };
@@ -10,17 +10,17 @@ use hosting_store::backups::Filter;
 use scheduler::Presence;
 use scheduler::data_steps::{IsolatedReplica, is_prepared, isolated_replica, stopped_by_switch};
 use scheduler::restore::users;
-use scheduler::storage::database_service;
 use scheduler::storage::directories::with_directories;
-use scheduler::storage::primary_copy;
+use scheduler::storage::{database_service, primary_copy};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected, StoreError};
 
 use super::precaution;
-use crate::Context;
+use crate::volumes::backup::{Need, Trigger};
 use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord};
 use crate::volumes::{backup, restore};
+use crate::{Context, replacement};
 
 /// A backup is tried again, because a restart of the server or a host fails it.
 const MAX_ATTEMPTS: u32 = 2;
@@ -90,7 +90,7 @@ pub(super) async fn advance(
         }
         Next::Enter(data) => {
             if data.stage == DataStage::Dumping {
-                writes.extend(restore::replace(stopped_by_switch(snapshot, deployment)));
+                writes.extend(replacement::replace(stopped_by_switch(snapshot, deployment)));
             }
             writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
         }
@@ -304,18 +304,14 @@ impl Steps<'_> {
     /// Starts a backup that belongs to the deployment, and returns its ID.
     async fn start_backup(&self, linked: &LinkedBackup) -> Result<String, ApiError> {
         let Self { context, snapshot, deployment } = *self;
-        let project = snapshot.project.name.clone();
-        let volume = linked.volume.clone();
-        let entry = AuditEntry::system(clock::now(), "backup.start", "volume");
-        let id = if deployment.data.reloads(&linked.service) {
-            backup::start_full_dump(context, snapshot, &volume, entry).await?
-        } else if let Some(options) = self.fallback_options(linked).await? {
-            backup::start(context, NewBackup { project, volume, options }, entry, backup::Trigger::Request)
-                .await?
-                .id
+        let need = if deployment.data.reloads(&linked.service) {
+            Need::FullDump
         } else {
-            backup::start_best(context, &project, &volume, entry).await?
+            self.fallback_options(linked).await?.map_or(Need::Complete, Need::Named)
         };
+        let entry = AuditEntry::system(clock::now(), "backup.start", "volume");
+        let project = &snapshot.project.name;
+        let id = backup::start(context, project, &linked.volume, need, entry, Trigger::Request).await?.id;
         let number = deployment.id.0;
         let link = move |backup: &mut BackupRecord| {
             backup.deployment = Some(number);

@@ -12,14 +12,13 @@ use host_proto::task::backup::{Backup, BackupLocation, DIRECTORIES, XATTRS};
 use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use hosting_core::services::tasks::new_id;
 use hosting_model::hosting::{ProjectSnapshot, Task, TaskKind, VolumePlacement};
-use hosting_model::service::bind;
+use hosting_model::service::{StorageKind, bind};
 use hosting_model::{dump, wal};
 use hosting_store::backups::Filter;
 pub(crate) use progress::{await_host, report_failure, transfer};
 pub(crate) use request::{check_command, is_lost};
 use request::{
     database_on, dump_replica, find_volume, find_volume_for_mode, is_automatic_dump, require_commands,
-    resolve,
 };
 use scheduler::data_steps::QUICK;
 use scheduler::desired::engine_volume_name;
@@ -30,10 +29,12 @@ use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, StoreError};
 
+use super::policy::Method;
+pub(crate) use super::policy::Need;
 use super::records::{BackupRecord, HostTask, RestoreRecord, mode_warning};
 use super::refusal::BackupRefusal;
 use super::target::TargetRecord;
-use super::{continuous, declared, installation, method, notify_changed};
+use super::{continuous, declared, installation, lines, notify_changed};
 use crate::Context;
 
 /// What starts a backup, which decides how long it is kept.
@@ -106,130 +107,46 @@ pub(crate) fn record(
     })
 }
 
-/// Dispatches a backup to the volume's host.
+/// Starts a backup of a volume, given by name or ID, as its policy and the need say.
 pub(crate) async fn start(
     context: &Context,
-    mut request: NewBackup,
+    project: &str,
+    volume: &str,
+    need: Need,
     entry: AuditEntry,
     trigger: Trigger,
 ) -> Result<BackupRecord, ApiError> {
+    // A log has all the data at once.
+    if matches!(need, Need::Complete | Need::Online) {
+        let snapshot = with_directories(&super::project(context, project).await?);
+        if let Some(name) = find_volume(&snapshot, volume)?.spec.name.as_live()
+            && let Some(point) = continuous::restore_point(context, project, name, &entry, trigger).await?
+        {
+            return Ok(point);
+        }
+    }
     let _changes = context.backups.changes.lock().await;
-    let snapshot = with_directories(&super::project(context, &request.project).await?);
-    let volume = find_volume(&snapshot, &request.volume)?;
-    let is_scheduled = trigger.is_scheduled();
-    let is_mode_chosen = !is_scheduled && request.options.mode.is_some();
-    let options = resolve(request.options, scheduled_options(context, &snapshot, volume).await?)?;
-    request.options = method::for_stopped_database(&snapshot, volume, options);
+    let snapshot = with_directories(&super::project(context, project).await?);
+    let volume = find_volume(&snapshot, volume)?;
+    let Method { options, may_stop } = declared::policy(context, &snapshot, volume).await?.method(need)?;
+    let mut request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
     let copies_files = request.options.mode != Some(BackupMode::Dump);
-    if is_scheduled && copies_files && needs_whole_bind_volume(context, volume) {
+    if trigger.is_scheduled() && copies_files && needs_whole_bind_volume(context, volume) {
         request.volume = bind::DATA_VOLUME.to_owned();
         request.options.mode = Some(BackupMode::Stop);
     }
-    let mut backup = record(context, &request, &entry, trigger)?;
+    let mut backup = BackupRecord { may_stop, ..record(context, &request, &entry, trigger)? };
     if trigger == Trigger::Schedule && backup.mode == BackupMode::Dump {
         backup.log = continuous::new_log(context, &snapshot, volume).await?;
     }
-    backup.may_stop = !is_mode_chosen && stops_if_needed(context, &snapshot, volume).await?;
     dispatch(context, &snapshot, &request, backup, entry).await
 }
 
 /// An older agent copies relative bind mounts only all at once.
 fn needs_whole_bind_volume(context: &Context, volume: &VolumePlacement) -> bool {
     let Some(name) = volume.spec.name.as_live() else { return false };
-    let is_relative = bind::is_directory(name) && !name.starts_with('/');
+    let is_relative = StorageKind::of(name) == StorageKind::Directory;
     is_relative && context.services.live.has_feature(&volume.host_id, DIRECTORIES) == Some(false)
-}
-
-/// Starts the most consistent backup of a volume that needs the least downtime, and returns its ID.
-pub(crate) async fn start_best(
-    context: &Context,
-    project: &str,
-    volume: &str,
-    entry: AuditEntry,
-) -> Result<String, ApiError> {
-    if let Some(point) = continuous::restore_point(context, project, volume, &entry, Trigger::Request).await?
-    {
-        return Ok(point.id);
-    }
-    let _changes = context.backups.changes.lock().await;
-    let snapshot = with_directories(&super::project(context, project).await?);
-    let volume = find_volume(&snapshot, volume)?;
-    let options = method::best(&snapshot, volume, scheduled_options(context, &snapshot, volume).await?);
-    let request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
-    let may_stop = stops_if_needed(context, &snapshot, volume).await?;
-    let backup = BackupRecord { may_stop, ..record(context, &request, &entry, Trigger::Request)? };
-    Ok(dispatch(context, &snapshot, &request, backup, entry).await?.id)
-}
-
-/// Starts a dump of every database in a volume, whatever its schedule says, and returns its ID.
-pub(crate) async fn start_full_dump(
-    context: &Context,
-    snapshot: &ProjectSnapshot,
-    volume: &str,
-    entry: AuditEntry,
-) -> Result<String, ApiError> {
-    let _changes = context.backups.changes.lock().await;
-    let volume = find_volume(snapshot, volume)?;
-    let target = scheduled_options(context, snapshot, volume).await?.target;
-    let options = BackupOptions { target, mode: Some(BackupMode::Dump), ..BackupOptions::default() };
-    let request = NewBackup {
-        project: snapshot.project.name.clone(),
-        volume: volume.id.to_string(),
-        options: resolve(options, BackupOptions::default())?,
-    };
-    let backup = record(context, &request, &entry, Trigger::Request)?;
-    Ok(dispatch(context, snapshot, &request, backup, entry).await?.id)
-}
-
-/// Starts a backup that stops no container. Returns `None` if only stopping a database would be consistent.
-pub(crate) async fn start_online(
-    context: &Context,
-    snapshot: &ProjectSnapshot,
-    volume: &VolumePlacement,
-    entry: AuditEntry,
-    trigger: Trigger,
-) -> Result<Option<BackupRecord>, ApiError> {
-    let project = &snapshot.project.name;
-    if let Some(name) = volume.spec.name.as_live()
-        && let Some(point) = continuous::restore_point(context, project, name, &entry, trigger).await?
-    {
-        return Ok(Some(point));
-    }
-    let _changes = context.backups.changes.lock().await;
-    let scheduled = scheduled_options(context, snapshot, volume).await?;
-    let Some(options) = method::online(snapshot, volume, scheduled) else { return Ok(None) };
-    let request =
-        NewBackup { project: snapshot.project.name.clone(), volume: volume.id.to_string(), options };
-    let backup = record(context, &request, &entry, trigger)?;
-    dispatch(context, snapshot, &request, backup, entry).await.map(Some)
-}
-
-async fn stops_if_needed(
-    context: &Context,
-    snapshot: &ProjectSnapshot,
-    volume: &VolumePlacement,
-) -> Result<bool, StoreError> {
-    let Some(name) = volume.spec.name.as_live() else { return Ok(false) };
-    let declarations = scheduler::storage::declared(snapshot);
-    if !declarations.get(name).is_some_and(|declaration| declaration.stops_if_needed()) {
-        return Ok(false);
-    }
-    let schedule = declared::schedule_of(context, snapshot, name).await?;
-    Ok(schedule.is_none_or(|schedule| schedule.declared_by.is_some() || schedule.keeps_declared_mode))
-}
-
-async fn scheduled_options(
-    context: &Context,
-    snapshot: &ProjectSnapshot,
-    volume: &VolumePlacement,
-) -> Result<BackupOptions, StoreError> {
-    let schedule = declared::schedule_of(context, snapshot, &volume.spec.name.base).await?;
-    let options = schedule.map(|schedule| schedule.options).unwrap_or_default();
-    // No server runs on a replaced volume, so it cannot be dumped.
-    if !volume.spec.name.is_live() {
-        return Ok(BackupOptions { target: options.target, ..BackupOptions::default() });
-    }
-    Ok(options)
 }
 
 /// Sends a request with resolved options to the volume's host. The caller holds the lock on changes.
@@ -250,7 +167,11 @@ async fn dispatch(
     let warning = volume.spec.name.as_live().and_then(|name| mode_warning(snapshot, name, backup.mode));
     backup.warnings = warning.iter().map(ToString::to_string).collect();
     let writer = installation::current(context).await?;
-    backup.data_set = Some(volume.data_set());
+    backup.is_of_replaced_volume = volume.spec.name.is_replaced();
+    // The volume with a directory's previous files has no data set of that directory.
+    let of_directory =
+        lines::data_set_of(snapshot, &backup.volume).filter(|_| volume.storage().is_bind_mount());
+    backup.data_set = Some(of_directory.unwrap_or_else(|| volume.data_set()));
     backup.predecessor = writer.predecessor().map(str::to_owned);
     backup.installation = Some(writer.id);
     // A drill may not write to a bucket, but its deployments still need their backups.
@@ -293,6 +214,7 @@ async fn dispatch(
         stop,
         only_if_needed,
         fail_if_stop_needed: backup.fails_if_stop_needed && !stop,
+        data_set: backup.data_set.clone().filter(|_| !backup.temporary && volume.spec.name.is_live()),
     });
     if backup.is_quick {
         task.details.timeout_ms = QUICK.as_secs() * 1000;
@@ -340,7 +262,7 @@ fn files_of(
     let whole_volume = || BackupLocation::Volume(engine_volume_name(snapshot, volume));
     // Replaced files are always in a volume, also those of a directory.
     let Some(name) = volume.spec.name.as_live() else { return Ok(whole_volume()) };
-    if !bind::is_directory(name) {
+    if !StorageKind::of(name).is_bind_mount() {
         return Ok(whole_volume());
     }
     if !context.services.live.supports(&volume.host_id, DIRECTORIES) {

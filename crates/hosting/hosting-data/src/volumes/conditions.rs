@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hosting_api::volumes::BackupMode;
+use hosting_api::volumes::{BackupMode, SERVER_TARGET};
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::Schedule;
 use hosting_store::backups::{Filter, Record};
@@ -19,7 +19,7 @@ use super::continuous::log;
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
 use super::target::TargetRecord;
 use super::tested::TestRecord;
-use super::{declared, lines};
+use super::{declared, lines, rewinds};
 use crate::Context;
 
 /// `others` adds the subjects about the server's own backups, which have the same rules.
@@ -64,8 +64,8 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
             targets: targets.clone(),
         };
         for schedule in &protection.schedules {
-            if protection.is_only_on_server(&schedule.volume) {
-                on_server.push(format!("{name}/{}", schedule.volume));
+            if protection.is_only_on_server(schedule) {
+                on_server.push(schedule.clone());
             }
         }
         has_backups |= protection.backups.iter().any(BackupRecord::is_restorable);
@@ -86,7 +86,9 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
 
 /// A backup of another line protects nothing that runs here.
 fn of_data_in_use(snapshot: &ProjectSnapshot, mut backups: Vec<BackupRecord>) -> Vec<BackupRecord> {
-    backups.retain(lines::is_lasting);
+    backups.retain(|backup| {
+        lines::is_lasting(backup) && (!backup.is_of_replaced_volume || backup.restored_at.is_some())
+    });
     if backups.is_empty() {
         return backups;
     }
@@ -95,13 +97,18 @@ fn of_data_in_use(snapshot: &ProjectSnapshot, mut backups: Vec<BackupRecord>) ->
     backups
 }
 
-fn only_on_server(volumes: &[String], offsite: Option<&str>) -> Option<Subject> {
-    let (first, others) = volumes.split_first()?;
+fn only_on_server(schedules: &[ScheduleRecord], offsite: Option<&str>) -> Option<Subject> {
+    let (schedule, others) = schedules.split_first()?;
+    let first = schedule.id();
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let message =
         format!("The backups of {first}{more} exist only on this server, and would be lost with it.");
     let next_step = match offsite {
-        Some(target) => format!("muster backups create {first} --target {target}"),
+        // One copy in the bucket would only grow old.
+        Some(target) if schedule.options.target.as_deref() == Some(SERVER_TARGET) => {
+            format!("muster backups schedule {first} '{}' --target {target}", schedule.timing())
+        }
+        Some(_) => format!("muster backups create {first}"),
         None => "muster backups targets set --help".to_owned(),
     };
     let condition =
@@ -149,15 +156,22 @@ impl Protection {
             .filter(move |backup| backup.volume == volume && backup.state == BackupState::Succeeded)
     }
 
+    /// The latest of them.
+    pub(crate) fn latest<'a>(&'a self, volume: &'a str) -> Option<&'a BackupRecord> {
+        lines::latest(self.verified(volume), None)
+    }
+
     fn latest_target(&self, volume: &str) -> Option<&TargetRecord> {
         let latest = self.verified(volume).next()?;
         self.targets.iter().find(|target| target.name == latest.target)
     }
 
-    fn is_only_on_server(&self, volume: &str) -> bool {
-        let has_backup = self.verified(volume).next().is_some();
-        let has_backup_in_bucket = self.verified(volume).any(|backup| backup.location.starts_with("s3://"));
-        has_backup && !has_backup_in_bucket
+    /// A single backup in a bucket does not protect what a schedule goes on to store on the server.
+    fn is_only_on_server(&self, schedule: &ScheduleRecord) -> bool {
+        let mut in_bucket =
+            self.verified(&schedule.volume).filter(|backup| backup.location.starts_with("s3://"));
+        let has_backup = self.verified(&schedule.volume).next().is_some();
+        has_backup && !in_bucket.any(|backup| schedule.options.target.as_ref() == Some(&backup.target))
     }
 
     pub(crate) fn tested(&self, volume: &str) -> TestedBackups {
@@ -226,6 +240,7 @@ impl Protection {
             },
             clock::now(),
         );
+        rewinds::add_conditions(snapshot, &self.backups, &mut volumes);
         // A drill runs no schedule.
         if self.is_drill {
             for volume in &mut volumes {

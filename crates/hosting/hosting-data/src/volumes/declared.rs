@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use host_proto::id::ProjectId;
 use hosting_api::volumes::{BackupMode, BackupOptions, BackupRetention, RestoreTestSchedule, SERVER_TARGET};
-use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::backup::{Mode, Retention, TEST_HOUR, expand_schedule};
 use hosting_store::backups::{Filter, Record};
 use scheduler::storage::{Declared, MountPoints, declared};
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
+use super::policy::Policy;
 use super::records::ScheduleRecord;
 use super::target::offsite_name;
 use crate::Context;
@@ -19,7 +20,7 @@ use crate::Context;
 /// The version of each project that was last mirrored. Losing it only repeats the comparison.
 pub(super) type Mirrored = BTreeMap<ProjectId, u64>;
 
-fn record(
+pub(super) fn record(
     project: &str,
     volume: String,
     declaration: &Declared<'_>,
@@ -55,6 +56,7 @@ fn record(
         starts_early: mode != BackupMode::Stop && declaration.max_log_mib().is_none(),
         max_log_mib: declaration.max_log_mib(),
         keeps_declared_mode: false,
+        keeps_default_target: false,
         restore_test: restore_test(declaration),
     }
 }
@@ -93,6 +95,9 @@ pub(super) fn effective(
     offsite: Option<&str>,
 ) -> Vec<ScheduleRecord> {
     let mut all: Vec<_> = stored.iter().filter(|schedule| schedule.declared_by.is_none()).cloned().collect();
+    for schedule in all.iter_mut().filter(|schedule| schedule.keeps_default_target) {
+        schedule.options.target = Some(offsite.unwrap_or(SERVER_TARGET).to_owned());
+    }
     for (volume, declaration) in declared(snapshot) {
         let new = record(&snapshot.project.name, volume, &declaration, offsite);
         match stored.iter().find(|old| old.volume == new.volume) {
@@ -123,6 +128,17 @@ pub(super) async fn schedule_of(
     volume: &str,
 ) -> Result<Option<ScheduleRecord>, StoreError> {
     Ok(schedules(context, snapshot).await?.into_iter().find(|schedule| schedule.volume == volume))
+}
+
+/// The policy of a volume. Pass a snapshot with its directories.
+pub(super) async fn policy<'a>(
+    context: &Context,
+    snapshot: &'a ProjectSnapshot,
+    volume: &'a VolumePlacement,
+) -> Result<Policy<'a>, StoreError> {
+    let offsite = offsite_name(context).await?;
+    let schedules = effective(snapshot, &stored(context, snapshot).await?, offsite.as_deref());
+    Ok(Policy::of(snapshot, volume, &schedules, offsite.as_deref()))
 }
 
 /// Mirrors the projects that have changed.
@@ -168,4 +184,22 @@ pub(super) async fn mirror(context: &Context, project: &str) -> Result<(), Store
         context.store.put_record(changed, Vec::new(), Some(entry), now).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_schedule_that_names_no_target_follows_a_bucket_that_is_added_later() {
+        let snapshot = crate::replacement::tests::empty_project();
+        let daily = hosting_model::service::backup::BackupSpec::daily();
+        let default =
+            record("shop", "data".to_owned(), &Declared::for_volume(&snapshot, "data", &daily), None);
+        for (keeps_default_target, target) in [(true, "offsite"), (false, SERVER_TARGET)] {
+            let stored = ScheduleRecord { declared_by: None, keeps_default_target, ..default.clone() };
+            let schedules = effective(&snapshot, &[stored], Some("offsite"));
+            assert_eq!(schedules[0].options.target.as_deref(), Some(target));
+        }
+    }
 }

@@ -48,13 +48,14 @@ pub(crate) fn relation(backup: &BackupRecord, data_set: Option<&DataSetId>) -> B
     }
     match (&backup.data_set, data_set) {
         (Some(held), Some(wanted)) if held != wanted => BackupLine::OtherDataSet,
+        _ if backup.is_ahead => BackupLine::Ahead,
         _ => BackupLine::Current,
     }
 }
 
 /// Whether a backup is on the line of a data set.
 pub(crate) fn holds(backup: &BackupRecord, data_set: Option<&DataSetId>) -> bool {
-    relation(backup, data_set) == BackupLine::Current
+    matches!(relation(backup, data_set), BackupLine::Current | BackupLine::Ahead)
 }
 
 /// Whether two backups of a volume are on one line, which need not be this installation's.
@@ -69,8 +70,11 @@ pub(crate) const fn is_lasting(backup: &BackupRecord) -> bool {
     !backup.temporary && backup.point.is_none()
 }
 
-fn recency(backup: &BackupRecord) -> (WallTime, &str) {
-    (backup.restores_to(), &backup.id)
+/// The one order in which a backup is later than another: by when its volume last had its data. Restoring a backup
+/// makes it later than those that the restore discards.
+pub(crate) fn recency(backup: &BackupRecord) -> (WallTime, &str) {
+    let taken = (!backup.is_of_replaced_volume).then(|| backup.restores_to());
+    (taken.max(backup.restored_at).unwrap_or_default(), &backup.id)
 }
 
 /// The restorable backup with the latest state of a data set, among one volume's backups.
@@ -79,15 +83,14 @@ pub(crate) fn latest<'a>(
     data_set: Option<&DataSetId>,
 ) -> Option<&'a BackupRecord> {
     let usable = backups.into_iter().filter(|backup| backup.is_restorable() && is_lasting(backup));
-    usable.filter(|backup| holds(backup, data_set)).max_by_key(|&backup| (backup.last_current(), &backup.id))
+    usable.filter(|backup| holds(backup, data_set)).max_by_key(|&backup| recency(backup))
 }
 
 /// The earlier backup that a volume has returned to since this one, if that is still its latest state.
 pub(crate) fn discarded_for<'a>(backup: &BackupRecord, all: &'a [BackupRecord]) -> Option<&'a BackupRecord> {
     let own = all.iter().filter(|other| other.volume == backup.volume);
     let restored = latest(own, backup.data_set.as_ref())?;
-    (restored.restores_to() < backup.restores_to() && restored.last_current() > backup.last_current())
-        .then_some(restored)
+    (restored.restores_to() < backup.restores_to() && recency(restored) > recency(backup)).then_some(restored)
 }
 
 /// What a person may mean by the latest of one volume's backups: the end of each possible line, the current one first.
@@ -111,12 +114,16 @@ pub(crate) fn choices<'a>(
         }
     }
     let rivals = other_ends.into_values().filter(|end| is_rival(end, &current));
-    current.last().copied().into_iter().chain(rivals).collect()
+    let Some((latest, earlier)) = current.split_last() else { return rivals.collect() };
+    let ahead = earlier.iter().filter(|backup| backup.is_ahead);
+    [latest].into_iter().chain(ahead).copied().chain(rivals).collect()
 }
 
-/// Whether the end of another line competes with the `current` one, whose oldest backup is first.
+/// Whether the end of another line competes with the `current` one.
 fn is_rival(end: &BackupRecord, current: &[&BackupRecord]) -> bool {
-    let (Some(oldest), Some(newest)) = (current.first(), current.last()) else { return true };
+    let oldest = current.iter().min_by_key(|backup| backup.created_at);
+    let newest = current.iter().max_by_key(|backup| backup.restores_to());
+    let (Some(oldest), Some(newest)) = (oldest, newest) else { return true };
     if !end.is_on_line() && end.restores_to() > newest.restores_to() {
         return true;
     }
@@ -157,7 +164,7 @@ impl LineWarning {
             BackupLine::OtherDataSet if snapshot.project.name == record.project => {
                 Some(Self::OtherDataSet { backup, volume: record.volume.clone() })
             }
-            BackupLine::OtherDataSet | BackupLine::Current => None,
+            BackupLine::OtherDataSet | BackupLine::Current | BackupLine::Ahead => None,
         }
     }
 }

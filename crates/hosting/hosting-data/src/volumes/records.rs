@@ -7,7 +7,8 @@ use hosting_api::volumes::{
 };
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::schedule::Schedule;
-use hosting_model::service::backup::Engine;
+use hosting_model::service::StorageKind;
+use hosting_model::service::backup::{CONTINUOUS, Engine};
 pub(crate) use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::{Record, Table};
 use model::{RunningTime, WallTime};
@@ -53,6 +54,9 @@ pub(crate) struct BackupRecord {
     /// Whether it is given up if it takes long, which is no failure to report.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_quick: bool,
+    /// Whether it is of a replaced volume, whose data is older than the backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_of_replaced_volume: bool,
     /// The deployment that it was taken before.
     pub(crate) deployment: Option<i64>,
     pub(crate) target: String,
@@ -80,6 +84,12 @@ pub(crate) struct BackupRecord {
     /// When its own project last returned to it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) restored_at: Option<WallTime>,
+    /// The instance of the host's agent that has noted it beside the data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) noted_by: Option<String>,
+    /// Whether it is the last one from before its host returned to an earlier state. It never expires.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_ahead: bool,
     pub(crate) warnings: Vec<String>,
     /// Set for the base of a continuous backup.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -183,6 +193,9 @@ pub(crate) struct RestoreVolume {
     pub(crate) data_set: Option<DataSetId>,
     /// Set for a dump.
     pub(crate) load: Option<DumpLoad>,
+    /// Whether that command is Muster's own for PostgreSQL, for which a host adapts the dump.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_postgres_dump: bool,
     /// Set for an archive that a temporary container compares with its manifest before the switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) trial: Option<DumpLoad>,
@@ -230,9 +243,12 @@ pub(crate) struct ScheduleRecord {
     /// The service whose `x-muster.backup` it mirrors; `None` if it was set by command.
     #[serde(default)]
     pub(crate) declared_by: Option<String>,
-    /// Whether it was set by command, and has left the mode to `x-muster.backup`.
+    /// Whether it was set by command, and has left the mode to the volume's policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_declared_mode: bool,
+    /// Whether it was set by command, and nobody has named its target. It then follows the off-site target.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_default_target: bool,
     /// Whether its first backup is due without waiting for an occurrence.
     #[serde(default)]
     pub(crate) starts_early: bool,
@@ -331,11 +347,6 @@ impl BackupRecord {
         self.point.as_ref().map_or(self.created_at, |point| point.at)
     }
 
-    /// When its volume last had its data. Restoring it discards what the backups after it hold, such as a deleted table.
-    pub(crate) fn last_current(&self) -> WallTime {
-        self.restores_to().max(self.restored_at.unwrap_or_default())
-    }
-
     /// Its failure, for display.
     pub(crate) fn error(&self) -> Option<String> {
         self.failure.as_ref().map(ToString::to_string)
@@ -427,11 +438,24 @@ impl RestoreVolume {
     pub(crate) const fn loads_in_service(&self) -> bool {
         self.load.is_some() && !self.is_beside
     }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        StorageKind::of(&self.volume).is_bind_mount()
+    }
 }
 
 impl RestoreRecord {
-    pub(super) fn restores(&self, volume: &str) -> bool {
+    pub(crate) fn restores(&self, volume: &str) -> bool {
         self.items.iter().any(|item| item.volume == volume)
+    }
+
+    /// Whether a service has to load a dump itself.
+    pub(super) fn has_dumps_to_load(&self) -> bool {
+        self.items.iter().any(RestoreVolume::loads_in_service)
+    }
+
+    pub(super) fn has_directories(&self) -> bool {
+        self.items.iter().any(RestoreVolume::is_directory)
     }
 
     /// Whether this is one of its new volumes.
@@ -461,6 +485,16 @@ impl RestoreRecord {
 }
 
 impl ScheduleRecord {
+    /// Its schedule, as a command gives it.
+    pub(super) fn timing(&self) -> &str {
+        if self.max_log_mib.is_some() { CONTINUOUS } else { &self.cron }
+    }
+
+    /// Whether no command has chosen its mode.
+    pub(super) const fn follows_default_mode(&self) -> bool {
+        self.declared_by.is_some() || self.keeps_declared_mode
+    }
+
     pub(crate) fn schedule(&self) -> Option<Schedule> {
         Schedule::parse(&self.cron, Some(&self.time_zone)).ok().map(|schedule| schedule.on(clock::calendar()))
     }

@@ -25,6 +25,8 @@ pub(crate) enum BackupRefusal {
         "the dump mode needs a dump command and a restore command, unless the volume holds only a recognised database"
     )]
     NoKnownDatabase,
+    #[error("a new backup would stop its service")]
+    NeedsStop,
     #[error("backup target {target:?} not found; see muster backups targets list")]
     UnknownTarget { target: String },
     #[error("volume {volume:?} not found in {project}; see muster volumes list")]

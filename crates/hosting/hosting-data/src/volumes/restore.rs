@@ -1,5 +1,5 @@
-//! Starts restores (R75), on request or for a deployment that waits for one. [`plan`] decides about them, [`steps`]
-//! carries them out, and [`switch`] moves services between their old and new volumes.
+//! Starts restores (R75), on request or for a deployment that waits for one. [`plan`] decides about them, and [`steps`]
+//! configures `crate::replacement` to carry them out, with the work in [`jobs`] and the plan of the [`switch`].
 
 mod failure;
 mod jobs;
@@ -15,7 +15,7 @@ use hosting_api::volumes::NewRestore;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{Deployment, ProjectSnapshot};
-use hosting_model::service::bind;
+use hosting_model::service::StorageKind;
 use hosting_store::ProjectWrite;
 use hosting_store::backups::Filter;
 pub(crate) use plan::destination;
@@ -27,7 +27,7 @@ use server_base::clock;
 use server_base::http::problem::ApiError;
 pub(crate) use steps::advance;
 use store::{AuditEntry, Expected, StoreError};
-pub(crate) use switch::{abandon, replace};
+pub(crate) use switch::abandon;
 
 use super::continuous::replay;
 use super::notify_changed;
@@ -68,7 +68,11 @@ pub(crate) async fn start_with(
     let first: BackupRecord = find(context, "backup", &request.backups[0]).await?;
     let snapshot = super::project(context, request.project.as_ref().unwrap_or(&first.project)).await?;
     let items = items(context, &snapshot, &first.project, &request).await?;
-    crate::busy::require_idle(context, &snapshot).await?;
+    if brings_back_lost_data(&snapshot, &items) {
+        crate::busy::require_no_replacement(context, &snapshot).await?;
+    } else {
+        crate::busy::require_idle(context, &snapshot).await?;
+    }
     for load in items.iter().filter_map(|item| item.load.as_ref()) {
         if snapshot.service(&load.service).is_none() {
             let project = snapshot.project.name.clone();
@@ -84,7 +88,7 @@ pub(crate) async fn start_with(
     let mut risks = Vec::new();
     for item in &items {
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
-        risks.push(plan::earlier_data(item, backup.created_at));
+        risks.push(plan::earlier_data(item, &backup));
         risks.extend(plan::files_outside_dump(&snapshot, &backup, &item.volume));
         risks.extend(
             origin.as_ref().and_then(|origin| plan::other_database_name(origin, &snapshot, &item.volume)),
@@ -116,6 +120,11 @@ pub(crate) async fn start_with(
         save(context, &restore, entry).await?;
     }
     Ok((restore, plan))
+}
+
+/// Whether every item restores a volume that is marked as lost.
+fn brings_back_lost_data(snapshot: &ProjectSnapshot, items: &[RestoreVolume]) -> bool {
+    items.iter().all(|item| super::backup::is_lost(snapshot, &item.volume))
 }
 
 /// Starts the restore that carries out a deployment's reloads. Each volume stays on its host.
@@ -179,7 +188,7 @@ async fn check_host(
     if items.iter().any(|item| item.xattrs) && !live.supports(id, XATTRS) {
         return Err(RestoreRefusal::AgentLacksXattrs { host }.into());
     }
-    if let Some(item) = items.iter().find(|item| bind::is_directory(&item.volume))
+    if let Some(item) = items.iter().find(|item| StorageKind::of(&item.volume).is_bind_mount())
         && !live.supports(id, DIRECTORIES)
     {
         return Err(RestoreRefusal::AgentLacksDirectories { host, directory: item.volume.clone() }.into());
@@ -275,6 +284,7 @@ async fn item(
     let mut item = RestoreVolume {
         replay,
         load: plan::dump_load(snapshot, &backup, &volume, request)?,
+        is_postgres_dump: plan::is_postgres_dump(&backup, request),
         trial: loader::trial(snapshot, &backup, &volume),
         data_set: plan::continued_data_set(snapshot, &backup, &volume),
         is_beside: false,
@@ -308,14 +318,6 @@ pub(crate) async fn write(
 ) -> Result<(), StoreError> {
     let project = snapshot.project.id.clone();
     context.store.write_steps(project, expected, writes, Vec::from_iter(entry), clock::now()).await?;
-    notify_project(context, snapshot);
+    crate::replacement::notify(context, snapshot);
     Ok(())
-}
-
-fn notify_project(context: &Context, snapshot: &ProjectSnapshot) {
-    for host in snapshot.hosts() {
-        context.services.live.state_changed(host);
-    }
-    context.services.enqueue_reconcile(snapshot.project.id.clone());
-    notify_changed(context, &snapshot.project.name);
 }

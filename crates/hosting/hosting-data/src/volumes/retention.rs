@@ -29,6 +29,9 @@ impl Scope<'_> {
         if backup.volume != self.schedule.volume {
             return false;
         }
+        if backup.is_ahead {
+            return false;
+        }
         // A backup that is dated in the future would displace every new one.
         if backup.created_at > self.now.after(MAX_CLOCK_SKEW) {
             return false;

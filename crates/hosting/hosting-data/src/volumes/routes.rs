@@ -14,9 +14,8 @@ use hosting::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
 use hosting::services::service_json;
 use hosting_api::services::Plan;
 use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, RestorablePeriod, Restore, VolumeList};
-use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::copy::CopyState;
-use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
+use hosting_model::hosting::{ProjectSnapshot, RiskKind, VolumePlacement};
 use hosting_model::service::VolumeRole;
 use hosting_model::states::VolumeState;
 use hosting_store::backups::{Filter, Record};
@@ -29,16 +28,16 @@ use scheduler::restore::{services_using, users};
 use scheduler::storage::VolumeHost;
 use scheduler::storage::continuous::volume_refusal;
 use scheduler::storage::directories::with_directories;
-use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathParam};
-use server_base::routes;
+use server_base::{clock, routes};
 use store::StoreError;
 use utoipa_axum::router::OpenApiRouter;
 
 use super::backup::request::database_on;
 use super::conditions::Protection;
+use super::policy::Policy;
 use super::records::{BackupRecord, BackupState, RestoreRecord, RestoreState, ScheduleRecord};
 use super::tested::TestRecord;
 use crate::Context;
@@ -49,7 +48,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .merge(with_plan(routes!(delete)))
         .routes(routes!(backups::list, backups::start))
         .routes(routes!(backups::show, backups::delete))
-        .routes(routes!(backups::set_schedule, backups::delete_schedule))
+        .merge(with_plan(routes!(backups::set_schedule)))
+        .routes(routes!(backups::delete_schedule))
         .routes(routes!(backups::restores))
         .merge(with_plan(routes!(backups::restore)))
         .routes(routes!(backups::show_restore))
@@ -141,10 +141,10 @@ fn state(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> VolumeState {
 /// Whether restores have taken all relative bind mounts from this volume to another host.
 fn is_vacated(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
     let name = &volume.spec.name;
-    if name.base != hosting_model::service::bind::DATA_VOLUME || !volume.spec.claims.is_empty() {
+    if name.base != hosting_model::service::bind::DATA_VOLUME || !volume.state.claims.is_empty() {
         return false;
     }
-    snapshot.volumes.iter().any(|other| other.spec.name == *name && !other.spec.claims.is_empty())
+    snapshot.volumes.iter().any(|other| other.spec.name == *name && !other.state.claims.is_empty())
 }
 
 /// Lists volumes with their backup status.
@@ -164,6 +164,7 @@ async fn list(
     let host_ids: BTreeSet<_> =
         projects.iter().flat_map(|project| &project.volumes).map(|volume| volume.host_id.clone()).collect();
     let hosts = context.services.volume_hosts(Some(host_ids.into_iter().collect())).await?;
+    let offsite = super::target::offsite_name(&context).await?;
     let mut items = Vec::new();
     let mut has_backups = false;
     for snapshot in &projects {
@@ -174,6 +175,7 @@ async fn list(
             context: &context,
             caller: &caller,
             snapshot,
+            offsite: offsite.as_deref(),
             protection: Protection::load(&context, snapshot).await?,
             restores: context.store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?,
         };
@@ -190,6 +192,7 @@ struct ProjectVolumes<'a> {
     context: &'a Context,
     caller: &'a Caller,
     snapshot: &'a ProjectSnapshot,
+    offsite: Option<&'a str>,
     protection: Protection,
     restores: Vec<RestoreRecord>,
 }
@@ -207,7 +210,8 @@ impl ProjectVolumes<'_> {
     }
 
     fn view(&self, volume: &VolumePlacement, host: &VolumeHost, subject: Subject) -> HostVolume {
-        let Self { context, caller, snapshot, protection, restores } = self;
+        let Self { context, caller, snapshot, offsite, protection, restores } = self;
+        let policy = Policy::of(snapshot, volume, &protection.schedules, *offsite);
         // Schedules, backups and tests are shown only with the live volume of their name.
         let name = &volume.spec.name;
         let schedule = protection.schedules.iter().find(|schedule| name.is_live_named(&schedule.volume));
@@ -232,6 +236,11 @@ impl ProjectVolumes<'_> {
             services: services_using(snapshot, name).iter().map(|user| user.service.name.clone()).collect(),
             created_at: clock::rfc3339(volume.created_at),
             schedule: schedule.map(|schedule| schedule_view(caller, snapshot, schedule)),
+            policy: Some(schedule_view(caller, snapshot, &policy.schedule)).map(|view| BackupSchedule {
+                declared_by: view.declared_by.filter(|_| policy.is_scheduled),
+                next_at: view.next_at.filter(|_| policy.is_scheduled),
+                ..view
+            }),
             last_backup: last_backup.map(|backup| backup_view(caller, backup)),
             last_success_at: verified.map(|backup| backup.restores_to()).max().map(clock::rfc3339),
             restorable_periods: restorable_periods(&backups),
@@ -294,7 +303,7 @@ async fn try_delete(
             "the volume is in use; only an unused or replaced volume can be deleted",
         ));
     }
-    if snapshot.volumes.iter().any(|other| other.spec.isolated && !other.pending_deletion) {
+    if snapshot.volumes.iter().any(|other| other.state.isolated && !other.pending_deletion) {
         return Err(ApiError::conflict(
             "the project is loading a dump, and returns to its old volume if that fails; wait for it to end",
         ));
@@ -312,11 +321,11 @@ async fn try_delete(
 }
 
 fn is_in_use(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
-    if volume.spec.moving.is_some() {
+    if volume.state.moving.is_some() {
         return true;
     }
     // Its services wait for a lost volume, and deleting it lets them start empty.
-    if volume.spec.lost {
+    if volume.state.lost {
         return false;
     }
     matches!(state(snapshot, volume), VolumeState::InUse | VolumeState::Restoring)

@@ -1,164 +1,33 @@
-//! Backup schedules. After downtime, one backup makes up for all that were missed.
+//! Runs backup schedules. After downtime, one backup makes up for all that were missed.
+
+pub(super) mod change;
 
 use std::time::Duration;
 
 use hosting::context::scope::require_no_host_access;
-use hosting_api::volumes::{
-    BackupMode, BackupOptions, BackupRetention, BackupSchedule, NewBackup, RestoreTestSchedule,
-    SERVER_TARGET, SetBackupSchedule,
-};
+use hosting_api::volumes::{BackupOptions, NewBackup};
 use hosting_model::hosting::ProjectSnapshot;
-use hosting_model::schedule::{InvalidSchedule, Schedule};
-use hosting_model::service::backup::{
-    BACKUP_HOUR, CONTINUOUS, DEFAULT_MAX_LOG_MIB, TEST_HOUR, expand_schedule,
-};
 use hosting_store::backups::{Filter, Record};
 use model::RunningTime;
 use scheduler::Presence;
-use scheduler::storage::continuous::volume_refusal;
 use scheduler::storage::directories::with_directories;
-use scheduler::storage::{MountPoints, declared, mount_points};
+use scheduler::storage::{MountPoints, mount_points};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use store::AuditEntry;
 use store::accounts::owners::Kind;
 
-use super::backup::Trigger;
-use super::backup::request::{find_volume_for_mode, is_automatic_dump, require_commands, resolve};
-use super::records::{
-    BackupFailure, BackupRecord, BackupState, BackupWarning, RestoreRecord, ScheduleRecord,
-};
-use super::refusal::BackupRefusal;
+use super::backup::{Need, Trigger};
+use super::records::{BackupFailure, BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use super::tested::TestRecord;
-use super::{backup, continuous, invalid, lines, notify_changed, retention};
+use super::{backup, continuous, lines, notify_changed, retention};
 use crate::Context;
 
-const DEFAULT_RETENTION: BackupRetention = BackupRetention { last: 7, daily: 0, weekly: 0, monthly: 0 };
 /// How long after its declaration a schedule takes its first backup. A new database initialises meanwhile.
 const FIRST_DELAY: Duration = Duration::from_mins(1);
 /// How long a due backup waits for other work on its project.
 const MAX_WAIT: Duration = Duration::from_hours(1);
-
-/// Adds or replaces a volume's schedule. What the request does not name stays as it is.
-pub(super) async fn set(
-    context: &Context,
-    mut request: SetBackupSchedule,
-    entry: AuditEntry,
-) -> Result<BackupSchedule, ApiError> {
-    let is_continuous = request.cron == CONTINUOUS;
-    let snapshot = with_directories(&super::project(context, &request.project).await?);
-    let name = find_volume_for_mode(&snapshot, &request.volume, request.options.mode).ok();
-    let name = name.map_or(&request.volume, |volume| &volume.spec.name.base);
-    let mut defaults = BackupOptions::default();
-    let mut keeps_declared_mode = false;
-    if let Some(current) = super::declared::schedule_of(context, &snapshot, name).await? {
-        let was_declared = current.declared_by.is_some() || current.keeps_declared_mode;
-        keeps_declared_mode = was_declared && request.options.mode.is_none();
-        request.time_zone = request.time_zone.or(Some(current.time_zone));
-        request.retention = request.retention.or(Some(current.retention));
-        request.restore_test = request.restore_test.or(current.restore_test);
-        defaults = current.options;
-    }
-    if is_continuous {
-        // The defaults are those of `x-muster.backup`.
-        request.cron = request.base_schedule.take().unwrap_or_else(|| "daily".to_owned());
-        let bucket = defaults.target.filter(|target| target != SERVER_TARGET);
-        let target = bucket.or(super::target::offsite_name(context).await?);
-        defaults = BackupOptions { mode: Some(BackupMode::Dump), target, ..BackupOptions::default() };
-    } else if request.base_schedule.is_some() {
-        return Err(BackupRefusal::UnusedBaseSchedule.into());
-    }
-    request.cron = expand_schedule(&request.cron, BACKUP_HOUR);
-    let restore_test = request.restore_test.map(checked_test).transpose()?;
-    let schedule = Schedule::parse(&request.cron, request.time_zone.as_deref()).map_err(|error| {
-        let field = if matches!(error, InvalidSchedule::Expression(_)) { "cron" } else { "time_zone" };
-        invalid(field, error.to_string())
-    })?;
-    if schedule.next(entry.at).is_none() {
-        return Err(BackupRefusal::NeverDue.into());
-    }
-    let retention = request.retention.unwrap_or(DEFAULT_RETENTION);
-    if retention == BackupRetention::default() {
-        return Err(BackupRefusal::KeepsNothing.into());
-    }
-    let options = resolve(request.options, defaults)?;
-    let _changes = context.backups.changes.lock().await;
-    backup::target_location(context, options.target.as_deref().unwrap_or_default()).await?;
-    let max_log_mib =
-        is_continuous.then(|| continuous_max_log(&snapshot, &request.volume, &options)).transpose()?;
-    let volume = schedulable_volume(&snapshot, &request.volume, &options)?;
-    let time_zone = request.time_zone.unwrap_or_else(|| "UTC".to_owned());
-    let record = ScheduleRecord {
-        project: snapshot.project.name.clone(),
-        covered: mount_points(&snapshot, &volume),
-        volume,
-        cron: request.cron,
-        time_zone,
-        retention,
-        options,
-        checked_at: entry.at,
-        set_at: entry.at,
-        lost_at: context.history.lost_at(),
-        declared_by: None,
-        keeps_declared_mode,
-        starts_early: false,
-        max_log_mib,
-        restore_test,
-    };
-    let mut view = record.view(&snapshot);
-    if let Some(declaration) = declared(&snapshot).get(&record.volume) {
-        let service = declaration.service.to_owned();
-        view.warnings.push(BackupWarning::ReplacesDeclaration { service, schedule: record.id() }.to_string());
-    }
-    let entry = entry.with(None, Some(serde_json::json!(view)));
-    context.store.put_record(record.clone(), Vec::new(), Some(entry), clock::now()).await?;
-    notify_changed(context, &record.project);
-    Ok(view)
-}
-
-/// Returns the volume's name. A schedule stores only that, so the name alone must find the volume.
-fn schedulable_volume(
-    snapshot: &ProjectSnapshot,
-    name_or_id: &str,
-    options: &BackupOptions,
-) -> Result<String, BackupRefusal> {
-    let volume = find_volume_for_mode(snapshot, name_or_id, options.mode)?;
-    let name = volume.spec.name.as_live().ok_or(BackupRefusal::OnlyOnDemand)?;
-    if find_volume_for_mode(snapshot, name, options.mode).is_err() {
-        return Err(BackupRefusal::OnlyOnDemand);
-    }
-    require_commands(snapshot, volume, options)?;
-    Ok(name.to_owned())
-}
-
-/// Checks that a volume's log can be streamed, and returns its `max_log` in MiB.
-fn continuous_max_log(
-    snapshot: &ProjectSnapshot,
-    name_or_id: &str,
-    options: &BackupOptions,
-) -> Result<u32, BackupRefusal> {
-    if !is_automatic_dump(options) {
-        return Err(BackupRefusal::ContinuousWithMode);
-    }
-    let volume = find_volume_for_mode(snapshot, name_or_id, options.mode)?;
-    let name = volume.spec.name.as_live().ok_or(BackupRefusal::OnlyOnDemand)?;
-    if let Some(refusal) = volume_refusal(snapshot, name) {
-        return Err(BackupRefusal::CannotBeContinuous(refusal));
-    }
-    // A request cannot name a size, so it must not shrink a declared one.
-    let declared_mib = declared(snapshot).get(name).and_then(|declaration| declaration.spec.max_log_mib);
-    Ok(declared_mib.unwrap_or(DEFAULT_MAX_LOG_MIB))
-}
-
-fn checked_test(test: RestoreTestSchedule) -> Result<RestoreTestSchedule, ApiError> {
-    let cron = expand_schedule(&test.cron, TEST_HOUR);
-    Schedule::parse(&cron, None).map_err(|error| invalid("restore_test.cron", error.to_string()))?;
-    if let Some(check) = &test.check {
-        backup::check_command("restore_test.check", check)?;
-    }
-    Ok(RestoreTestSchedule { cron, ..test })
-}
 
 /// Whether a due backup should wait, because it would fail only for the moment.
 async fn must_wait(
@@ -273,7 +142,11 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
         options: record.options.clone(),
     };
     let started = match check_owner(context, record).await {
-        Ok(()) => backup::start(context, request.clone(), entry.clone(), due.trigger).await,
+        Ok(()) => {
+            let as_scheduled = Need::Named(BackupOptions::default());
+            backup::start(context, &record.project, &record.volume, as_scheduled, entry.clone(), due.trigger)
+                .await
+        }
         Err(error) => Err(error),
     };
     if let Err(error) = started {

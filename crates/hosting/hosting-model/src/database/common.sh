@@ -108,6 +108,7 @@ flush() { sync -f "$@" 2>/dev/null || sync || fail 'cannot flush the restored da
 # cannot be tried, which the dump says in its third line. The volume is discarded if this fails, so nothing needs to be
 # durable before `end_load`, and nothing may be written after it. `import` gets the lines that were read here in $opening.
 load() {
+  [ -z "${MUSTER_ADAPTS_DUMP:-}" ] || offer_pipes </dev/null
   { IFS= read -r first && IFS= read -r second && IFS= read -r third; } || fail 'the dump is truncated'
   begin_load </dev/null || exit
   # shellcheck disable=SC2034

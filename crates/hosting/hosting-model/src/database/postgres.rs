@@ -14,6 +14,7 @@ pub(super) const PROFILE: Profile = Profile {
     version_variable: Some("PG_MAJOR"),
     own_directories: &["/var/lib/postgresql/data", "/bitnami/postgresql/data", "/var/lib/pgsql/data"],
     other_directories: &["/home/postgres/pgdata/data"],
+    versioned_directory,
     data_roots: &["/bitnami/postgresql", "/var/lib/pgsql", "/var/lib/postgresql"],
     directory_variable: Some("PGDATA"),
     credential_variables: &[
@@ -55,6 +56,14 @@ fn image_volume(major: Option<u32>) -> &'static str {
         Some(18..) => "/var/lib/postgresql",
         _ => "/var/lib/postgresql/data",
     }
+}
+
+/// The official images have used `/var/lib/postgresql/MAJOR/docker` since version 18.
+fn versioned_directory(mount_point: &str, major: Option<u32>) -> Option<String> {
+    let rest = mount_point.trim_end_matches('/').strip_prefix("/var/lib/postgresql/")?;
+    let mounted: u32 = rest.strip_suffix("/docker").unwrap_or(rest).parse().ok()?;
+    let is_own = mounted >= 18 && major.is_none_or(|major| major == mounted);
+    is_own.then(|| format!("/var/lib/postgresql/{mounted}/docker"))
 }
 
 fn continuous_obstacle(container: &ContainerSpec) -> Option<&'static str> {

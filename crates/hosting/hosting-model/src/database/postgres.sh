@@ -19,6 +19,9 @@ login() {
   PGOPTIONS=$session$limits
 }
 
+login_user() { login "${user:-postgres}" "$password"; }
+login_admin() { login postgres "${admin:-$password}"; }
+
 connect() {
   tool psql >/dev/null
   # The container's own variables may point to another server.
@@ -30,9 +33,13 @@ connect() {
   user=$(variable POSTGRES_USER POSTGRESQL_USERNAME POSTGRESQL_USER POSTGRES_USERNAME)
   password=$(variable POSTGRES_PASSWORD POSTGRESQL_PASSWORD)
   admin=$(variable POSTGRESQL_POSTGRES_PASSWORD POSTGRES_POSTGRES_PASSWORD POSTGRESQL_ADMIN_PASSWORD)
-  if login "${user:-postgres}" "$password" && [ "$is_superuser" = on ]; then return; fi
-  if login postgres "${admin:-$password}" || login "${user:-postgres}" "$password"; then
-    [ "$is_superuser" = on ] || PGDATABASE=$(variable POSTGRES_DB POSTGRESQL_DATABASE POSTGRES_DATABASE)
+  if login_user && [ "$is_superuser" = on ]; then return; fi
+  if login_admin || login_user; then
+    [ "$is_superuser" != on ] || return 0
+    # The server may have started only after the first attempt.
+    if login_user && [ "$is_superuser" = on ]; then return; fi
+    login_admin || login_user || return
+    PGDATABASE=$(variable POSTGRES_DB POSTGRESQL_DATABASE POSTGRES_DATABASE)
     return 0
   fi
   case $answer in
@@ -140,11 +147,13 @@ dump_data() {
   fi
 }
 
-# Copies a dump, and changes two things outside its rows. It drops a database even if a worker such as pg_cron's is
+force_option() { sql -c "SELECT ' WITH (FORCE)' WHERE current_setting('server_version_num')::int >= 130000" </dev/null; }
+
+# For older agents: copies a dump, and changes two things outside its rows. It drops a database even if a worker such as pg_cron's is
 # connected. And it sets a search path, for functions in indexes and constraints that do not qualify their names.
 # Everything but the rows also goes to descriptor 4.
 adapt_statements() {
-  force=$(sql -c "SELECT ' WITH (FORCE)' WHERE current_setting('server_version_num')::int >= 130000" </dev/null) || exit
+  force=$(force_option) || exit
   path="SELECT pg_catalog.set_config('search_path', concat_ws(', ', 'pg_catalog, public',"
   path="$path string_agg(extnamespace::regnamespace::text, ', ')), false) FROM pg_catalog.pg_extension;"
   LC_ALL=C sed "/^COPY .* FROM stdin;\$/,/^\\\\\\.\$/b
@@ -156,6 +165,7 @@ adapt_statements() {
 
 # An image such as PostGIS creates a template, which cannot be dropped. The dump marks it again.
 unmark_template() {
+  set -- "${1% :force;}"
   # shellcheck disable=SC2016
   printf 'DO $drop$BEGIN ALTER DATABASE %s IS_TEMPLATE false; EXCEPTION WHEN invalid_catalog_name THEN NULL; END$drop$;\n' "${1%;}"
 }
@@ -242,12 +252,40 @@ adapt() {
       d' | whole_dump strictly >/dev/null
 } 5>&1
 
-# Prints the dump's manifest.
+# Prints a directory in which the agent can make pipes for the server, or an empty line.
+offer_pipes() {
+  pipes=''
+  if [ "$is_superuser" = on ] && pipes=$(mktemp -d /dev/shm/muster-XXXXXX 2>/dev/null); then
+    { chmod 755 "$pipes" && sql -c "SELECT pg_stat_file('$pipes/.')"; } >/dev/null 2>&1 || pipes=''
+  fi
+  echo "$pipes"
+}
+
+# Prints the dump's manifest. Without the terse options, an error would quote a row.
 import() {
-  # Without these options, an error would quote a row.
-  adapt | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null || exit
+  if [ -n "${MUSTER_ADAPTS_DUMP:-}" ]; then
+    force=$(force_option) || exit
+    { preamble | { adapt_globals && cat; } && copy; } | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never -v force="$force" -o /dev/null || exit
+    [ -z "$pipes" ] || rmdir "$pipes" 2>/dev/null
+  else
+    adapt | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null || exit
+  fi
+  renew_graphql >/dev/null || exit
   admit_md5_roles
 } 6>&1
+
+# In Supabase, an event trigger adds the entry point of pg_graphql to that extension. No dump has the function, and the
+# triggers are loaded last. The extension keeps no data.
+renew_graphql() {
+  [ -n "$(sql -c "SELECT 1 FROM pg_available_extensions WHERE name = 'pg_graphql'")" ] || return 0
+  list_databases true | while IFS= read -r PGDATABASE; do
+    sql -v ON_ERROR_STOP=0 <<'SQL'
+SELECT format('DROP EXTENSION pg_graphql; CREATE EXTENSION pg_graphql SCHEMA %s', extnamespace::regnamespace) FROM pg_extension
+WHERE extname = 'pg_graphql' AND to_regnamespace('graphql_public') IS NOT NULL
+AND NOT EXISTS (SELECT FROM pg_proc WHERE proname = 'graphql' AND pronamespace = to_regnamespace('graphql_public')) \gexec
+SQL
+  done
+}
 
 # Prints the KiB for building an index: an eighth of the memory that the container can get, and at most 1 GiB.
 index_memory() {
@@ -272,7 +310,9 @@ begin_load() {
   # A parallel build of a vector index takes all of this memory from /dev/shm, which has 64 MB by default.
   memory=$(sql -c "SELECT greatest(setting::int, $(index_memory)) FROM pg_settings WHERE name = 'maintenance_work_mem'
     AND NOT EXISTS (SELECT FROM pg_available_extensions WHERE name ~ 'vector')") || return
-  PGOPTIONS=$PGOPTIONS${memory:+ -c maintenance_work_mem=$memory} unflushed=''
+  workers=$(sql -c "SELECT greatest(setting::int, $(nproc 2>/dev/null || echo 1) - 1) FROM pg_settings
+    WHERE name = 'max_parallel_maintenance_workers' AND setting <> '0'") || return
+  PGOPTIONS=$PGOPTIONS${memory:+ -c maintenance_work_mem=$memory}${workers:+ -c max_parallel_maintenance_workers=$workers} unflushed=''
   [ "$is_superuser" = on ] && command -v sync >/dev/null || return 0
   directory=$(sql -c 'SHOW data_directory') || return
   file=$directory/postgresql.auto.conf

@@ -24,6 +24,8 @@ pub(super) struct Profile {
     pub(super) own_directories: Names,
     /// Data directories that do not identify it.
     pub(super) other_directories: Names,
+    /// The data directory of this version that is at or just below a mount point, if it has the version in its path.
+    pub(super) versioned_directory: fn(mount_point: &str, major: Option<u32>) -> Option<String>,
     /// A mount at or below one of these holds database files, in an image of any name.
     pub(super) data_roots: Names,
     /// The `VOLUME` of its official image.
@@ -85,6 +87,7 @@ impl Profile {
             version_variable: None,
             own_directories: &[],
             other_directories: &[],
+            versioned_directory: |_, _| None,
             data_roots: &[],
             image_volume,
             directory_variable: None,

@@ -1,11 +1,13 @@
-//! The engine and version of the server in a container, from what its host reports about the image. Unlike a tag, this
+//! The engine, version and data directory of the server in a container, from what its host reports about the image. Unlike a tag, this
 //! also covers `latest`, a digest, and an image that is built from an official one.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::libc::Libc;
 use super::server::version_number;
 use super::{Database, Engine};
+use crate::ContainerSpec;
 use crate::hosting::{ProjectSnapshot, Release, Replica};
 
 impl Database {
@@ -30,6 +32,32 @@ impl Database {
             Some(image) => self.with_versions(&image.versions),
             None => self,
         }
+    }
+
+    /// The data directory that a replica's image sets, if it is none that the engine's images usually have.
+    pub fn unusual_directory<'a>(container: &ContainerSpec, replica: &'a Replica) -> Option<&'a str> {
+        let variables = &replica.report.as_ref()?.resolved_image.as_ref()?.versions;
+        if variables.is_empty() {
+            return None;
+        }
+        let database = Self::of(container)?;
+        let variable = database.engine.profile().directory_variable?;
+        let directory = variables.get(variable).filter(|_| !container.env.contains_key(variable))?;
+        let usual = (database.engine.profile().versioned_directory)(directory, None);
+        let is_usual = usual.as_ref() == Some(directory) || database.is_data_directory(directory);
+        (directory.starts_with('/') && !is_usual).then_some(directory)
+    }
+
+    /// Takes the data directory of its image, unless the container sets its own.
+    #[must_use]
+    pub fn with_image_directory(mut self, container: &ContainerSpec, directory: &str) -> Self {
+        let variable = self.engine.profile().directory_variable;
+        // A later version of the image may have another directory, which its mounts would show.
+        let is_mounted = container.mounts.iter().any(|mount| Path::new(directory).starts_with(&mount.target));
+        if is_mounted && variable.is_some_and(|variable| !container.env.contains_key(variable)) {
+            self.directories = vec![directory.to_owned()];
+        }
+        self
     }
 
     pub(super) fn with_versions(mut self, variables: &BTreeMap<String, String>) -> Self {

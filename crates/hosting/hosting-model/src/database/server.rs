@@ -22,7 +22,7 @@ pub struct Database {
     /// `None` if it is unknown, or does not matter for the engine's files.
     pub(super) libc: Option<Libc>,
     /// Where it may keep its files.
-    directories: Vec<String>,
+    pub(super) directories: Vec<String>,
     /// The part of a volume that each mount point shows.
     pub subpaths: BTreeMap<String, String>,
     /// Shell assignments for the options in its command, which may include a password.
@@ -63,7 +63,7 @@ impl Database {
             major: version_number(version, 0),
             minor: version_number(version, 1),
             libc: if stock_engine == Some(Engine::Postgres) { Libc::in_image_name(container) } else { None },
-            directories: data_directories(profile, container),
+            directories: data_directories(profile, container, version_number(version, 0)),
             subpaths: container.mounts.iter().filter_map(subpath).collect(),
             variables: options::script_variables(container),
             can_reload: can_reload(profile, image, container),
@@ -96,7 +96,7 @@ impl Database {
         self.is_data_directory(mount_point) && !self.engine.dumps_archive()
     }
 
-    fn is_data_directory(&self, mount_point: &str) -> bool {
+    pub(super) fn is_data_directory(&self, mount_point: &str) -> bool {
         self.directories.iter().any(|directory| Path::new(directory) == Path::new(mount_point))
     }
 
@@ -204,7 +204,7 @@ fn is_mount_for(mount: &Mount, directory: &str) -> bool {
     !mount.read_only && Path::new(directory).starts_with(target)
 }
 
-fn data_directories(profile: &Profile, container: &ContainerSpec) -> Vec<String> {
+fn data_directories(profile: &Profile, container: &ContainerSpec, major: Option<u32>) -> Vec<String> {
     let is_option = |word: &str| profiles().any(|profile| profile.directory_option == Some(word));
     let configured = match profile.directory_variable {
         Some(variable) => container.env.get(variable).map(String::as_str),
@@ -213,7 +213,10 @@ fn data_directories(profile: &Profile, container: &ContainerSpec) -> Vec<String>
     if let Some(directory) = configured {
         return vec![directory.to_owned()];
     }
-    profile.own_directories.iter().chain(profile.other_directories).copied().map(str::to_owned).collect()
+    let usual = profile.own_directories.iter().chain(profile.other_directories).copied().map(str::to_owned);
+    let versioned =
+        container.mounts.iter().filter_map(|mount| (profile.versioned_directory)(&mount.target, major));
+    usual.chain(versioned).collect()
 }
 
 fn can_reload(profile: &Profile, image: &str, container: &ContainerSpec) -> bool {

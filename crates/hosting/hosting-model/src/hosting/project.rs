@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 
-use host_proto::id::{DataSetId, FileId, HostId, NetworkId, ProjectId, ReleaseId, ServiceId, VolumeId};
+use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ServiceId};
 use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
@@ -213,37 +213,6 @@ impl NetworkPlacement {
     pub fn global_name(&self, project: &Project) -> String {
         let declared = project.networks.iter().find(|network| network.name == self.spec.name);
         declared.unwrap_or(&self.spec).global_name(&project.name)
-    }
-}
-
-/// A project's volume on one host. Unused volumes remain until an operator removes them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VolumePlacement {
-    pub id: VolumeId,
-    pub project_id: ProjectId,
-    pub host_id: HostId,
-    pub spec: VolumeSpec,
-    /// Whether an operator requested deletion of the volume and its data.
-    pub pending_deletion: bool,
-    pub created_at: RunningTime,
-}
-
-impl VolumePlacement {
-    /// The data set that the volume holds, or begins once a container writes to it.
-    pub fn data_set(&self) -> DataSetId {
-        match &self.spec.data_set {
-            Some(recorded) => recorded.clone(),
-            None => DataSetId::begun_in(&self.id, self.spec.incarnation),
-        }
-    }
-
-    /// Gives up the volume's data set, which lets its host start containers without that data.
-    #[must_use]
-    pub fn with_new_data_set(mut self) -> Self {
-        self.spec.incarnation += 1;
-        self.spec.data_set = None;
-        self.spec.restored_directories.clear();
-        self
     }
 }
 

@@ -44,6 +44,13 @@ pub struct BackupSpec {
     pub max_log_mib: Option<u32>,
 }
 
+impl BackupSpec {
+    /// `backup: daily`, which also gives the defaults of every other way to take a backup.
+    pub fn daily() -> Self {
+        Self { cron: expand_schedule("daily", BACKUP_HOUR), ..Self::default() }
+    }
+}
+
 /// How many of the latest, daily, weekly and monthly backups are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Mount, MountSource};
+use super::{Mount, MountSource, StorageKind};
 
 /// The volume for paths that containers can write to. Like any volume, it lives on one host.
 pub const DATA_VOLUME: &str = "project.data";
@@ -48,18 +48,8 @@ impl Mount {
     /// The [`subpath`] of a relative bind mount; `None` for other mounts.
     pub fn bind_subpath(&self) -> Option<&str> {
         let MountSource::Volume { volume, .. } = &self.source else { return None };
-        self.subpath.as_deref().filter(|_| is_bind_volume(volume))
+        self.subpath.as_deref().filter(|_| StorageKind::of(volume).holds_bind_mounts())
     }
-}
-
-/// Whether a name is that of a [`Mount::directory`], and not of a volume.
-pub fn is_directory(name: &str) -> bool {
-    !name.is_empty() && matches!(name.split('/').next(), Some("" | "." | ".."))
-}
-
-/// Whether a volume holds relative bind mounts.
-pub fn is_bind_volume(name: &str) -> bool {
-    name == DATA_VOLUME || name == UPLOAD_VOLUME
 }
 
 /// Maps a relative path into the volume: `./a` to `project/a`, `../../a` to `parent2/a`.

@@ -85,7 +85,7 @@ impl NetworkSpec {
     }
 }
 
-/// A volume of a project.
+/// A volume as its project declares it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {
     /// Its name in the project.
@@ -99,49 +99,6 @@ pub struct VolumeSpec {
     /// The volume's origin and its exact name in the container engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine_name: Option<(VolumeOrigin, String)>,
-    /// Set only in a placement on a host: the services whose data is in this copy, each with its subpath (empty for the
-    /// whole volume).
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub claims: BTreeSet<(String, String)>,
-    /// Set only in a placement on a host: where each service last wrote to this named volume. It outlives the service.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub targets: BTreeMap<String, BTreeSet<String>>,
-    /// Set only in a placement on a host: a restore has yet to load a dump, so containers on this volume get no network.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub isolated: bool,
-    /// Set only in a placement on a host: the job container that loads a dump into this volume, beside its service.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub loader: Option<host_proto::id::ReplicaId>,
-    /// Set only in a placement on a host: the release of the loader that ran on this volume and then stopped.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub loaded_release: Option<host_proto::id::ReleaseId>,
-    /// Set only in a placement on a host: its data was lost with the machine, so its services wait for a restore.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lost: bool,
-    /// Set only in a placement on a host: a move copies from or to this volume.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub moving: Option<Moving>,
-    /// Set only in a placement on a host: how often a person has agreed to start empty after the volume was lost.
-    #[serde(default, skip_serializing_if = "super::is_default")]
-    pub incarnation: u32,
-    /// Set only in a placement on a host: the data set that the host has proved, or that a restore or a move puts there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub data_set: Option<host_proto::id::DataSetId>,
-    /// Set only in a placement on a host: the data sets that restores have put into its relative bind mounts.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub restored_directories: BTreeMap<String, host_proto::id::DataSetId>,
-}
-
-/// What a move holds. The scheduler leaves these services alone until it ends.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moving {
-    pub services: BTreeSet<String>,
-    /// When the move stopped them.
-    #[serde(rename = "stopped_at_ms")]
-    pub stopped_at: Option<RunningTime>,
-    /// Those that were already down then, so that the move does not explain their outage.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub down: BTreeSet<String>,
 }
 
 impl VolumeSpec {

@@ -73,7 +73,7 @@ fn defaults_are_omitted() {
 fn volume_names_and_timestamps_keep_their_stored_form() {
     assert!(full_spec().to_json().unwrap().contains(r#""volumes":[{"name":"data"}]"#));
     let stored = r#"{"name":"restoring:data","moving":{"services":["db"],"stopped_at_ms":7}}"#;
-    let volume: VolumeSpec = serde_json::from_str(stored).unwrap();
+    let volume: crate::hosting::VolumeDocument = serde_json::from_str(stored).unwrap();
     assert_eq!(serde_json::to_string(&volume).unwrap(), stored);
     let stored = r#"{"name":"back","stable":{"since_ms":7,"services":{}}}"#;
     let network: NetworkSpec = serde_json::from_str(stored).unwrap();

@@ -12,11 +12,9 @@ use hosting_api::services::{
     ProjectList, Volume,
 };
 use hosting_core::services::deploy::{DeployError, render};
-use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{
-    Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica,
+    Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica, RiskKind,
 };
-use hosting_model::service::bind;
 use hosting_model::states::DeployedState;
 use model::Role;
 use server_base::clock::rfc3339;
@@ -60,7 +58,13 @@ pub(super) async fn show(
     let snapshot = find(&context, &name).await?;
     let services = service_json::services(&context, &snapshot, &hosts).await?;
     let origin = Some(hosting_core::services::deploy::origin(&context.store, &snapshot).await?);
-    Ok(Json(ProjectJson { origin, ..project_json(&context, &caller, &snapshot, services, &hosts).await? }))
+    let scheduled = context.store.volumes_scheduled_by_command(&snapshot.project.name).await?;
+    let without_backup = Vec::from_iter(scheduler::storage::without_backup(&snapshot, &scheduled));
+    Ok(Json(ProjectJson {
+        origin,
+        without_backup,
+        ..project_json(&context, &caller, &snapshot, services, &hosts).await?
+    }))
 }
 
 /// Plans a deployment without changing anything. Requires the operator role, because a plan reveals whether a variable
@@ -157,9 +161,7 @@ async fn removal_plan(context: &Context, snapshot: &ProjectSnapshot, delete: boo
     let services = context.services.plan_removal(project, None).await?.to_api().services;
     let mut destructive = Vec::new();
     let mut lines = Vec::new();
-    for volume in
-        snapshot.volumes.iter().filter(|volume| !volume.spec.name.is_live_named(bind::UPLOAD_VOLUME))
-    {
+    for volume in snapshot.volumes.iter().filter(|volume| volume.storage().can_be_lost()) {
         let key = volume.spec.name.to_string();
         let name = format!("volume {key} on {}", service_json::host_name(&hosts, &volume.host_id));
         let trashed = format!("moves {name} to the trash, which then deletes it with all its data");
@@ -390,6 +392,7 @@ async fn project_json(
         services,
         deployment,
         origin: None,
+        without_backup: Vec::new(),
         volumes: volumes.collect(),
         created_at: rfc3339(snapshot.project.created_at),
     })

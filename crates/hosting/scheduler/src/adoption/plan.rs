@@ -8,7 +8,7 @@ use host_proto::desired::{OriginalContainer, Takeover, VolumeOrigin, is_sha256};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use hosting_model::ImageRef;
 use hosting_model::hosting::{Adoption, ProjectSnapshot, Risk, RiskKind};
-use hosting_model::service::{Mount, MountSource, Restart, ServiceSpec, VolumeSpec, bind};
+use hosting_model::service::{Mount, MountSource, Restart, ServiceSpec, StorageKind, VolumeSpec, bind};
 
 use super::{AdoptionRefusal, Unreachable};
 use crate::anonymous;
@@ -328,7 +328,12 @@ impl AdoptionPlan {
 
     /// Finds volumes that no container mounts, as after `docker compose down`, by Compose's naming rules.
     fn adopt_unmounted_volumes(&mut self, spec: &ServiceSpec, inventory: &Inventory) {
-        for declared in spec.shared.volumes.iter().filter(|volume| !bind::is_bind_volume(&volume.name.base)) {
+        for declared in spec
+            .shared
+            .volumes
+            .iter()
+            .filter(|volume| !StorageKind::of(&volume.name.base).holds_bind_mounts())
+        {
             let name = match &declared.engine_name {
                 Some((_, name)) => name.clone(),
                 None => format!("{}_{}", self.adoption.compose_project, declared.name),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use host_proto::id::HostId;
 use host_proto::report::{ReplicaReport, ReplicaState};
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Task};
-use hosting_model::service::bind::is_directory;
+use hosting_model::service::StorageKind;
 use hosting_model::states::ReplicaStatus;
 use model::RunningTime;
 
@@ -313,7 +313,7 @@ impl DownReplica<'_> {
         if backup.host_id.as_ref() != Some(&replica.host_id) {
             return false;
         }
-        if is_directory(stopped) && uses(snapshot, replica, stopped) {
+        if StorageKind::of(stopped).is_bind_mount() && uses(snapshot, replica, stopped) {
             return true;
         }
         let mut local_volumes = snapshot.volumes.iter().filter(|volume| volume.host_id == replica.host_id);

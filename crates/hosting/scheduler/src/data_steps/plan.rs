@@ -9,16 +9,16 @@ use hosting_model::database::{
 use hosting_model::hosting::{
     DataSteps, LinkedBackup, ProjectSnapshot, Release, Reload, Risk, RiskKind, Service,
 };
-use hosting_model::service::backup::{BackupPolicy, Mode};
-use hosting_model::service::{Pull, Scale, ServiceSpec, bind};
+use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
+use hosting_model::service::{Pull, Scale, ServiceSpec, StorageKind, bind};
 
 use super::{DataRefusal, DataWarning, EarlierBackup, ReloadObstacle};
 use crate::anonymous;
 use crate::storage::directories::with_directories;
 use crate::storage::major_version::{MajorChange, major_change_of};
 use crate::storage::{
-    current_release, data_volumes, database_in, database_service, declared, mounted_volume, primary_copy,
-    writes_data,
+    Declared, current_release, data_volumes, database_in, database_service, declared, mounted_volume,
+    primary_copy, writes_data,
 };
 use crate::watch::rollback::has_same_image;
 
@@ -216,7 +216,7 @@ impl<'a> DataInputs<'a> {
 
     /// A schedule may cover all relative bind mounts at once, under the name of their common volume.
     pub(super) fn scheduled_name(&self, volume: String) -> String {
-        let is_relative = bind::is_directory(&volume) && !volume.starts_with('/');
+        let is_relative = StorageKind::of(&volume) == StorageKind::Directory;
         if is_relative && !self.scheduled.contains(&volume) && self.scheduled.contains(bind::DATA_VOLUME) {
             return bind::DATA_VOLUME.to_owned();
         }
@@ -237,10 +237,12 @@ impl<'a> DataInputs<'a> {
     }
 
     fn backup_stops_service(&self, volume: &str) -> bool {
-        match declared(self.snapshot).get(volume) {
-            Some(schedule) => schedule.mode() == Mode::Stop,
-            None => !self.scheduled.contains(volume) && database_in(self.snapshot, volume).is_none(),
+        if let Some(schedule) = declared(self.snapshot).get(volume) {
+            return schedule.mode() == Mode::Stop;
         }
+        let daily = BackupSpec::daily();
+        !self.scheduled.contains(volume)
+            && Declared::for_volume(self.snapshot, volume, &daily).mode() == Mode::Stop
     }
 
     fn plan_version(&self, plan: &mut DataPlan, update: Update<'_>) {

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use host_proto::desired as wire;
 use hosting_model::hosting::{ProjectSnapshot, Replica};
-use hosting_model::service::{Mount, MountSource};
+use hosting_model::service::{Mount, MountSource, StorageKind};
 
 use crate::data_steps::is_isolated;
 use crate::hash::spec_hash;
-use crate::restore::{is_anonymous, loaded_by};
+use crate::restore::loaded_by;
 
 /// Not `localhost`: the MariaDB image drops the account `root@HOSTNAME` when it initialises a database.
 const HOSTNAME: &str = "isolated";
@@ -21,7 +21,7 @@ const SCRATCH_NAMES: [&str; 4] = ["log", "logs", "run", "tmp"];
 /// Removes an isolated replica's networks, and stops a replica that could reach one through a socket.
 pub(super) fn apply(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::ReplicaSpec) {
     // Only a deployment or a restore isolates a replica, so most projects skip the scans below.
-    if project.deployment.is_none() && !project.volumes.iter().any(|volume| volume.spec.isolated) {
+    if project.deployment.is_none() && !project.volumes.iter().any(|volume| volume.state.isolated) {
         return;
     }
     if is_isolated(project, replica) {
@@ -41,7 +41,7 @@ pub(super) fn apply_to_loader(project: &ProjectSnapshot, replica: &Replica, spec
     cut_off(project, replica, spec);
     spec.sole_writer.clear();
     let name = volume.spec.name.base.as_str();
-    if is_anonymous(name)
+    if StorageKind::of(name) == StorageKind::Anonymous
         && let Some((_, target)) = name.split_once(':')
     {
         spec.inherited_volumes.insert(target.to_owned(), super::engine_volume_name(project, volume));

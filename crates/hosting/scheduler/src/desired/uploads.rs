@@ -25,7 +25,7 @@ pub(super) fn volume_uploads(project: &ProjectSnapshot, placement: &VolumePlacem
     let mut local: Vec<_> =
         project.containers().filter(|replica| replica.host_id == placement.host_id).collect();
     // Read-only uploads stay until their container is gone.
-    if !placement.spec.name.is_live_named(bind::UPLOAD_VOLUME) {
+    if placement.storage().can_be_lost() {
         local.retain(|replica| replica.phase != Phase::Removing);
     }
     local.sort_by_key(|replica| (replica.created_at, &replica.id));

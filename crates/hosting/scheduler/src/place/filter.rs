@@ -123,7 +123,7 @@ impl HostFilter<'_> {
         // Several hosts can have a copy. The data is where this service wrote it, or else where another one did.
         let mut written_by_other = None;
         for copy in self.copies_of(volume) {
-            for (writer, _) in copy.spec.claims.iter().filter(|(_, claimed)| bind::overlaps(path, claimed)) {
+            for (writer, _) in copy.state.claims.iter().filter(|(_, claimed)| bind::overlaps(path, claimed)) {
                 if *writer == self.service.name {
                     return Some(&copy.host_id);
                 }

@@ -6,18 +6,15 @@ use std::path::Path;
 
 use host_proto::desired::VolumeKind;
 use host_proto::id::{HostId, ReplicaId};
-use hosting_model::hosting::{ProjectSnapshot, Release, Replica, VolumePlacement};
-use hosting_model::service::{HostAccess, Scale, VolumeSpec, bind};
+use hosting_model::hosting::{PlacementState, ProjectSnapshot, Release, Replica, VolumePlacement};
+use hosting_model::service::{HostAccess, Scale, StorageKind, VolumeSpec, bind};
 
-use super::{
-    ServiceRelease, is_anonymous, is_uploaded_configuration, release_former_claims, retired, services_of,
-    users,
-};
+use super::{ServiceRelease, is_uploaded_configuration, release_former_claims, retired, services_of, users};
 use crate::host_view::find_view;
 use crate::mobility::uses_volume;
 use crate::place::PlacementFailure;
 use crate::storage::copies_of;
-use crate::storage::directories::{is_for_directory, with_directories};
+use crate::storage::directories::with_directories;
 use crate::{HostView, Presence, place};
 
 /// The changes of a switch, to be written together.
@@ -123,14 +120,14 @@ impl Planner<'_> {
     fn promote(&mut self, staged: &[VolumePlacement]) -> Result<(), SwitchRefusal> {
         let snapshot = self.snapshot;
         // A directory's files are swapped on the target, so its users there stop wherever it is placed.
-        for new in staged.iter().filter(|new| is_for_directory(new)) {
+        for new in staged.iter().filter(|new| new.storage().is_bind_mount()) {
             self.outgoing.push(promoted(snapshot, new, None));
         }
         let placed = with_directories(snapshot);
         for new in staged {
             let name = &new.spec.name.base;
             let replaced = self.replaced_copy(&placed, name)?;
-            if is_for_directory(new) {
+            if new.storage().is_bind_mount() {
                 // After the swap, the staged volume holds the old files.
                 self.switch.volumes.push(retired(snapshot, new));
             } else {
@@ -207,7 +204,7 @@ impl Planner<'_> {
                 continue;
             }
             // Relative bind mounts share one volume, so `move_claims` checks them one by one.
-            if bind::is_bind_volume(&name.base) || self.outgoing.contains(volume) {
+            if StorageKind::of(&name.base).holds_bind_mounts() || self.outgoing.contains(volume) {
                 continue;
             }
             let has_local_data = !matches!(volume.spec.kind(), VolumeKind::Memory | VolumeKind::Remote);
@@ -229,7 +226,9 @@ impl Planner<'_> {
         }
         let snapshot = self.snapshot;
         for volume in snapshot.volumes.iter().filter(|volume| !volume.pending_deletion) {
-            let Some(name) = volume.spec.name.as_live().filter(|name| !bind::is_bind_volume(name)) else {
+            let Some(name) =
+                volume.spec.name.as_live().filter(|name| !StorageKind::of(name).holds_bind_mounts())
+            else {
                 continue;
             };
             let is_stranded = self.is_offline(&volume.host_id) && !self.outgoing.contains(volume);
@@ -288,13 +287,13 @@ impl Planner<'_> {
         let claim = (user.service.name.clone(), subpath.to_owned());
         for copy in copies {
             if copy.host_id == self.target.host.id {
-                copy.spec.claims.insert(claim.clone());
+                copy.state.claims.insert(claim.clone());
                 continue;
             }
-            let claims_before = copy.spec.claims.len();
-            copy.spec.claims.remove(&claim);
+            let claims_before = copy.state.claims.len();
+            copy.state.claims.remove(&claim);
             release_former_claims(self.snapshot, copy, subpath);
-            let had_data = copy.spec.claims.len() < claims_before;
+            let had_data = copy.state.claims.len() < claims_before;
             if had_data && !self.may_leave_directory(user.release, subpath) {
                 return Err(SwitchRefusal::LeavesDirectory {
                     service: user.service.name.clone(),
@@ -317,7 +316,7 @@ impl Planner<'_> {
 
     fn retire_outgoing(&mut self) {
         // The placement of a directory is derived, and must not be stored.
-        for volume in self.outgoing.iter().filter(|volume| !is_for_directory(volume)) {
+        for volume in self.outgoing.iter().filter(|volume| !volume.storage().is_bind_mount()) {
             self.switch.volumes.push(retired(self.snapshot, volume));
         }
     }
@@ -355,23 +354,23 @@ fn promoted(
     replaced: Option<&VolumePlacement>,
 ) -> VolumePlacement {
     let name = staged.spec.name.base.as_str();
-    let mut spec = VolumeSpec { data_set: Some(staged.data_set()), ..VolumeSpec::named(name) };
-    let loader = snapshot.jobs.iter().find(|job| staged.spec.loader.as_ref() == Some(&job.replica.id));
-    spec.loaded_release = loader.map(|job| job.replica.release_id.clone());
+    let mut spec = VolumeSpec::named(name);
+    let mut state = PlacementState { data_set: Some(staged.data_set()), ..PlacementState::default() };
+    let loader = snapshot.jobs.iter().find(|job| staged.state.loader.as_ref() == Some(&job.replica.id));
+    state.loaded_release = loader.map(|job| job.replica.release_id.clone());
     // Only an anonymous volume's engine name cannot be derived.
-    if is_anonymous(name) {
+    if StorageKind::of(name) == StorageKind::Anonymous {
         spec.engine_name.clone_from(&staged.spec.engine_name);
     }
     if let Some(replaced) = replaced {
-        spec.claims.clone_from(&replaced.spec.claims);
-        spec.targets.clone_from(&replaced.spec.targets);
-        spec.restored_directories.clone_from(&replaced.spec.restored_directories);
+        state.claims.clone_from(&replaced.state.claims);
+        state.inherit(&replaced.state);
     } else {
         for ServiceRelease { service, release } in services_of(snapshot, name) {
             for (_, subpath) in release.spec.claims().filter(|(volume, _)| *volume == name) {
-                spec.claims.insert((service.name.clone(), subpath.to_owned()));
+                state.claims.insert((service.name.clone(), subpath.to_owned()));
             }
         }
     }
-    VolumePlacement { spec, ..staged.clone() }
+    VolumePlacement { spec, state, ..staged.clone() }
 }

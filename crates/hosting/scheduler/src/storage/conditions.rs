@@ -9,7 +9,7 @@ pub use backups::{BackupRun, ScheduledBackups};
 use host_proto::id::VolumeId;
 use host_proto::inventory::Inventory;
 use hosting_model::hosting::{Host, HostMode, ProjectSnapshot, Replica, VolumePlacement};
-use hosting_model::service::bind;
+use hosting_model::service::StorageKind;
 use model::RunningTime;
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, Status, Subject};
@@ -95,13 +95,13 @@ pub fn conditions(
     let mut backed_up = backups::by_volume(snapshot, schedules, now);
     let mut volumes = Vec::new();
     for volume in &snapshot.volumes {
-        if volume.spec.name.is_live_named(bind::UPLOAD_VOLUME) {
+        if !volume.storage().can_be_lost() {
             continue;
         }
         let Some(host) = hosts.iter().find(|view| view.host.id == volume.host_id) else { continue };
         let name = volume.spec.name.base.as_str();
         // Hosts do not report directories, so a directory is listed only for its backups.
-        let is_directory = volume.spec.name.is_live() && bind::is_directory(name);
+        let is_directory = volume.spec.name.is_live() && StorageKind::of(name).is_bind_mount();
         if is_directory && !backed_up.contains_key(name) && tested(name).backups.is_empty() {
             continue;
         }

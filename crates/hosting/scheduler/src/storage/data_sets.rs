@@ -36,8 +36,7 @@ pub fn rounded_up(time: Duration) -> String {
 /// Whether removing the Docker volume would lose data, so that its host must prove its data set.
 pub(crate) fn needs_proof(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
     let name = &volume.spec.name.base;
-    // The server has the uploads, and sends them again.
-    if !volume.spec.is_local() || name == bind::UPLOAD_VOLUME {
+    if !volume.spec.is_local() || !volume.storage().can_be_lost() {
         return false;
     }
     // Images also declare volumes for logs and settings, which must not hold up the restore of a database.
@@ -46,8 +45,8 @@ pub(crate) fn needs_proof(snapshot: &ProjectSnapshot, volume: &VolumePlacement) 
 
 /// Whether the host must have a volume's data set before it starts a container on it.
 pub(crate) fn is_expected(volume: &VolumePlacement) -> bool {
-    let is_being_filled = volume.spec.name.is_restoring() || volume.spec.isolated;
-    volume.spec.data_set.is_some() && !is_being_filled
+    let is_being_filled = volume.spec.name.is_restoring() || volume.state.isolated;
+    volume.state.data_set.is_some() && !is_being_filled
 }
 
 /// A report about the volume's previous data set says nothing about this one.
@@ -84,7 +83,7 @@ pub fn host_without_bind_volume<'a>(
     hosts: &'a [VolumeHost],
 ) -> Option<&'a VolumeHost> {
     let mut expected =
-        super::copies_of(snapshot, bind::DATA_VOLUME).filter(|copy| is_expected(copy) && !copy.spec.lost);
+        super::copies_of(snapshot, bind::DATA_VOLUME).filter(|copy| is_expected(copy) && !copy.state.lost);
     expected.find_map(|copy| {
         let view = hosts.iter().find(|view| view.host.id == copy.host_id)?;
         let is_working = view.presence == Presence::Online && !view.host.adopting;
@@ -96,7 +95,7 @@ pub fn host_without_bind_volume<'a>(
 pub fn newly_proven(snapshot: &ProjectSnapshot, hosts: &[HostView]) -> Vec<VolumePlacement> {
     let mut proven = Vec::new();
     for volume in &snapshot.volumes {
-        if volume.spec.data_set.is_some() || volume.pending_deletion {
+        if volume.state.data_set.is_some() || volume.pending_deletion {
             continue;
         }
         // A held host may have a newer record of the project.
@@ -106,7 +105,7 @@ pub fn newly_proven(snapshot: &ProjectSnapshot, hosts: &[HostView]) -> Vec<Volum
         let Some(inventory) = &view.inventory else { continue };
         if reported(inventory, volume) == Some(DataSetState::Present) {
             let mut recorded = volume.clone();
-            recorded.spec.data_set = Some(volume.data_set());
+            recorded.state.data_set = Some(volume.data_set());
             proven.push(recorded);
         }
     }

@@ -4,18 +4,52 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hosting_model::database::{Database, is_auxiliary, is_client};
-use hosting_model::hosting::{ProjectSnapshot, Service};
+use hosting_model::hosting::{ProjectSnapshot, Release, Service, VolumePlacement};
+use hosting_model::service::StorageKind;
 use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
 
 use super::schedules::{DataMount, all_mounts, current_releases, data_mounts, database_service};
-use crate::restore::{ServiceRelease, is_anonymous};
+use crate::restore::{ServiceRelease, is_uploaded_configuration, users};
+
+/// The database of a release, with the data directory that a host has reported for its image.
+fn database_of(snapshot: &ProjectSnapshot, release: &Release) -> Option<Database> {
+    let container = &release.spec.container;
+    let database = Database::of(container)?;
+    let repository = container.image.repository();
+    let recorded = snapshot.volumes.iter().find_map(|volume| volume.state.data_directories.get(repository));
+    Some(match recorded {
+        Some(directory) => database.with_image_directory(container, directory),
+        None => database,
+    })
+}
+
+/// The volumes of databases whose images set an unusual data directory, with that directory recorded. The record outlives
+/// the replica that has reported it.
+pub fn newly_located(snapshot: &ProjectSnapshot) -> Vec<VolumePlacement> {
+    let mut located = Vec::new();
+    for volume in snapshot.volumes.iter().filter(|volume| !volume.pending_deletion) {
+        let mut recorded = volume.clone();
+        for replica in users(snapshot, volume).filter(|replica| replica.is_active()) {
+            let Some(release) = snapshot.release_of(replica) else { continue };
+            let container = &release.spec.container;
+            if let Some(directory) = Database::unusual_directory(container, replica) {
+                let repository = container.image.repository().to_owned();
+                recorded.state.data_directories.entry(repository).or_insert_with(|| directory.to_owned());
+            }
+        }
+        if recorded != *volume {
+            located.push(recorded);
+        }
+    }
+    located
+}
 
 /// The mounts of a service that a backup should cover: the data of a database's image, or else all that it writes.
 fn covered_mounts<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Vec<DataMount<'a>> {
     let mut mounts = all_mounts(snapshot);
     mounts.retain(|mount| mount.service == service);
     let Some(first) = mounts.first() else { return mounts };
-    let Some(database) = Database::of(&first.release.spec.container) else { return mounts };
+    let Some(database) = database_of(snapshot, first.release) else { return mounts };
     // Any other image may be an app with a database inside, whose other files are data too.
     if database.is_stock_image
         && let Some(target) = data_mount_point(&database, &mounts)
@@ -38,7 +72,7 @@ pub fn data_volumes(snapshot: &ProjectSnapshot, service: &str) -> BTreeSet<Strin
 /// The volume with the files of a service's recognised database.
 pub fn database_volume(snapshot: &ProjectSnapshot, service: &str) -> Option<String> {
     let mounts = covered_mounts(snapshot, service);
-    let database = Database::of(&mounts.first()?.release.spec.container)?;
+    let database = database_of(snapshot, mounts.first()?.release)?;
     let target = data_mount_point(&database, &mounts)?;
     let mount = mounts.iter().find(|mount| mount.target == target)?;
     Some(mount.name().to_owned())
@@ -78,7 +112,7 @@ pub fn database_in<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<Vo
 
 /// The database that keeps its files in this mount, if its dump alone restores it.
 fn reloadable_database(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> Option<Database> {
-    let database = Database::of(&mount.release.spec.container)?;
+    let database = database_of(snapshot, mount.release)?;
     if !database.can_reload {
         return None;
     }
@@ -129,7 +163,28 @@ pub struct Declared<'a> {
     has_server_files: bool,
 }
 
-impl Declared<'_> {
+impl<'a> Declared<'a> {
+    fn new(snapshot: &ProjectSnapshot, service: &'a str, volume: &str, spec: &'a BackupSpec) -> Self {
+        let database_volume = database_volume(snapshot, service);
+        Self {
+            service,
+            spec,
+            is_database: database_in(snapshot, volume).is_some(),
+            is_beside_database: database_volume.as_ref().is_some_and(|name| name != volume),
+            has_server_files: database_volume.is_some() || database_service(snapshot, volume).is_some(),
+        }
+    }
+
+    /// What `spec` would mean for a volume that no service has declared it for.
+    pub fn for_volume(snapshot: &'a ProjectSnapshot, volume: &str, spec: &'a BackupSpec) -> Self {
+        let writer = || Some(all_mounts(snapshot).into_iter().find(|mount| mount.is_in(volume))?.service);
+        let service = database_service(snapshot, volume).or_else(writer).unwrap_or_default();
+        let mut declared = Self::new(snapshot, service, volume, spec);
+        // The volume of all directories is not the database's own, but has its files.
+        declared.is_beside_database &= database_service(snapshot, volume).is_none();
+        declared
+    }
+
     /// Whether its host decides on a stop, because nobody has said that the files can be copied while they change.
     pub fn stops_if_needed(&self) -> bool {
         self.mode() == Mode::Live && self.spec.mode.is_none() && !self.is_beside_database
@@ -171,25 +226,17 @@ pub fn declared(snapshot: &ProjectSnapshot) -> BTreeMap<String, Declared<'_>> {
     for ServiceRelease { service, release } in current_releases(snapshot) {
         let Some(spec) = release.spec.backup_schedule() else { continue };
         let service = service.name.as_str();
-        let database_volume = database_volume(snapshot, service);
         for volume in data_volumes(snapshot, service) {
-            let is_beside_database = database_volume.as_ref().is_some_and(|name| *name != volume);
+            let schedule = Declared::new(snapshot, service, &volume, spec);
             // A user's own commands are for the database.
-            if is_beside_database && spec.dump_command.is_some() {
+            if schedule.is_beside_database && spec.dump_command.is_some() {
                 continue;
             }
-            let database = database_in(snapshot, &volume);
-            let runs_database = database.as_ref().is_some_and(|database| database.service.name == service);
+            let runs_database =
+                database_in(snapshot, &volume).is_some_and(|database| database.service.name == service);
             if schedules.contains_key(&volume) && !runs_database {
                 continue;
             }
-            let schedule = Declared {
-                service,
-                spec,
-                is_database: database.is_some(),
-                is_beside_database,
-                has_server_files: database_volume.is_some() || database_service(snapshot, &volume).is_some(),
-            };
             schedules.insert(volume, schedule);
         }
     }
@@ -206,6 +253,25 @@ pub(super) fn databases(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     }
     mounts.retain(|mount| mount.holds_database() && !mount.is_excluded());
     mounts
+}
+
+/// The volumes and directories with data that no schedule covers, apart from those that their services can do without.
+/// `scheduled` are the volumes that have a schedule by command.
+pub fn without_backup(snapshot: &ProjectSnapshot, scheduled: &BTreeSet<String>) -> BTreeSet<String> {
+    let mut covered = scheduled.clone();
+    covered.extend(declared(snapshot).into_keys());
+    let mut names = BTreeSet::new();
+    for mount in data_mounts(snapshot) {
+        let release = mount.release;
+        if mount.is_in_any(&covered) || release.spec.backup == Some(BackupPolicy::Off) {
+            continue;
+        }
+        let is_uploaded = mount.subpath.is_some_and(|subpath| is_uploaded_configuration(release, subpath));
+        if !is_uploaded && data_volumes(snapshot, mount.service).contains(mount.name()) {
+            names.insert(mount.name().to_owned());
+        }
+    }
+    names
 }
 
 /// The mounts of services with `x-muster.backup` that need a backup, and that it does not cover.
@@ -226,5 +292,7 @@ fn needs_backup(mount: &DataMount<'_>) -> bool {
         return true;
     }
     // A database's configuration, logs and unused image volumes do not count, nor does a mount around that of its data.
-    !is_auxiliary(mount.target) && !is_anonymous(mount.name()) && !database.is_below(mount.target)
+    !is_auxiliary(mount.target)
+        && StorageKind::of(mount.name()) != StorageKind::Anonymous
+        && !database.is_below(mount.target)
 }

@@ -8,9 +8,9 @@ use host_proto::desired::VolumeOrigin;
 use host_proto::id::{DataSetId, HostId, VolumeId};
 use host_proto::inventory::Storage;
 use host_proto::task::backup::Directory;
-use hosting_model::hosting::{ProjectSnapshot, Release, VolumePlacement};
-use hosting_model::service::bind::{self, is_directory};
-use hosting_model::service::{Mount, VolumeSpec};
+use hosting_model::hosting::{PlacementState, ProjectSnapshot, Release, VolumePlacement};
+use hosting_model::service::bind::{self};
+use hosting_model::service::{Mount, StorageKind, VolumeSpec};
 
 use super::copies_of;
 use super::declared::database_in;
@@ -20,7 +20,8 @@ use crate::restore::{replaced_copies, services_of};
 
 /// Whether a release mounts part of a directory, or can write to it through a parent.
 pub(crate) fn touches(release: &Release, name: &str) -> bool {
-    is_directory(name) && release.spec.container.mounts.iter().any(|mount| reaches(mount, name))
+    StorageKind::of(name).is_bind_mount()
+        && release.spec.container.mounts.iter().any(|mount| reaches(mount, name))
 }
 
 fn reaches(mount: &Mount, directory: &str) -> bool {
@@ -41,7 +42,7 @@ pub(crate) fn host_of<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> Option<&
         return Some(&first.host_id);
     }
     for copy in copies_of(snapshot, bind::DATA_VOLUME) {
-        if copy.spec.claims.iter().any(|(_, subpath)| bind::relative_path(subpath) == name) {
+        if copy.state.claims.iter().any(|(_, subpath)| bind::relative_path(subpath) == name) {
             return Some(&copy.host_id);
         }
     }
@@ -53,7 +54,9 @@ pub(crate) fn host_of<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> Option<&
 pub fn with_directories(snapshot: &ProjectSnapshot) -> ProjectSnapshot {
     let names: BTreeSet<_> = all_mounts(snapshot).into_iter().filter_map(|mount| mount.directory).collect();
     let mut extended = snapshot.clone();
-    extended.volumes.retain(|volume| !volume.spec.name.as_live().is_some_and(is_directory));
+    extended.volumes.retain(|volume| {
+        !volume.spec.name.as_live().is_some_and(|name| StorageKind::of(name).is_bind_mount())
+    });
     extended.volumes.extend(names.iter().filter_map(|name| derived_placement(snapshot, name)));
     extended
 }
@@ -65,10 +68,10 @@ fn derived_placement(snapshot: &ProjectSnapshot, name: &str) -> Option<VolumePla
         project_id: snapshot.project.id.clone(),
         host_id: host.clone(),
         spec: VolumeSpec {
-            data_set: data_set(snapshot, name, host),
             engine_name: Some((VolumeOrigin::External, name.to_owned())),
             ..VolumeSpec::named(name)
         },
+        state: PlacementState { data_set: data_set(snapshot, name, host), ..PlacementState::default() },
         pending_deletion: false,
         created_at: snapshot.project.created_at,
     })
@@ -82,18 +85,18 @@ fn id_bytes(parent: &str, name: &str) -> Option<[u8; 10]> {
 
 /// A relative bind mount begins another data set whenever its volume does. `None` for a host path, which has no volume.
 fn data_set(snapshot: &ProjectSnapshot, name: &str, host: &HostId) -> Option<DataSetId> {
-    if name.starts_with('/') {
+    if StorageKind::of(name) == StorageKind::HostPath {
         return None;
     }
     // Until a lost directory is restored or given up, its placeholder remembers what it held.
     if let Some(placeholder) =
-        replaced_copies(snapshot, name).find(|copy| copy.spec.lost && !copy.pending_deletion)
-        && let Some(lost) = &placeholder.spec.data_set
+        replaced_copies(snapshot, name).find(|copy| copy.state.lost && !copy.pending_deletion)
+        && let Some(lost) = &placeholder.state.data_set
     {
         return Some(lost.clone());
     }
     let volume = copies_of(snapshot, bind::DATA_VOLUME).find(|copy| copy.host_id == *host)?;
-    if let Some(restored) = volume.spec.restored_directories.get(name) {
+    if let Some(restored) = volume.state.restored_directories.get(name) {
         return Some(restored.clone());
     }
     Some(DataSetId::generate(0, id_bytes(volume.data_set().as_str(), name)?))
@@ -134,9 +137,4 @@ pub fn locate(snapshot: &ProjectSnapshot, name: &str, host: &HostId, others: &[&
 fn writable_mount_of<'a>(release: &'a Release, directory: &str) -> Option<&'a Mount> {
     let mounts = &release.spec.container.mounts;
     mounts.iter().find(|mount| !mount.read_only && mount.directory().as_deref() == Some(directory))
-}
-
-/// Whether a volume holds the new or the old files of a directory.
-pub fn is_for_directory(volume: &VolumePlacement) -> bool {
-    is_directory(&volume.spec.name.base)
 }

@@ -22,6 +22,8 @@ pub struct Findings {
     pub effects: Vec<Effect>,
     /// Lost volumes in their next incarnation, which lets their hosts create them empty.
     pub recreated: Vec<VolumePlacement>,
+    /// The data of the changed services that no schedule covers.
+    pub without_backup: std::collections::BTreeSet<String>,
 }
 
 impl Findings {

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 
 use host_proto::id::ServiceId;
 use host_proto::inventory::Storage;
-use hosting_model::hosting::{Effect, ProjectSnapshot, Release, RiskKind, Service};
-use hosting_model::service::{Mount, VolumeName, VolumeSpec};
+use hosting_model::hosting::{Effect, ProjectSnapshot, Release, RiskKind, Service, VolumePlacement};
+use hosting_model::service::{Mount, VolumeName};
 
 use super::effects::description::Description;
 use super::effects::{DescribedEffects, find_effects};
@@ -101,18 +101,18 @@ fn deployed(snapshot: &ProjectSnapshot, proposed: &[Proposed<'_>]) -> ProjectSna
 }
 
 /// Records in a placement that a service has its data in it, at this bind mount subpath. Returns whether that is new.
-pub fn claim(volume: &mut VolumeSpec, service: &str, release: &Release, subpath: &str) -> bool {
-    let is_new = volume.claims.insert((service.to_owned(), subpath.to_owned()));
+pub fn claim(volume: &mut VolumePlacement, service: &str, release: &Release, subpath: &str) -> bool {
+    let is_new = volume.state.claims.insert((service.to_owned(), subpath.to_owned()));
     let mut targets = BTreeSet::new();
-    for mount in mounts_of(release, &volume.name) {
+    for mount in mounts_of(release, &volume.spec.name) {
         if !mount.read_only && mount.bind_subpath().is_none() {
             targets.insert(mount.target.clone());
         }
     }
-    if targets.is_empty() || volume.targets.get(service) == Some(&targets) {
+    if targets.is_empty() || volume.state.targets.get(service) == Some(&targets) {
         return is_new;
     }
-    volume.targets.insert(service.to_owned(), targets);
+    volume.state.targets.insert(service.to_owned(), targets);
     true
 }
 
@@ -122,8 +122,8 @@ fn mounts_of<'a>(release: &'a Release, volume: &VolumeName) -> Vec<&'a Mount> {
 }
 
 /// Whether this is a copy of the live volume `name` in which a service has data.
-fn has_data_of(copy: &VolumeSpec, name: &str, service: &str) -> bool {
-    copy.name.is_live_named(name) && copy.claims.iter().any(|(owner, _)| owner == service)
+fn has_data_of(copy: &VolumePlacement, name: &str, service: &str) -> bool {
+    copy.spec.name.is_live_named(name) && copy.state.claims.iter().any(|(owner, _)| owner == service)
 }
 
 impl<'a> Review<'a> {

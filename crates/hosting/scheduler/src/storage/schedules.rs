@@ -6,8 +6,9 @@ use std::fmt;
 
 use hosting_model::database::{holds_database, is_client, mount_at};
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, VolumePlacement};
-use hosting_model::service::Mount;
+use hosting_model::service::{Mount, StorageKind};
 
+use super::declared::database_volume;
 use super::effects::source;
 use super::mounts::{is_uploaded_text_file, mounted_volume, writable_mounts};
 use super::{copies_of, current_release};
@@ -169,6 +170,12 @@ pub fn mount_points(snapshot: &ProjectSnapshot, volume: &str) -> MountPoints {
 pub fn database_service<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a str> {
     let mount =
         data_mounts(snapshot).into_iter().find(|mount| mount.is_in(volume) && mount.holds_database())?;
+    // A database's image may declare a volume that stays unused, because its data is in another.
+    if StorageKind::of(volume) == StorageKind::Anonymous
+        && database_volume(snapshot, mount.service).is_some_and(|data_volume| data_volume != volume)
+    {
+        return None;
+    }
     Some(mount.service)
 }
 

@@ -75,7 +75,7 @@ fn only_a_listening_replica_of_the_release_that_loaded_its_volume_needs_no_uptim
         let mut fleet = running();
         fleet.snapshot.deployment = None;
         let mut replica = fleet.snapshot.replicas[0].clone();
-        fleet.snapshot.volumes[0].spec.loaded_release = is_loaded.then(|| replica.release_id.clone());
+        fleet.snapshot.volumes[0].state.loaded_release = is_loaded.then(|| replica.release_id.clone());
         let ids = (replica.id.clone(), replica.service_id.clone(), replica.release_id.clone());
         let listeners = [socket.parse().unwrap()].into();
         replica.report =

@@ -27,7 +27,7 @@ fn a_data_set_is_recorded_once_and_its_proof_does_not_count_for_the_next() {
     let mut fleet = reporting(running(&["db data:/d"]), DataSetState::Present);
     let first = fleet.snapshot.volumes[0].data_set();
     fleet.snapshot.volumes = newly_proven(&fleet.snapshot, &fleet.hosts);
-    assert_eq!(fleet.snapshot.volumes[0].spec.data_set.as_ref(), Some(&first));
+    assert_eq!(fleet.snapshot.volumes[0].state.data_set.as_ref(), Some(&first));
     assert!(newly_proven(&fleet.snapshot, &fleet.hosts).is_empty());
 
     fleet.snapshot.volumes[0] = fleet.snapshot.volumes[0].clone().with_new_data_set();
@@ -44,7 +44,7 @@ fn a_relative_bind_mount_begins_a_data_set_with_its_volume_and_a_restore_continu
     let first = uploads(&fleet);
     fleet.snapshot.volumes[0] = fleet.snapshot.volumes[0].clone().with_new_data_set();
     assert_ne!(uploads(&fleet), first);
-    fleet.snapshot.volumes[0].spec.restored_directories.insert("./uploads".to_owned(), first.clone());
+    fleet.snapshot.volumes[0].state.restored_directories.insert("./uploads".to_owned(), first.clone());
     assert_eq!(uploads(&fleet), first);
 }
 
@@ -59,7 +59,7 @@ fn a_move_continues_the_data_set() {
         &fleet.hosts[1].host.id,
         RunningTime(0),
     );
-    assert_eq!(moves::promoted(&copy, old).spec.data_set, Some(old.data_set()));
+    assert_eq!(moves::promoted(&copy, old).state.data_set, Some(old.data_set()));
 }
 
 #[test]
@@ -144,6 +144,7 @@ fn a_service_stays_on_a_dead_host_with_data_that_has_no_backup_and_so_do_those_t
 fn a_dead_hosts_backup_never_replaces_a_copy_that_is_in_use_elsewhere() {
     let mut fleet = running(&["db data:/d"]);
     fleet.record(fleet.snapshot.volumes[0].spec.clone(), 1);
+    fleet.snapshot.volumes.last_mut().unwrap().state = fleet.snapshot.volumes[0].state.clone();
     assert!(matches!(
         after_h1_died(&mut fleet, &["data"], &[]).staying["db"],
         StayCause::SeveralCopies { .. }
@@ -160,7 +161,7 @@ fn services_leave_a_dead_host_without_deleting_anything_or_touching_those_that_s
     assert_eq!(switch.forget, [fleet.snapshot.replicas[0].id.clone()]);
     let [kept] = &switch.volumes[..] else { panic!("{switch:?}") };
     assert!(kept.spec.name.is_replaced() && kept.spec.name.base == "named");
-    assert!(switch.claimed[0].spec.claims.is_empty());
+    assert!(switch.claimed[0].state.claims.is_empty());
 
     // A live volume would keep the services from ever moving back.
     let both = ["cache".to_owned(), "db".to_owned()].into();
@@ -196,7 +197,7 @@ fn a_services_former_name_does_not_tie_its_directory_to_a_dead_host() {
     std::sync::Arc::make_mut(&mut fleet.hosts[1].host.facts).docker.as_mut().unwrap().host_access =
         Some(false);
     let claim = |service: &str, path: &str| (service.to_owned(), path.to_owned());
-    let claims = &mut fleet.snapshot.volumes[0].spec.claims;
+    let claims = &mut fleet.snapshot.volumes[0].state.claims;
     let uploads = claims.first().unwrap().1.clone();
     claims.extend([claim("web", &uploads), claim("web", "other")]);
     let (snapshot, hosts) = (&fleet.snapshot, &fleet.hosts);
@@ -207,6 +208,6 @@ fn a_services_former_name_does_not_tie_its_directory_to_a_dead_host() {
     let mut emptied = VolumeSwitch::default();
     leave(snapshot, &hosts[0].host.id, &["app".to_owned()].into(), &mut emptied);
     for switch in [restored, emptied] {
-        assert_eq!(switch.claimed[0].spec.claims, [claim("web", "other")].into());
+        assert_eq!(switch.claimed[0].state.claims, [claim("web", "other")].into());
     }
 }

@@ -28,7 +28,14 @@ fn running(services: &[&str]) -> Fleet {
         let release = fleet.set_current(text);
         fleet.add_serving_replica(1, &release.id, 0);
         fleet.snapshot.replicas.last_mut().unwrap().service_id = release.service_id;
-        release.spec.shared.volumes.into_iter().for_each(|spec| fleet.record(spec, 0));
+        let service = text.split(' ').next().unwrap();
+        let mounts = release.spec.container.mounts.iter();
+        let mounts = mounts.filter(|it| matches!(it.source, MountSource::Volume { .. }));
+        for (spec, mount) in release.spec.shared.volumes.into_iter().zip(mounts) {
+            fleet.record(spec, 0);
+            let claim = (service.to_owned(), mount.subpath.clone().unwrap_or_default());
+            fleet.snapshot.volumes.last_mut().unwrap().state.claims.insert(claim);
+        }
     }
     fleet
 }
@@ -58,7 +65,7 @@ fn volume(key: &str) -> VolumeSpec {
 }
 
 /// `./app.conf` is an uploaded text file, `./site` an uploaded directory, and other relative paths are empty.
-fn add_mount(spec: &mut ServiceSpec, service: &str, source: &str, target: &str) {
+fn add_mount(spec: &mut ServiceSpec, source: &str, target: &str) {
     let (target, read_only) = (target.trim_end_matches(":ro").to_owned(), target.ends_with(":ro"));
     let mount = match &source[..1] {
         "." => Mount::relative(source, target, read_only),
@@ -66,8 +73,7 @@ fn add_mount(spec: &mut ServiceSpec, service: &str, source: &str, target: &str) 
         _ => Mount::new(target, MountSource::Volume { volume: source.into(), no_copy: false }, read_only),
     };
     if let MountSource::Volume { volume: key, .. } = &mount.source {
-        let claim = (service.to_owned(), mount.subpath.clone().unwrap_or_default());
-        spec.shared.volumes.push(VolumeSpec { claims: [claim].into(), ..volume(key) });
+        spec.shared.volumes.push(volume(key));
     }
     if let Some(path) = mount.bind_subpath() {
         let text_file = source == "./app.conf";
@@ -112,7 +118,7 @@ impl Fleet {
                 (target, "") => {
                     spec.container.engine.config.insert("Volumes".into(), serde_json::json!({ target: {} }));
                 }
-                (source, target) => add_mount(spec, name, source, target),
+                (source, target) => add_mount(spec, source, target),
             }
         }
         (service, release)
@@ -134,6 +140,7 @@ impl Fleet {
             project_id: self.snapshot.project.id.clone(),
             host_id: self.hosts[host].host.id.clone(),
             spec,
+            state: Default::default(),
             pending_deletion: false,
             created_at: RunningTime(number.into()),
         });

@@ -195,7 +195,7 @@ fn a_service_that_gains_an_existing_volume_is_told_what_a_rollback_does() {
 fn a_service_that_returns_is_compared_with_its_kept_volume() {
     let mut fleet = running(&["db data:/d"]);
     let release = fleet.parse("db data:/d").1;
-    assert!(scheduler::storage::review::claim(&mut fleet.snapshot.volumes[0].spec, "db", &release, ""));
+    assert!(scheduler::storage::review::claim(&mut fleet.snapshot.volumes[0], "db", &release, ""));
     fleet.snapshot.services[0].current = None;
     assert_eq!(fleet.destructive(&["db data:/d"]), NONE);
     assert_eq!(fleet.destructive(&["db"]), ["db does not use `data`, which it used before; it is kept"]);

@@ -225,6 +225,7 @@ impl Cluster {
                     project_id: snapshot.project.id.clone(),
                     host_id: host_id.clone(),
                     spec: spec.clone(),
+                    state: Default::default(),
                     pending_deletion: false,
                     created_at: now,
                 }),

@@ -294,6 +294,7 @@ impl Editor {
                     project_id,
                     host_id,
                     spec: spec.clone(),
+                    state: Default::default(),
                     pending_deletion: false,
                     created_at: now,
                 });

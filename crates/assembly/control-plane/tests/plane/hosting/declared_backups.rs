@@ -19,7 +19,7 @@ use crate::agreement::{views_agree, views_recover};
 use crate::fixture::{TestServer, simulate};
 
 /// A zstd frame with the text `rows`.
-const STREAM: &[u8] = b"\x28\xb5\x2f\xfd\x20\x04\x21\0\0rows";
+pub(super) const STREAM: &[u8] = b"\x28\xb5\x2f\xfd\x20\x04\x21\0\0rows";
 
 /// The jobs that the host has received.
 pub(super) type Jobs = Arc<Mutex<Vec<JobKind>>>;
@@ -79,7 +79,7 @@ pub(super) fn stack(service: &str, volume: &str, backup: &str) -> String {
     )
 }
 
-async fn volume(operator: &Operator, name: &str) -> Value {
+pub(super) async fn volume(operator: &Operator, name: &str) -> Value {
     let list = operator.call_ok("GET", "/volumes", Value::Null).await;
     list["items"].as_array().unwrap().iter().find(|it| it["name"] == name).unwrap().clone()
 }

@@ -129,7 +129,7 @@ async fn scan_imports_unknown_backups_and_tracks_missing_ones() {
     assert_eq!(until_backup(&api, &id, "missing").await["restorable"], false);
     until_backup(&api, "bak_2", "failed").await;
     let new = until_backup(&api, "bak_1", "succeeded").await;
-    assert_eq!([&new["volume"], &new["host"], &new["mode"]], ["db.data", "h1", "stop"]);
+    assert_eq!([&new["volume"], &new["host"], &new["mode"]], ["db.data", "h1", "live"]);
     assert_eq!(new["sha256"], json!(known.sha256));
     assert_eq!(admin.scan_backup_target("server").await.unwrap().items, []);
     std::fs::copy(&other, &known.location).unwrap();

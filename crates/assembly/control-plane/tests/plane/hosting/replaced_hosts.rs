@@ -130,7 +130,7 @@ async fn waits_until_its_volume_is_given_up(compose: &str) {
     let lost = volume_id(&api).await;
     let machine = connect(&server, &join_as_h1(&server, &api).await, Inventory::default()).await;
     let condition = until_lost(&api).await;
-    assert!(condition.to_string().contains(&format!("muster volumes rm {lost}")), "{condition}");
+    assert!(condition.to_string().contains("muster hosts recover h1 --empty-volumes"), "{condition}");
     assert!(refused_backup(&api).await.contains("was lost"));
     assert!(mounted(&machine).is_empty());
     assert_eq!(api.call("DELETE", &format!("/volumes/{lost}"), None).await.0, StatusCode::NO_CONTENT);

@@ -208,6 +208,8 @@ pub struct Engine {
     /// By volume name.
     pub(super) rows: BTreeMap<String, Rows>,
     pub(super) logs: BTreeMap<String, super::wal::Log>,
+    /// The backups that the agent has noted, by data set.
+    pub(super) noted_backups: BTreeMap<String, Vec<String>>,
     /// The volumes that a database has written to, unlike an unfinished restore's.
     written: BTreeSet<String>,
     /// The agent's markers of the volume incarnations that have held data.
@@ -231,6 +233,7 @@ impl Engine {
             processes: BTreeMap::new(),
             rows: BTreeMap::new(),
             logs: BTreeMap::new(),
+            noted_backups: BTreeMap::new(),
             written: BTreeSet::new(),
             markers: BTreeSet::new(),
             halted: BTreeSet::new(),

@@ -152,7 +152,13 @@ impl Tasks {
 }
 
 impl Task {
-    fn end(&mut self, outcome: Outcome, engine: &mut Engine) {
+    fn end(&mut self, mut outcome: Outcome, engine: &mut Engine) {
+        if let JobKind::Backup(Backup { backup_id, data_set: Some(data_set), .. }) = &self.work
+            && outcome.status == Status::Succeeded
+        {
+            engine.noted_backups.entry(data_set.to_string()).or_default().push(backup_id.clone());
+            outcome.is_noted = true;
+        }
         self.outcome.get_or_insert(outcome);
         self.transfer = None;
         let is_paused = |id: &String| {

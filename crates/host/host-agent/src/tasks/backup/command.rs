@@ -32,8 +32,18 @@ pub(super) async fn run_to_exit(
     replica: &ReplicaId,
     command: &Secret,
     stdin: impl AsyncRead + Unpin,
-    mut stdout: impl AsyncWrite + Unpin,
+    stdout: impl AsyncWrite + Unpin,
 ) -> Result<Outcome, String> {
+    let exec = start(task, replica, command, BTreeMap::new()).await?;
+    finish(task, exec, stdin, stdout).await
+}
+
+pub(super) async fn start(
+    task: &Task,
+    replica: &ReplicaId,
+    command: &Secret,
+    env: BTreeMap<String, Secret>,
+) -> Result<Exec, String> {
     let (engine, desired) = (task.engine().await, task.context.snapshot.borrow().desired.clone());
     let spec = desired
         .as_ref()
@@ -49,11 +59,21 @@ pub(super) async fn run_to_exit(
         replica_id: replica.clone(),
         command: ["/bin/sh", "-c", command.expose()].map(str::to_owned).into(),
         tty: None,
-        env: BTreeMap::new(),
+        env,
         user: None,
         workdir: None,
     };
-    let Exec { mut input, output, process } = engine.exec(&container, &open).await.map_err(|it| it.text)?;
+    engine.exec(&container, &open).await.map_err(|it| it.text)
+}
+
+/// Connects a command's input and output, and waits for its exit.
+pub(super) async fn finish(
+    task: &Task,
+    exec: Exec,
+    stdin: impl AsyncRead + Unpin,
+    mut stdout: impl AsyncWrite + Unpin,
+) -> Result<Outcome, String> {
+    let Exec { mut input, output, process } = exec;
     let feed = async {
         // If the command stops reading, its exit code determines the result.
         let mut stdin = tokio::io::BufReader::with_capacity(super::PIPE_CAPACITY / 4, stdin);

@@ -78,7 +78,7 @@ async fn set(client: &Client, args: TargetsSet) -> Result<(), Failure> {
     }
     output::note(match target.offsite {
         true => {
-            "Declared backups and the server's own now go here. Keep this file away from the server: \
+            "Backups that name no target, and the server's own, now go here. Keep this file away from the server: \
              muster backups recovery-file > muster-recovery.txt"
         }
         false => "Backups are encrypted. Keep the key away from this server: muster backups export-key",

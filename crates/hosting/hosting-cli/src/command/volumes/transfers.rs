@@ -13,7 +13,9 @@ use cli_base::progress::ProgressDisplay;
 use cli_base::time_flag::{self, ResolvedTime};
 use hosting_api::Client;
 use hosting_api::client::plans::Change;
-use hosting_api::volumes::{Backup, BackupLine, BackupMode, BackupOptions, NewBackup, NewRestore, Restore};
+use hosting_api::volumes::{
+    Backup, BackupLine, BackupMode, BackupOptions, HostVolume, NewBackup, NewRestore, Restore,
+};
 
 use super::{EXPORT_KEY, split};
 use crate::args::volumes::{VolumesRestore, Wait};
@@ -108,11 +110,14 @@ pub(super) async fn backup(
     output::value(format, &backup, || sanitize(&summary), || vec![id.clone()])
 }
 
-/// Without a mode or a schedule, a backup stops the volume's services.
+/// Asks before a stop that nobody has chosen. On an older server, that is every backup without a mode or a schedule.
 async fn confirm_stop(client: &Client, project: &str, name: &str) -> Result<(), Failure> {
     let volumes = client.volumes(Some(project)).await?.items;
     let volume = volumes.iter().find(|it| it.name == name || it.id == name);
-    match volume.filter(|it| it.schedule.is_none() && !it.services.is_empty()) {
+    let stops = |it: &HostVolume| {
+        it.policy.as_ref().is_none_or(|policy| policy.options.mode == Some(BackupMode::Stop))
+    };
+    match volume.filter(|it| it.schedule.is_none() && !it.services.is_empty() && stops(it)) {
         Some(volume) => cli_base::confirmation::confirm(&format!(
             "This stops {} during the copy. --mode dump, for a database, and --mode live do not.",
             volume.services.join(", ")
@@ -167,6 +172,7 @@ pub(super) fn other_line(backup: &Backup) -> Option<String> {
     match backup.line {
         BackupLine::Current => None,
         BackupLine::OtherDataSet => Some("another data set".to_owned()),
+        BackupLine::Ahead => Some("newer than the data in use".to_owned()),
         BackupLine::OtherInstallation => {
             Some(format!("another server ({})", sanitize(backup.installation.as_deref().unwrap_or_default())))
         }

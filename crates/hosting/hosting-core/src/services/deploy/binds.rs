@@ -58,7 +58,7 @@ pub(super) fn separate_read_only(snapshot: &ProjectSnapshot, services: &mut [Ser
 fn is_persistent(snapshot: &ProjectSnapshot, path: &str) -> bool {
     let volumes = snapshot.volumes.iter().filter(|volume| !volume.pending_deletion);
     let data = volumes.filter(|volume| volume.spec.name.is_live_named(bind::DATA_VOLUME));
-    data.flat_map(|volume| &volume.spec.claims).any(|(_, claimed)| claimed == path)
+    data.flat_map(|volume| &volume.state.claims).any(|(_, claimed)| claimed == path)
 }
 
 fn archive(path: &str, upload: &Upload) -> Result<Archive, DeployError> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use host_proto::id::{FileId, HostId, ProjectId, ReleaseId, ServiceId, VolumeId};
-use hosting_model::hosting::{Project, ProjectSnapshot, Release, Service, VolumePlacement};
+use hosting_model::hosting::{PlacementState, Project, ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::{ServiceSpec, VolumeSpec};
 use model::RunningTime;
 use scheduler::hash::container_hash;
@@ -102,6 +102,7 @@ impl IdGenerator {
             host_id: host.clone(),
             spec,
             pending_deletion: false,
+            state: PlacementState::default(),
             created_at: self.now,
         })
     }

@@ -152,7 +152,18 @@ impl<'a> Placer<'a> {
             // One host is chosen even for no replica, and must not count towards the spread.
             chosen.truncate(count);
         }
-        chosen.iter().filter_map(|id| view_of(hosts, id)).collect()
+        let mut chosen: Vec<_> = chosen.iter().filter_map(|id| view_of(hosts, id)).collect();
+        if release.spec.scale != Scale::Global {
+            // The scheduler keeps a replica with its anonymous volumes, and the review must look at the same host.
+            let kept: BTreeSet<u32> =
+                kept_replicas(snapshot, release).map(|replica| replica.number).collect();
+            let new_numbers = (1..=planned.after()).filter(|number| !kept.contains(number));
+            for (host, number) in chosen.iter_mut().zip(new_numbers) {
+                *host = scheduler::anonymous::bound_host(snapshot, service, number, release, hosts)
+                    .unwrap_or(host);
+            }
+        }
+        chosen
     }
 }
 

@@ -29,6 +29,8 @@ pub struct DeploymentPlan {
     pub destructive: Vec<Risk>,
     /// Volumes that start empty where there is no data to lose.
     pub(super) new_volumes: Vec<Risk>,
+    /// The data of its services that no schedule covers.
+    pub(super) without_backup: Vec<String>,
     /// The override that it records for its services.
     pub(super) decision: Option<Decision>,
     /// Confirmations, and changes to volumes and adoptions, to store with the deployment.
@@ -132,6 +134,7 @@ impl DeploymentPlan {
             planned,
             destructive: Vec::new(),
             new_volumes: Vec::new(),
+            without_backup: Vec::new(),
             decision: None,
             writes: Vec::new(),
             data: DataSteps::default(),

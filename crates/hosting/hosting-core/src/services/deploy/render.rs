@@ -30,6 +30,12 @@ impl DeploymentPlan {
                 backup.volume
             ));
         }
+        if !self.without_backup.is_empty() {
+            lines.push(format!(
+                "= no backup schedule covers {}; set x-muster.backup to daily, or to false for a cache",
+                self.without_backup.join(", ")
+            ));
+        }
         Plan {
             project: self.project.name.clone(),
             services: self.planned.iter().map(service_to_api).collect(),
@@ -90,7 +96,7 @@ fn details(planned: &ServicePlan) -> Vec<String> {
         }
     }
     lines.extend(binds::describe(&spec.container));
-    lines.extend(scheduler::storage::describe_backup(spec));
+    lines.extend(scheduler::storage::describe_backup(spec, planned.change == Change::New));
     lines.extend_from_slice(&planned.adopted);
     if spec.host_access {
         lines.push(format!("host access: {}", host_access::describe(spec)));

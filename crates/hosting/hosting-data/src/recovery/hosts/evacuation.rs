@@ -10,13 +10,13 @@ use axum::response::{IntoResponse, Response};
 use host_proto::desired::VolumeKind;
 use host_proto::inventory::Storage;
 use hosting::context::find_host;
-use hosting::context::plans::{DryRun, preview, with_plan};
+use hosting::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
 use hosting_api::availability::{HostRecovery, RecoverHost};
 use hosting_api::services::Plan;
 use hosting_api::volumes::NewRestore;
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{Host, ProjectSnapshot, Risk, RiskKind};
-use hosting_model::service::{HostAccess, bind};
+use hosting_model::service::{HostAccess, StorageKind, bind};
 use hosting_store::{Consent, ProjectWrite};
 use model::Role;
 use scheduler::evacuation::{Division, NeededData, divide, leave};
@@ -31,9 +31,10 @@ use server_base::{clock, routes};
 use store::Expected;
 use utoipa_axum::router::OpenApiRouter;
 
+use super::empty_start::EmptyStart;
 use super::stranded::{self, StrandedVolume};
 use crate::Context;
-use crate::recovery::lost_volumes::{is_relative_mount, local_volumes};
+use crate::recovery::lost_volumes::local_volumes;
 use crate::volumes::records::{BackupRecord, Evacuation, RestoreRecord};
 use crate::volumes::restore;
 
@@ -44,7 +45,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     with_plan(routes!(recover_host))
 }
 
-/// Declares an offline host dead, and starts its services elsewhere from their latest backups. Requires the admin role.
+/// Declares an offline host dead, and starts its services elsewhere from their latest backups. For a host that
+/// runs, `empty_volumes` gives up the lost data that has no backup. Requires the admin role.
 #[utoipa::path(post, path = "/hosts/{host}/recover", operation_id = "recover_host",
     tag = "hosts", request_body = RecoverHost,
     params(("host" = String, Path, description = "The host's name.")),
@@ -58,7 +60,12 @@ async fn recover_host(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Admin)?;
     let host = find_host(&context, &name).await?;
-    hosting::require_offline(&context, &host)?;
+    if let Err(is_running) = hosting::require_offline(&context, &host) {
+        if !request.empty_volumes {
+            return Err(is_running);
+        }
+        return Ok(retry_on_conflict(|| start_empty(&context, &caller, &host, &request, dry_run)).await);
+    }
     if has_old_agent(&host) {
         return Err(ApiError::conflict(FenceRefusal::AgentDeletesVolumes { host: host.name }.to_string()));
     }
@@ -87,6 +94,26 @@ async fn recover_host(
     }
     hosting::declare_dead(&context, &caller, &host).await?;
     Ok(Json(recovery).into_response())
+}
+
+async fn start_empty(
+    context: &Context,
+    caller: &Caller,
+    host: &Host,
+    request: &RecoverHost,
+    dry_run: bool,
+) -> Result<Response, ApiError> {
+    let Some(start) = EmptyStart::of(context, host, request.project.as_deref()).await? else {
+        return Err(ApiError::conflict(format!(
+            "host {} is not offline, and lacks no data without a backup; see muster status",
+            host.name
+        )));
+    };
+    if dry_run {
+        return Ok(preview(start.plan(host)));
+    }
+    start.apply(context, caller).await?;
+    Ok(Json(HostRecovery { is_running: true, ..HostRecovery::default() }).into_response())
 }
 
 #[derive(Default)]
@@ -262,7 +289,8 @@ fn left_behind(
     let is_restored = |name: &str| backups.iter().any(|backup| backup.volume == name);
     let mut names = BTreeSet::new();
     for volume in local_volumes(snapshot, &host.id) {
-        let is_restored_with_others = is_relative_mount(&volume) && is_restored(bind::DATA_VOLUME);
+        let is_restored_with_others =
+            volume.storage() == StorageKind::Directory && is_restored(bind::DATA_VOLUME);
         if is_restored_with_others || volume.spec.kind() == VolumeKind::Memory {
             continue;
         }

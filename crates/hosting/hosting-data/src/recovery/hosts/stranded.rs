@@ -35,7 +35,7 @@ pub(super) async fn volumes(
     }
     let backups = backups::on_host(store, snapshot, &host.id).await?;
     let mut stranded = Vec::new();
-    for volume in lost_volumes::needed(snapshot, local, &backups) {
+    for volume in lost_volumes::needed(store, snapshot, local, &backups).await? {
         let backup =
             backups.iter().find(|backup| backup.volume == volume.spec.name.base && backup.is_restorable());
         stranded.push(StrandedVolume { backup: backup.cloned(), volume });

@@ -31,6 +31,7 @@ struct TaskEnd {
     /// The digest of what the host sent.
     digest: Option<String>,
     xattrs: bool,
+    noted_by: Option<String>,
     log: Option<Log>,
 }
 
@@ -41,6 +42,7 @@ impl TaskEnd {
             return false;
         }
         backup.xattrs = self.xattrs;
+        backup.noted_by.clone_from(&self.noted_by);
         backup.log.clone_from(&self.log);
         backup.failure.clone_from(&self.failure);
         let is_received =
@@ -89,7 +91,7 @@ async fn task_end(context: &Context, backup: &BackupRecord) -> Result<Option<Tas
     }
     context.store.write_tasks(vec![TaskWrite::Cancel(task.id.clone())], Vec::new(), clock::now()).await?;
     let failure = Some(BackupFailure::HostOffline { host: backup.host.clone() });
-    Ok(Some(TaskEnd { failure, digest: None, xattrs: false, log: backup.log.clone() }))
+    Ok(Some(TaskEnd { failure, digest: None, xattrs: false, noted_by: None, log: backup.log.clone() }))
 }
 
 async fn check_outcome(
@@ -100,6 +102,10 @@ async fn check_outcome(
 ) -> Result<TaskEnd, ApiError> {
     let digest = outcome.digest.clone();
     let xattrs = outcome.xattrs;
+    let mut noted_by = None;
+    if let Some(task) = backup.task.as_ref().filter(|_| outcome.is_noted) {
+        noted_by = context.store.host(task.host.as_str()).await?.map(|host| host.instance_id);
+    }
     let mut log = backup.log.clone();
     let failure = if outcome.is_empty_volume() {
         Some(BackupFailure::EmptyVolume)
@@ -113,7 +119,7 @@ async fn check_outcome(
     } else {
         None
     };
-    Ok(TaskEnd { failure, digest, xattrs, log })
+    Ok(TaskEnd { failure, digest, xattrs, noted_by, log })
 }
 
 /// Returns why a dump whose command succeeded is no backup. A compressor writes a header even without input.

@@ -11,7 +11,7 @@ use scheduler::storage::{VolumeDatabase, database_in, primary_copy};
 
 use crate::volumes::refusal::BackupRefusal;
 
-/// Validates options and fills in their defaults, from the volume's schedule if it has one.
+/// Validates options and fills in the others from the volume's policy.
 pub(crate) fn resolve(
     mut options: BackupOptions,
     defaults: BackupOptions,
@@ -51,7 +51,7 @@ pub(crate) fn check_command(field: &'static str, command: &str) -> Result<(), Ba
 }
 
 /// Finds the single volume with a name or ID.
-pub(super) fn find_volume<'a>(
+pub(crate) fn find_volume<'a>(
     snapshot: &'a ProjectSnapshot,
     name_or_id: &str,
 ) -> Result<&'a VolumePlacement, BackupRefusal> {
@@ -113,7 +113,7 @@ pub(crate) fn require_commands(
 
 pub(crate) fn is_lost(snapshot: &ProjectSnapshot, name: &str) -> bool {
     let mut existing = snapshot.volumes.iter().filter(|volume| !volume.pending_deletion);
-    existing.any(|volume| volume.spec.lost && volume.spec.name.base == name)
+    existing.any(|volume| volume.state.lost && volume.spec.name.base == name)
 }
 
 /// The replica that runs a volume's dump command.

@@ -75,3 +75,12 @@ fn a_restored_backup_is_later_than_those_that_it_discarded() {
     assert_eq!(discarded_for(&backups[1], &backups[..2]).unwrap().id, "1");
     assert_eq!(latest(&backups, None).unwrap().id, "4");
 }
+
+#[test]
+fn the_backup_of_a_replaced_volume_is_the_latest_only_once_it_is_restored() {
+    let mut backups =
+        [backup(1, Own, IN_USE), BackupRecord { is_of_replaced_volume: true, ..backup(2, Own, IN_USE) }];
+    assert_eq!(offered(&backups), ["1"]);
+    backups[1].restored_at = Some(WallTime(3 * 86_400_000));
+    assert_eq!(offered(&backups), ["2"]);
+}

@@ -2,6 +2,8 @@
 
 use scheduler::restore::SwitchRefusal;
 
+use crate::replacement::Interruption;
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RestoreFailure {
     #[error("the project was removed")]
@@ -18,8 +20,8 @@ pub(super) enum RestoreFailure {
     Superseded,
     #[error("the server has lost its progress; its volumes are kept as replaced ones")]
     ProgressLost,
-    #[error("its new volume was deleted")]
-    VolumeDeleted,
+    #[error("{0}")]
+    Interrupted(Interruption),
     /// The error of the task that fills volumes or swaps files.
     #[error("{0}")]
     Task(String),
@@ -40,6 +42,15 @@ pub(super) enum RestoreFailure {
     DoesNotStart { service: String, report: String },
     #[error("{service} is not ready on its new volume after 15 minutes; see muster logs")]
     NotReady { service: String },
+}
+
+impl From<Interruption> for RestoreFailure {
+    fn from(interruption: Interruption) -> Self {
+        match interruption {
+            Interruption::HistoryLost => Self::ProgressLost,
+            other => Self::Interrupted(other),
+        }
+    }
 }
 
 impl RestoreFailure {

@@ -7,7 +7,7 @@ use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_model::database::Database;
 use hosting_model::dump::with_pipefail;
 use hosting_model::hosting::{JobContainer, Phase, ProjectSnapshot, Release, Replica, VolumePlacement};
-use hosting_model::service::{MountSource, bind};
+use hosting_model::service::{MountSource, StorageKind};
 use scheduler::storage::{data_volumes, database_in};
 use server_base::clock;
 use store::StoreError;
@@ -46,7 +46,7 @@ fn work(item: &RestoreVolume) -> Option<&DumpLoad> {
 pub(super) fn is_possible(snapshot: &ProjectSnapshot, item: &RestoreVolume) -> bool {
     let Some(DumpLoad { service, .. }) = work(item) else { return false };
     // A service never mounts the new volume of a directory, so nothing else can load into it.
-    if bind::is_directory(&item.volume) {
+    if StorageKind::of(&item.volume).is_bind_mount() {
         return true;
     }
     if release(snapshot, service).is_some_and(|release| mounts_subpath(release, &item.volume)) {

@@ -3,12 +3,11 @@
 use host_proto::id::DataSetId;
 use hosting_api::services::Plan;
 use hosting_api::volumes::{BackupMode, NewRestore};
-use hosting_model::database::differing_name;
+use hosting_model::database::{Engine, differing_name};
 use hosting_model::hosting::{ProjectSnapshot, Risk, RiskKind};
-use hosting_model::service::bind;
-use model::WallTime;
+use hosting_model::service::{StorageKind, bind};
 use scheduler::adoption::unknown_to_compose;
-use scheduler::restore::{OtherVolumes, VolumeSwitch, is_anonymous, services_of, staged, switch};
+use scheduler::restore::{OtherVolumes, VolumeSwitch, services_of, staged, switch};
 use scheduler::storage::directories::with_directories;
 use scheduler::storage::{database_in, database_volume, primary_copy, service_beside_database};
 use scheduler::{HostView, Presence};
@@ -45,10 +44,21 @@ pub(super) fn continued_data_set(
         return None;
     }
     // The anonymous volume stays beside its successor, and keeps its data set.
-    if is_anonymous(&backup.volume) && !is_anonymous(volume) {
+    if StorageKind::of(&backup.volume) == StorageKind::Anonymous
+        && StorageKind::of(volume) != StorageKind::Anonymous
+    {
         return None;
     }
     backup.data_set.clone().or_else(|| Some(primary_copy(&with_directories(snapshot), volume)?.data_set()))
+}
+
+/// Whether nobody has given a command, so that Muster's own loads the dump.
+fn has_own_loader(backup: &BackupRecord, request: &NewRestore) -> bool {
+    request.restore_command.is_none() && backup.restore_command.is_none()
+}
+
+pub(super) fn is_postgres_dump(backup: &BackupRecord, request: &NewRestore) -> bool {
+    backup.engine == Some(Engine::Postgres) && backup.log.is_none() && has_own_loader(backup, request)
 }
 
 /// Returns the service and command that load a dump. A file that was found without a manifest specifies neither.
@@ -65,8 +75,7 @@ pub(super) fn dump_load(
         return Err(RestoreRefusal::NoCommand { backup: backup.id.clone() });
     };
     if let Some(service) = current_service(snapshot, backup, volume) {
-        let is_automatic = request.restore_command.is_none() && backup.restore_command.is_none();
-        if is_automatic
+        if has_own_loader(backup, request)
             && let Some(database) = loader::database(snapshot, &service)
             && Some(database.engine) == backup.engine
         {
@@ -163,10 +172,15 @@ pub(super) fn is_restored(items: &[RestoreVolume], volume: &str) -> bool {
 }
 
 /// The risk that every restore has: the writes after its backup are no longer in use.
-pub(super) fn earlier_data(item: &RestoreVolume, taken_at: WallTime) -> Risk {
+pub(super) fn earlier_data(item: &RestoreVolume, record: &BackupRecord) -> Risk {
     let RestoreVolume { volume, backup, replay, .. } = item;
-    let time = clock::rfc3339(replay.as_ref().map_or(taken_at, |replay| replay.at));
-    let text = format!("volume {volume} returns to {time:.19}Z ({backup}), without later writes");
+    let time = clock::rfc3339(replay.as_ref().map_or(record.created_at, |replay| replay.at));
+    let state = if record.is_of_replaced_volume {
+        "what it had when it was replaced".to_owned()
+    } else {
+        format!("{time:.19}Z")
+    };
+    let text = format!("volume {volume} returns to {state} ({backup}), without later writes");
     RiskKind::EarlierData.to(&[volume, backup], text)
 }
 
@@ -243,7 +257,7 @@ fn moved_directories(snapshot: &ProjectSnapshot, switch: &VolumeSwitch) -> Vec<S
     let mut moved = Vec::new();
     for before in snapshot.volumes.iter().filter(|volume| volume.spec.name.is_live_named(bind::DATA_VOLUME)) {
         let Some(after) = switch.claimed.iter().find(|volume| volume.id == before.id) else { continue };
-        for (_, path) in before.spec.claims.difference(&after.spec.claims) {
+        for (_, path) in before.state.claims.difference(&after.state.claims) {
             moved.push(bind::relative_path(path));
         }
     }

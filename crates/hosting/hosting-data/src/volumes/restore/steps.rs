@@ -1,53 +1,42 @@
-//! The steps of a restore: fill new volumes and check them, switch, swap the files of directories, and wait for the
-//! services. A dump that cannot be loaded beside its service is loaded after the switch, while no client can connect.
-//! Each step is one transaction.
+//! A restore as a replacement: how its record maps to the machine's stages, what it observes, and how it ends.
 
 use std::time::Duration;
 
-use host_proto::id::{HostId, ReplicaId};
-use host_proto::task::{JobKind, Status};
-use hosting_core::services::tasks::new_id;
-use hosting_model::hosting::{DeploymentState, ProjectSnapshot, Task, TaskKind, VolumePlacement};
-use hosting_model::service::bind;
+use host_proto::task::Status;
+use hosting_model::hosting::{Deployment, DeploymentState, ProjectSnapshot, Task, VolumePlacement};
+use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
-use hosting_store::{Consent, ProjectWrite};
-use scheduler::Presence;
-use scheduler::restore::services_of;
-use scheduler::storage::directories::is_for_directory;
-use scheduler::verdict::{FaultKind, Verdict};
+use hosting_store::trash::Deletion;
+use scheduler::restore::{VolumeSwitch, services_of};
+use scheduler::{HostView, Presence};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use store::{AuditEntry, Expected, StoreError};
+use store::{AuditEntry, StoreError};
 
 use super::failure::RestoreFailure;
 use crate::Context;
-use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState, RestoreVolume};
-use crate::volumes::{failure, launch, legacy_restore, notify_changed, outcome};
+use crate::replacement::{
+    self, Began, Config, Disposal, Edit, Ending, Facts, History, InUse, Interruption, Judge, Method,
+    Progress, Replacement, Side, Stage, StepError, Volumes,
+};
+use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState};
+use crate::volumes::{failure, notify_changed, outcome};
 
-/// Timeout for services to become ready after the switch.
+/// How long a service may stay without a verdict after the switch, as when no host can run it.
 const START_TIMEOUT: Duration = Duration::from_mins(15);
+/// Services restart together, so one may exit until another has started.
+const SETTLING_TIME: Duration = Duration::from_mins(1);
 
-/// The outcome of a restore step.
-pub(super) enum Next {
-    Wait,
-    /// Enter a state, with a job for a host.
-    Run(RestoreState, HostId, JobKind),
-    Enter(RestoreState),
-    Fail(RestoreFailure),
-}
-
-/// A step under way. Its record and writes are stored together.
+/// One step of a restore.
 pub(super) struct Transition<'a> {
     pub(super) context: &'a Context,
+    /// The project before the step.
     pub(super) snapshot: &'a ProjectSnapshot,
     pub(super) restore: RestoreRecord,
-    /// Whether the database has lost changes since the restore began. Its volumes may have been in use for long.
-    pub(super) is_outdated: bool,
-    pub(super) writes: Vec<ProjectWrite>,
-    /// The replicas on offline hosts that its switch abandons.
-    pub(super) forgotten: Vec<ReplicaId>,
-    pub(super) entry: Option<AuditEntry>,
+    pub(super) edit: Edit,
+    /// All hosts, once the switch is due.
+    pub(super) hosts: Vec<HostView>,
 }
 
 /// Takes the next step of a restore, if it is due.
@@ -62,42 +51,30 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     if restore.deployment.is_some() && context.services.is_on_hold(&snapshot).await? {
         return Ok(());
     }
-    let is_outdated = is_outdated(context, &restore).await?;
-    // Hosts keep what they run until a person has read what their holds would change.
-    if is_outdated && has_unanswered_holds(context).await? {
+    // A restore may begin on a host that is already held.
+    let began = Began { at: restore.created_at, lost_at: restore.lost_at, is_host_held: false };
+    let history = replacement::history(context, began).await?;
+    let (state, was_loaded) = (restore.state, restore.is_loaded);
+    let edit = Edit::new(snapshot.clone());
+    let mut step = Transition { context, snapshot: &snapshot, restore, edit, hosts: Vec::new() };
+    replacement::step(&mut step, history).await?;
+    if step.edit.is_empty() && step.restore.state == state && step.restore.is_loaded == was_loaded {
         return Ok(());
     }
-    let mut step = Transition {
-        context,
-        snapshot: &snapshot,
-        restore,
-        is_outdated,
-        writes: Vec::new(),
-        forgotten: Vec::new(),
-        entry: None,
-    };
-    match step.next().await? {
-        Next::Wait => return Ok(()),
-        Next::Enter(state) => {
-            if state == RestoreState::Succeeded {
-                mark_restored(context, &step.restore).await?;
-            }
-            step.restore.state = state;
-            step.restore.task = None;
-        }
-        Next::Run(state, host, work) => step.run(state, host, work).await?,
-        Next::Fail(failure) => {
-            step.restore.was_interrupted = failure.is_interruption();
-            let reason = step.switch_back(&failure);
-            if let Some(task) = step.restore.task.clone() {
-                step.writes.push(ProjectWrite::Task(TaskWrite::Cancel(task)));
-            }
-            step.entry = Some(fail(&mut step.restore, reason));
-        }
+    let restore = RestoreRecord { since: clock::now(), ..step.restore.clone() };
+    match replacement::commit(context, &mut step, restore).await {
+        Ok(()) => {}
+        // The next step decides again.
+        Err(StoreError::Changed(_)) => return Ok(()),
+        Err(error) => return Err(error.into()),
     }
-    step.commit().await
+    if step.restore.is_loaded && !was_loaded {
+        mark_restored(context, &step.restore).await?;
+    }
+    Ok(())
 }
 
+/// Makes the restored backups the latest of their volumes.
 async fn mark_restored(context: &Context, restore: &RestoreRecord) -> Result<(), StoreError> {
     let now = clock::wall();
     // A replay may have ended before the log does. Its schedule takes a new base at once.
@@ -109,21 +86,7 @@ async fn mark_restored(context: &Context, restore: &RestoreRecord) -> Result<(),
         };
         context.store.change_record(&item.backup, None, mark).await?;
     }
-    Ok(())
-}
-
-async fn is_outdated(context: &Context, restore: &RestoreRecord) -> Result<bool, StoreError> {
-    if let Some(restored_at) = legacy_restore(context).await? {
-        return Ok(restored_at > restore.created_at);
-    }
-    Ok(context.history.lost_at().is_some_and(|lost_at| restore.lost_at != Some(lost_at)))
-}
-
-async fn has_unanswered_holds(context: &Context) -> Result<bool, StoreError> {
-    if context.history.frozen_since().is_some() {
-        return Ok(true);
-    }
-    Ok(!context.store.host_holds(None).await?.is_empty())
+    crate::volumes::rewinds::settle(context, restore).await
 }
 
 fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
@@ -143,102 +106,154 @@ fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
     entry
 }
 
-impl Transition<'_> {
-    async fn next(&mut self) -> Result<Next, StoreError> {
-        if let Some(failure) = self.obstacle().await? {
-            return Ok(Next::Fail(failure));
+impl Replacement for Transition<'_> {
+    type Failure = RestoreFailure;
+
+    fn config(&self) -> Config {
+        let restore = &self.restore;
+        let method = if restore.has_dumps_to_load() || restore.has_directories() {
+            Method::LoadInPlace
+        } else if restore.items.iter().any(|item| item.load.is_some()) {
+            Method::LoadBeside
+        } else {
+            Method::Unpack
+        };
+        // An undo or a major upgrade.
+        if restore.deployment.is_some() {
+            return Config { method, judge: Judge::Deployment, old_data: Disposal::Trash };
         }
-        let Some(task) = &self.restore.task else { return self.begin_state().await };
-        let Some(outcome) = outcome(self.context, task).await? else { return Ok(Next::Wait) };
-        let status = outcome.status;
-        let Some(error) = failure(outcome) else { return self.after_task().await };
-        if status == Status::Lost {
-            return Ok(Next::Fail(RestoreFailure::TaskLost(error)));
+        // A log can bring the old data back, but only a dead host has the writes after the log's end.
+        let is_in_log =
+            restore.evacuation.is_none() && restore.items.iter().all(|item| item.replay.is_some());
+        Config {
+            method,
+            judge: Judge::Report,
+            old_data: if is_in_log { Disposal::Trash } else { Disposal::Keep },
         }
-        if self.restore.state == RestoreState::Copying || self.restore.is_swapping {
-            return Ok(Next::Fail(RestoreFailure::Task(error)));
-        }
-        Ok(Next::Fail(RestoreFailure::Load(error)))
     }
 
-    /// The step of a restore that has no task.
-    async fn begin_state(&mut self) -> Result<Next, StoreError> {
+    fn stage(&self) -> Stage {
+        let method = self.config().method;
+        // The project's record on a host can bring back a switch that the database has lost.
+        if self.restore.is_loaded || (method == Method::Unpack && self.is_in_use()) {
+            return Stage::Open;
+        }
         if self.restore.state == RestoreState::Copying {
-            return Ok(self.copy(None)?.unwrap_or(Next::Wait));
+            return Stage::Loading;
         }
-        if self.restore.is_swapping {
-            return self.swap(None).await;
-        }
-        if self.has_dumps() && !self.restore.is_loaded {
-            return Ok(self.load(None).unwrap_or(Next::Wait));
-        }
-        self.await_services().await
+        if method == Method::LoadInPlace { Stage::Isolated } else { Stage::Open }
     }
 
-    /// The step after a task has succeeded: the same work on the next host, or what follows that work.
-    async fn after_task(&mut self) -> Result<Next, StoreError> {
-        let host = self.restore.host_id.clone();
-        if self.restore.state == RestoreState::Copying {
-            return match self.copy(Some(&host))? {
-                Some(next) => Ok(next),
-                None => self.switch_over().await,
-            };
-        }
-        if self.restore.is_swapping {
-            return self.swap(Some(&host)).await;
-        }
-        match self.load(Some(&host)) {
-            Some(next) => Ok(next),
-            None => self.open(self.volumes()).await,
+    fn volumes(&self) -> Volumes {
+        let new = self.restore.items.iter().map(|item| item.volume_id.clone()).collect();
+        Volumes { new, previous: self.restore.previous.clone(), old: self.old_volumes() }
+    }
+
+    fn edit(&mut self) -> &mut Edit {
+        &mut self.edit
+    }
+
+    async fn observe(&mut self, history: History) -> Result<Facts<RestoreFailure>, StoreError> {
+        // During a swap, only the host knows which files are in place.
+        let is_swap_running = self.restore.is_swapping && self.restore.task.is_some();
+        let obstacle =
+            if is_swap_running && history == History::Intact { None } else { self.obstacle().await? };
+        let progress = match self.stage() {
+            Stage::Open => self.verdict().await?,
+            _ => self.progress().await?,
+        };
+        let in_use = if self.is_in_use() { InUse::New } else { InUse::Old };
+        Ok(Facts { obstacle, in_use, ..Facts::of(progress) })
+    }
+
+    async fn load(&mut self) -> Result<(), StepError<RestoreFailure>> {
+        self.start_turn().await
+    }
+
+    fn plan_switch(&self) -> Result<VolumeSwitch, RestoreFailure> {
+        self.switch_on_all_hosts().map_err(RestoreFailure::Switch)
+    }
+
+    async fn deletion(&self, side: Side) -> Result<Deletion, StoreError> {
+        let RestoreRecord { id, created_by, .. } = &self.restore;
+        let reason = match (side, self.deployment()) {
+            (Side::New, _) => format!("incomplete, because restore {id} failed"),
+            (Side::Old, Some(deployment)) => self.reason_to_set_aside(deployment).await?,
+            (Side::Old, None) => format!("replaced by restore {id}"),
+        };
+        Ok(Deletion::new(created_by, reason))
+    }
+
+    fn switched(&mut self, plan: &VolumeSwitch, previous: Vec<VolumePlacement>) {
+        if !plan.volumes.is_empty() {
+            self.record_switch(plan, previous);
         }
     }
 
-    async fn commit(self) -> Result<(), ApiError> {
-        let consent = self.consent();
-        let Self { context, snapshot, mut restore, writes, entry, .. } = self;
-        let now = clock::now();
-        restore.since = now;
-        let host = restore.host_id.clone();
-        let project = snapshot.project.id.clone();
-        let expected = Expected::OneOf(vec![snapshot.project.version]);
-        let writes = consent.confirm(writes);
-        match context.store.put_record_with_steps(restore, project, expected, writes, entry, now).await {
-            // If the project has changed, the next step decides again.
-            Ok(()) | Err(StoreError::Changed(_)) => {}
-            Err(error) => return Err(error.into()),
+    fn opened(&mut self) {
+        self.record_opening();
+    }
+
+    async fn ended(&mut self, ending: Ending<RestoreFailure>) -> Result<(), StoreError> {
+        let (failure, is_reverted) = match ending {
+            Ending::Succeeded => {
+                self.enter(RestoreState::Succeeded);
+                return Ok(());
+            }
+            Ending::Stayed(failure) => (failure, false),
+            Ending::Reverted(failure, _) => (failure, true),
+        };
+        let reason = self.describe(&failure, is_reverted);
+        if let Some(deployment) = scheduler::data_steps::pending(self.snapshot)
+            && Some(deployment.id.0) == self.restore.deployment
+        {
+            self.edit.writes.extend(super::abandon(self.snapshot, deployment, &reason));
         }
-        context.services.live.state_changed(&host);
-        super::notify_project(context, snapshot);
+        if let Some(task) = self.restore.task.clone() {
+            self.edit.writes.push(ProjectWrite::Task(TaskWrite::Cancel(task)));
+        }
+        self.restore.was_interrupted = failure.is_interruption();
+        self.edit.entry = Some(fail(&mut self.restore, reason));
         Ok(())
     }
+}
 
-    /// A restore may affect only its new volumes, those that they replace, and the replicas that its switch abandons.
-    fn consent(&self) -> Consent {
-        let restore = &self.restore;
-        let new = restore.items.iter().map(|item| &item.volume_id);
-        let own = new.chain(restore.previous.iter().map(|volume| &volume.id));
-        let lost = self
-            .snapshot
-            .volumes
-            .iter()
-            .filter(|volume| volume.spec.lost && restore.restores(&volume.spec.name.base))
-            .map(|volume| &volume.id);
-        Consent::default().detach(own.clone()).delete(own).detach(lost).forget(&self.forgotten)
+impl<'a> Transition<'a> {
+    /// The project's volumes that are not being deleted.
+    pub(super) fn existing_volumes(&self) -> impl Iterator<Item = &'a VolumePlacement> + use<'a> {
+        self.snapshot.volumes.iter().filter(|volume| !volume.pending_deletion)
     }
 
-    /// Why the restore cannot go on.
+    pub(super) fn new_volumes(&self) -> Vec<VolumePlacement> {
+        self.existing_volumes().filter(|volume| self.restore.fills(&volume.id)).cloned().collect()
+    }
+
+    /// Whether clients can reach one of the new volumes.
+    fn is_in_use(&self) -> bool {
+        self.new_volumes().iter().any(|volume| volume.spec.name.is_live() && !volume.state.isolated)
+    }
+
+    /// The deployment that waits for the restore, while it is in progress.
+    pub(super) fn deployment(&self) -> Option<&'a Deployment> {
+        self.snapshot
+            .deployment
+            .as_ref()
+            .filter(|deployment| Some(deployment.id.0) == self.restore.deployment)
+    }
+
+    /// Enters a state that has no task yet.
+    pub(super) fn enter(&mut self, state: RestoreState) {
+        self.restore.state = state;
+        self.restore.task = None;
+    }
+
     async fn obstacle(&self) -> Result<Option<RestoreFailure>, StoreError> {
         let restore = &self.restore;
-        // During a swap, only the host knows which files are in place.
-        let is_swap_running = restore.is_swapping && restore.task.is_some();
-        if is_swap_running && !self.is_outdated {
-            return Ok(None);
-        }
         let is_deploying = self.deployment().is_some_and(|own| own.state == DeploymentState::Running);
         if restore.deployment.is_some() && !is_deploying {
             return Ok(Some(RestoreFailure::DeploymentEnded));
         }
-        let volumes = self.volumes();
+        let volumes = self.new_volumes();
         for id in volumes.iter().map(|volume| &volume.host_id).chain([&restore.host_id]) {
             let Some(host) = self.context.store.host(id.as_str()).await? else {
                 return Ok(Some(RestoreFailure::HostRemoved { host: restore.host.clone() }));
@@ -247,47 +262,36 @@ impl Transition<'_> {
                 return Ok(Some(RestoreFailure::HostOffline { host: host.name }));
             }
         }
-        Ok(self.volume_obstacle(&volumes))
-    }
-
-    fn volume_obstacle(&self, volumes: &[VolumePlacement]) -> Option<RestoreFailure> {
-        let restore = &self.restore;
-        // The volume of a directory becomes a replaced one by this restore's own swap.
-        if volumes.iter().any(|volume| volume.spec.name.is_replaced() && !is_for_directory(volume)) {
-            return Some(RestoreFailure::Superseded);
-        }
-        // The volumes may have been in use for long, and a dump or a swap would overwrite them.
-        let overwrites = self.has_directories() || restore.items.iter().any(|item| item.load.is_some());
-        if self.is_outdated && overwrites && !restore.is_loaded {
-            return Some(RestoreFailure::ProgressLost);
+        // The volume of a directory becomes a replaced one by this restore's own switch.
+        if volumes.iter().any(|volume| volume.spec.name.is_replaced() && !volume.storage().is_bind_mount()) {
+            return Ok(Some(RestoreFailure::Superseded));
         }
         let has_begun = restore.task.is_some() || restore.state != RestoreState::Copying;
-        if has_begun && volumes.len() < restore.items.len() {
-            return Some(RestoreFailure::VolumeDeleted);
+        Ok((has_begun && volumes.len() < restore.items.len()).then(|| Interruption::VolumeDeleted.into()))
+    }
+
+    async fn progress(&mut self) -> Result<Progress<RestoreFailure>, StoreError> {
+        let is_copying = self.restore.state == RestoreState::Copying;
+        if let Some(task) = &self.restore.task {
+            let Some(outcome) = outcome(self.context, task).await? else { return Ok(Progress::Pending) };
+            let is_lost = outcome.status == Status::Lost;
+            match failure(outcome) {
+                None => {}
+                Some(error) if is_lost => return Ok(Progress::Failed(RestoreFailure::TaskLost(error))),
+                Some(error) if is_copying || self.restore.is_swapping => {
+                    return Ok(Progress::Failed(RestoreFailure::Task(error)));
+                }
+                Some(error) => return Ok(Progress::Failed(RestoreFailure::Load(error))),
+            }
         }
-        None
-    }
-
-    pub(super) fn has_dumps(&self) -> bool {
-        self.restore.items.iter().any(RestoreVolume::loads_in_service)
-    }
-
-    pub(super) fn has_directories(&self) -> bool {
-        self.restore.items.iter().any(|item| bind::is_directory(&item.volume))
-    }
-
-    async fn run(&mut self, state: RestoreState, host: HostId, work: JobKind) -> Result<(), ApiError> {
-        let restore = &mut self.restore;
-        let names = [restore.project.as_str(), "", ""];
-        let task = Task::new(new_id()?, TaskKind::Restore, names, &restore.created_by, clock::now());
-        restore.state = state;
-        restore.task = Some(task.id.clone());
-        restore.host =
-            self.context.store.host(host.as_str()).await?.map(|host| host.name).unwrap_or_default();
-        let writes = launch(self.context, task, &host, work)?;
-        restore.host_id = host;
-        self.writes.extend(writes.into_iter().map(ProjectWrite::Task));
-        Ok(())
+        if self.next_turn().is_some() {
+            return Ok(Progress::Due);
+        }
+        if !is_copying {
+            return Ok(Progress::Verified);
+        }
+        self.hosts = super::all_hosts(self.context, self.snapshot).await?;
+        Ok(self.readiness_to_switch())
     }
 
     /// Whether a service does not mount a volume, and no deployment is under way that could change that.
@@ -296,42 +300,67 @@ impl Transition<'_> {
             && services_of(self.snapshot, volume).iter().all(|user| user.service.name != service)
     }
 
-    async fn await_services(&mut self) -> Result<Next, StoreError> {
+    async fn verdict(&self) -> Result<Progress<RestoreFailure>, StoreError> {
         for name in &self.restore.services {
-            if self.is_awaited(name).await? {
-                return Ok(self.wait_for(name));
+            match self.verdict_on(name).await? {
+                Progress::Verified => {}
+                Progress::Failed(report) if clock::now().since(self.restore.since) > SETTLING_TIME => {
+                    return Ok(Progress::Failed(RestoreFailure::DoesNotStart {
+                        service: name.clone(),
+                        report,
+                    }));
+                }
+                _ => return Ok(self.overdue(name).map_or(Progress::Pending, Progress::Failed)),
             }
         }
-        self.trash_replayed();
-        Ok(Next::Enter(RestoreState::Succeeded))
+        Ok(Progress::Verified)
     }
 
-    /// Whether a service should run, and does not work on the restored data yet.
-    async fn is_awaited(&self, name: &str) -> Result<bool, StoreError> {
+    /// A service that should run needs one replica that works on the restored data.
+    async fn verdict_on(&self, name: &str) -> Result<Progress<String>, StoreError> {
         let snapshot = self.snapshot;
         let Some(service) = snapshot.service(name).filter(|service| snapshot.desired(service).count > 0)
         else {
-            return Ok(false);
+            return Ok(Progress::Verified);
         };
         let runs_anywhere = self.restore.items.iter().all(|item| self.has_left(name, &item.volume));
-        for replica in snapshot.replicas_of(&service.id).filter(|replica| snapshot.is_working(replica)) {
+        let mut best = None;
+        for replica in snapshot.replicas_of(&service.id).filter(|replica| replica.is_active()) {
             if !runs_anywhere && replica.host_id != self.restore.host_id {
                 continue;
             }
-            match self.context.services.verdict_after_return(snapshot, replica, clock::now()).await? {
-                // The data is back, and the domain's condition reports a wrong answer.
-                Verdict::Broken(fault) if fault.kind != FaultKind::Container => return Ok(false),
-                Verdict::Works => return Ok(false),
-                Verdict::Broken(_) | Verdict::Unknown(_) => {}
+            match replacement::verdict(self.context, snapshot, replica).await? {
+                Progress::Verified if snapshot.is_working(replica) => return Ok(Progress::Verified),
+                failed @ Progress::Failed(_) => best = best.or(Some(failed)),
+                _ => best = Some(Progress::Pending),
             }
         }
-        Ok(true)
+        Ok(best.unwrap_or(Progress::Pending))
     }
 
-    pub(super) fn wait_for(&self, service: &str) -> Next {
-        if clock::now().since(self.restore.since) < START_TIMEOUT {
-            return Next::Wait;
+    pub(super) fn overdue(&self, service: &str) -> Option<RestoreFailure> {
+        let is_overdue = clock::now().since(self.restore.since) >= START_TIMEOUT;
+        is_overdue.then(|| RestoreFailure::NotReady { service: service.to_owned() })
+    }
+
+    /// A failure, and which data the services have now.
+    fn describe(&self, failure: &RestoreFailure, is_reverted: bool) -> String {
+        if !is_reverted && matches!(failure, RestoreFailure::HostOffline { .. }) {
+            return format!(
+                "{failure} after the switch; its services start on the restored data when it returns"
+            );
         }
-        Next::Fail(RestoreFailure::NotReady { service: service.to_owned() })
+        let (isolated, swapped): (Vec<_>, Vec<_>) =
+            self.new_volumes().into_iter().partition(|volume| volume.state.isolated);
+        if !is_reverted || isolated.is_empty() {
+            return failure.to_string();
+        }
+        if !swapped.is_empty() {
+            return format!("only its directories are restored, because {failure}");
+        }
+        if self.restore.previous.is_empty() {
+            return failure.to_string();
+        }
+        format!("the previous data is in use again, because {failure}")
     }
 }

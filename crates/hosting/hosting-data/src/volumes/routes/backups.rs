@@ -92,7 +92,10 @@ pub(super) async fn start(
     // A schedule that was just deployed then counts this backup as its first.
     declared::mirror(&context, &request.project).await?;
     let entry = caller.entry("backup.start", "volume");
-    let backup = backup::start(&context, request, entry, backup::Trigger::Request).await?;
+    let need = backup::Need::Named(request.options);
+    let backup =
+        backup::start(&context, &request.project, &request.volume, need, entry, backup::Trigger::Request)
+            .await?;
     Ok((StatusCode::CREATED, Json(backup_view(&caller, &backup))))
 }
 
@@ -132,12 +135,18 @@ pub(super) async fn delete(
 pub(super) async fn set_schedule(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     Body(request): Body<SetBackupSchedule>,
-) -> Result<Json<BackupSchedule>, ApiError> {
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     require_no_host_access(&context.store, &caller, &request.project).await?;
     let entry = caller.entry("backup-schedule.set", format!("volume/{}/{}", request.project, request.volume));
-    Ok(Json(schedule::set(&context, request, entry).await?))
+    let _changes = context.backups.changes.lock().await;
+    let planned = schedule::change::plan(&context, request).await?;
+    if dry_run {
+        return Ok(preview(planned.plan));
+    }
+    Ok(Json(planned.save(&context, entry).await?).into_response())
 }
 
 /// Removes a volume's backup schedule. Its backups are kept. Requires the operator role.

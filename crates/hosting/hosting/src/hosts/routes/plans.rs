@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use hosting_api::services::Plan;
 use hosting_core::services::trash;
-use hosting_model::hosting::RiskKind;
-use hosting_model::hosting::{Host, Phase, ProjectSnapshot, VolumePlacement};
+use hosting_model::hosting::{Host, Phase, ProjectSnapshot, RiskKind, VolumePlacement};
 use hosting_model::service::{Scale, bind};
 use hosting_store::trash::Entry;
 use hosting_store::{HostChange, RemovalGuard};
@@ -121,7 +120,7 @@ impl Resources {
                 let title = format!("volume {project}/{}", volume.spec.name);
                 if is_left_behind(snapshot, volume) {
                     found.unused_volumes.insert(title.clone());
-                } else if volume.spec.name.base != bind::UPLOAD_VOLUME {
+                } else if volume.storage().can_be_lost() {
                     found.data_volumes.insert(title.clone());
                 }
                 found.volumes.insert(title);
@@ -133,10 +132,11 @@ impl Resources {
 
 fn is_left_behind(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
     if volume.spec.name.is_live_named(bind::DATA_VOLUME) {
-        return volume.spec.claims.is_empty() && scheduler::restore::users(snapshot, volume).next().is_none();
+        return volume.state.claims.is_empty()
+            && scheduler::restore::users(snapshot, volume).next().is_none();
     }
     // Services wait for the placeholder of a lost directory.
-    volume.spec.name.is_replaced() && !volume.spec.lost
+    volume.spec.name.is_replaced() && !volume.state.lost
 }
 
 /// Why a host with these services and volumes cannot be removed.

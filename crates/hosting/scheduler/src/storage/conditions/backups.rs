@@ -13,7 +13,7 @@ use model::condition::Condition;
 use crate::restore::services_of;
 use crate::storage::continuous::LogStatus;
 use crate::storage::copies_of;
-use crate::storage::declared::{database_in, databases, left_out};
+use crate::storage::declared::{databases, left_out};
 use crate::storage::schedules::{DataMount, Gap, MountPoints, database_service, gap, primary_copy};
 
 /// How long a due backup may take to start, and to succeed.
@@ -91,14 +91,13 @@ fn unprotected(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> Condition {
         return Condition::unmet(Rule::BackupOverdue, "no_backup", message)
             .notice()
             .detail("If it needs none, list it under `x-muster.backup.exclude`.")
-            .next_step(format!("muster backups schedule {project}/{volume} daily --mode live"));
+            .next_step(format!("muster backups schedule {project}/{volume} daily"));
     }
-    let online = if database_in(snapshot, volume).is_some() { " --mode dump" } else { "" };
     let message = format!("The database {project}/{service} has no backup schedule.");
     Condition::unmet(Rule::BackupOverdue, "no_backup", message)
         .notice()
         .detail("Add `x-muster: {backup: daily}` to the service, or `backup: false` if it needs none.")
-        .next_step(format!("muster backups create {project}/{volume}{online}"))
+        .next_step(format!("muster backups schedule {project}/{volume} daily"))
 }
 
 fn backed_up(

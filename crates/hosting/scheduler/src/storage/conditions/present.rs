@@ -5,7 +5,7 @@ use std::time::Duration;
 use host_proto::desired::is_sha256;
 use host_proto::inventory::DataSetState;
 use hosting_model::hosting::{ProjectSnapshot, Replica, VolumePlacement};
-use hosting_model::service::bind;
+use hosting_model::service::{StorageKind, bind};
 use model::RunningTime;
 use model::alert::Rule;
 use model::condition::Condition;
@@ -36,16 +36,22 @@ pub(super) fn condition(
             .next_step(list)
             .expected();
     }
-    if volume.spec.lost && is_being_restored(snapshot, &volume.spec.name.base) {
+    if volume.state.lost && is_being_restored(snapshot, &volume.spec.name.base) {
         let message = format!("The data of {data} was lost on {host_name}, and is being restored.");
         return Condition::unmet(RULE, "lost", message).next_step(list);
     }
-    if volume.spec.lost {
+    if volume.state.lost {
         let message = format!("The data of {data} was lost on {host_name}, and is not restored yet.");
         // The mark of a directory is on a placeholder.
         let live = copies_of(snapshot, &volume.spec.name.base).find(|copy| copy.host_id == volume.host_id);
         let backup = live.and_then(latest_backup);
-        return with_remedy(Condition::unmet(RULE, "lost", message), volume, backup, &remove, now);
+        // One command answers for all of the host's data that has no backup.
+        let start_empty = if backup.is_some() {
+            remove
+        } else {
+            format!("muster hosts recover {host_name} --empty-volumes")
+        };
+        return with_remedy(Condition::unmet(RULE, "lost", message), volume, backup, &start_empty, now);
     }
     if let Some(unknown) = host.unreachable(RULE, &data) {
         return unknown;
@@ -101,12 +107,12 @@ pub(super) fn of_directory(
 ) -> Option<Condition> {
     let project = &snapshot.project.name;
     let name = &directory.spec.name.base;
-    let placeholder = replaced_copies(snapshot, name).find(|copy| copy.spec.lost && !copy.pending_deletion);
+    let placeholder = replaced_copies(snapshot, name).find(|copy| copy.state.lost && !copy.pending_deletion);
     let lacks_volume =
         copies_of(snapshot, bind::DATA_VOLUME).any(|copy| data_sets::is_reported_missing(host, copy));
     let cause = match placeholder {
         Some(placeholder) => placeholder.id.as_str(),
-        None if lacks_volume && !name.starts_with('/') => bind::DATA_VOLUME,
+        None if lacks_volume && directory.storage() == StorageKind::Directory => bind::DATA_VOLUME,
         None => return None,
     };
     let message = format!("Host {} does not have {}.", host.host.name, title(snapshot, directory));
@@ -120,7 +126,7 @@ pub(super) fn of_directory(
 fn is_being_restored(snapshot: &ProjectSnapshot, name: &str) -> bool {
     let mut copies =
         snapshot.volumes.iter().filter(|copy| copy.spec.name.base == name && !copy.pending_deletion);
-    copies.any(|copy| copy.spec.name.is_restoring() || copy.spec.isolated)
+    copies.any(|copy| copy.spec.name.is_restoring() || copy.state.isolated)
 }
 
 fn is_being_created(snapshot: &ProjectSnapshot, volume: &VolumePlacement, now: RunningTime) -> bool {
@@ -147,7 +153,7 @@ fn with_remedy(
         return unmet.next_step(format!("muster backups restore {id}"));
     }
     // Its directories may have backups under their own names.
-    if volume.spec.name.base == bind::DATA_VOLUME {
+    if volume.storage() == StorageKind::DirectoryVolume {
         let steps = format!(
             "Muster restores its directories if they have backups. To start without them: {start_empty}"
         );

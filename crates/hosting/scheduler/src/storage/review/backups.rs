@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use host_proto::id::HostId;
 use hosting_model::database::{Database, embeds_database, is_database};
 use hosting_model::hosting::{ProjectSnapshot, Replica, Risk, RiskKind};
-use hosting_model::service::ServiceSpec;
 use hosting_model::service::backup::{BackupSpec, Mode};
+use hosting_model::service::{ServiceSpec, StorageKind};
 
 use super::{Proposed, deployed};
 use crate::restore::users;
-use crate::storage::declared::{Declared, declared, left_out};
+use crate::storage::declared::{Declared, data_volumes, declared, left_out, without_backup};
 use crate::storage::directories::with_directories;
 use crate::storage::schedules::{Gap, all_mounts, data_mounts, gap, mount_points, primary_copy};
-use crate::storage::{Findings, StopCause, StorageRefusal, StorageWarning, continuous, copies_of};
+use crate::storage::{
+    Findings, StopCause, StorageRefusal, StorageWarning, continuous, copies_of, current_release,
+};
 
 /// The plan's destructive lines for a deployment after which a schedule would miss data.
 pub fn review_schedules(
@@ -113,6 +115,13 @@ pub fn review_declarations(
         }
         findings.warnings.extend(change.continuous_warning());
         findings.warnings.extend(coverage_warnings(&after, service, spec, scheduled));
+        findings.warnings.extend(change.nothing_to_back_up(snapshot, &after));
+    }
+    let unprotected = without_backup(&after, scheduled);
+    for change in proposed.iter().filter(|change| change.release.is_some()) {
+        findings
+            .without_backup
+            .extend(data_volumes(&after, &change.service.name).intersection(&unprotected).cloned());
     }
 }
 
@@ -122,6 +131,18 @@ impl Proposed<'_> {
         let container = &self.release?.spec.container;
         let setting = Database::of(container)?.engine.continuous_obstacle(container)?;
         Some(StorageWarning::ContinuousBackupOff { service: self.service.name.clone(), setting })
+    }
+
+    /// Set if a schedule is added to a service that is known to write no data. An image's volumes show only once it runs.
+    fn nothing_to_back_up(
+        &self,
+        before: &ProjectSnapshot,
+        after: &ProjectSnapshot,
+    ) -> Option<StorageWarning> {
+        let service = self.service.name.clone();
+        let is_added = current_release(before, self.service)?.spec.backup_schedule().is_none();
+        let has_data = all_mounts(after).iter().any(|mount| mount.service == service);
+        (is_added && !has_data).then_some(StorageWarning::NothingToBackUp { service })
     }
 
     fn backup_schedule(&self) -> Option<&BackupSpec> {
@@ -193,7 +214,8 @@ pub fn review_stops(
         let has_old_agent = copies_of(&after, &volume).any(|copy| is_outdated(&copy.host_id))
             || change.hosts.iter().any(|view| is_outdated(&view.host.id));
         // An older agent copies relative bind mounts only with a stop, whatever the mode.
-        let is_live_relative = volume.starts_with('.') && schedule.mode() == Mode::Live;
+        let is_live_relative =
+            StorageKind::of(&volume) == StorageKind::Directory && schedule.mode() == Mode::Live;
         let needs_new_agent = schedule.stops_if_needed() || is_live_relative;
         let cause = if schedule.stops_if_needed() && embeds_database(&release.spec.container) {
             StopCause::EmbeddedDatabase
@@ -212,10 +234,14 @@ pub fn review_stops(
 }
 
 /// A service's line in a plan, if only its files can tell whether a backup stops it.
-pub fn describe_backup(spec: &ServiceSpec) -> Option<String> {
+pub fn describe_backup(spec: &ServiceSpec, is_new: bool) -> Option<String> {
     let backup = spec.backup_schedule()?;
     if backup.mode.is_some() || backup.dump_command.is_some() || is_database(&spec.container) {
         return None;
+    }
+    if !spec.container.has_volume() {
+        let text = "backup: of any VOLUME in its image, with a stop only for a database other than SQLite";
+        return is_new.then(|| text.to_owned());
     }
     Some("backup: stops the service if its files include a database other than SQLite".to_owned())
 }
@@ -229,9 +255,6 @@ fn coverage_warnings(
     let mut warnings = Vec::new();
     let mut mounts = all_mounts(snapshot);
     mounts.retain(|mount| mount.service == service);
-    if mounts.is_empty() {
-        warnings.push(StorageWarning::NothingToBackUp { service: service.to_owned() });
-    }
     for mount in left_out(snapshot) {
         if mount.service == service && !mount.is_in_any(scheduled) {
             let volume = mount.name().to_owned();

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use host_proto::inventory::{Inventory, Storage};
-use hosting_model::hosting::{ProjectSnapshot, Release, RiskKind, Service};
-use hosting_model::service::{VolumeSpec, bind};
+use hosting_model::hosting::{ProjectSnapshot, Release, RiskKind, Service, VolumePlacement};
+use hosting_model::service::bind;
 
 use super::{Review, has_data_of, mounts_of};
 use crate::HostView;
@@ -71,24 +71,25 @@ impl<'a> Review<'a> {
             return;
         }
         for volume in self.snapshot.volumes.iter().filter(|volume| !volume.pending_deletion) {
-            for (owner, subpath) in &volume.spec.claims {
+            for (owner, subpath) in &volume.state.claims {
                 if *owner == service.name {
-                    self.kept_claim(owner, release, &volume.spec, subpath);
+                    self.kept_claim(owner, release, volume, subpath);
                 }
             }
         }
     }
 
-    fn kept_claim(&mut self, service: &str, release: &Release, volume: &VolumeSpec, subpath: &str) {
-        let data = if subpath.is_empty() { volume.name.to_string() } else { bind::relative_path(subpath) };
-        let mounts = mounts_of(release, &volume.name);
+    fn kept_claim(&mut self, service: &str, release: &Release, volume: &VolumePlacement, subpath: &str) {
+        let data =
+            if subpath.is_empty() { volume.spec.name.to_string() } else { bind::relative_path(subpath) };
+        let mounts = mounts_of(release, &volume.spec.name);
         let new_mount =
             mounts.iter().find(|mount| bind::overlaps(mount.bind_subpath().unwrap_or_default(), subpath));
         let Some(new_mount) = new_mount else {
             let text = format!("{service} does not use `{data}`, which it used before; it is kept");
             return self.add_risk(RiskKind::UnusedData, &[service, &data], text);
         };
-        let Some(old_targets) = volume.targets.get(service) else { return };
+        let Some(old_targets) = volume.state.targets.get(service) else { return };
         for old_target in old_targets {
             if mounts.iter().any(|mount| mount.target == *old_target) {
                 continue;
@@ -121,7 +122,7 @@ impl<'a> Review<'a> {
             for WritableMount { mount, .. } in writable_mounts(snapshot, release) {
                 let Some(volume) = mounted_volume(mount) else { continue };
                 let mut local = snapshot.volumes.iter().filter(|copy| copy.host_id == host.id);
-                if !local.any(|copy| has_data_of(&copy.spec, volume, name)) {
+                if !local.any(|copy| has_data_of(copy, volume, name)) {
                     continue;
                 }
                 let data = source(mount);

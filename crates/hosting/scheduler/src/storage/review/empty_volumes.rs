@@ -9,7 +9,7 @@ use host_proto::inventory::{DataSetState, Storage};
 use host_proto::report::ReplicaState;
 use hosting_model::database::mount_at;
 use hosting_model::hosting::{Effect, Phase, Release, Replica, RiskKind, Service, VolumePlacement};
-use hosting_model::service::{Mount, Scale, bind};
+use hosting_model::service::{Mount, Scale, StorageKind, bind};
 
 use super::{Proposed, Review, has_data_of, mounts_of};
 use crate::desired::engine_volume_name;
@@ -173,7 +173,7 @@ impl<'a> Review<'a> {
             return true;
         }
         let is_removed = |name: &str| self.snapshot.service(name).is_none_or(|owner| owner.current.is_none());
-        let mut claims = self.snapshot.volumes.iter().flat_map(|volume| &volume.spec.claims);
+        let mut claims = self.snapshot.volumes.iter().flat_map(|volume| &volume.state.claims);
         claims.any(|(owner, _)| is_removed(owner))
     }
 
@@ -227,7 +227,7 @@ impl<'a> Review<'a> {
     /// Whether the volume of the relative bind mounts may have data at this subpath.
     fn directory_exists(&self, volume: &str, subpath: &str) -> bool {
         for copy in copies_of(self.snapshot, volume) {
-            let claims = &copy.spec.claims;
+            let claims = &copy.state.claims;
             if claims.is_empty() || claims.iter().any(|(_, claimed)| bind::overlaps(claimed, subpath)) {
                 return true;
             }
@@ -245,7 +245,7 @@ impl<'a> Review<'a> {
             return EmptyCause::ComposeVolume { engine_name, host: holder.host.name.clone() };
         }
         for other in self.other_projects() {
-            if other.volumes.iter().any(|copy| has_data_of(&copy.spec, volume, service)) {
+            if other.volumes.iter().any(|copy| has_data_of(copy, volume, service)) {
                 return EmptyCause::Namesake { project: other.project.name.clone() };
             }
         }
@@ -282,7 +282,7 @@ impl<'a> Review<'a> {
             let is_named = starts_there && mounts.iter().any(|mount| !mount.read_only);
             if !is_named {
                 let name = &volume.spec.name.base;
-                if !volume.spec.is_local() || bind::is_bind_volume(name) {
+                if !volume.spec.is_local() || StorageKind::of(name).holds_bind_mounts() {
                     continue;
                 }
                 let service = &change.service.name;
@@ -325,7 +325,7 @@ impl<'a> Review<'a> {
             return None;
         }
         // No deployment starts without it, and its restore goes by its data set.
-        if volume.spec.lost {
+        if volume.state.lost {
             return None;
         }
         if self.snapshot.containers().any(|replica| self.protects(replica, volume)) {

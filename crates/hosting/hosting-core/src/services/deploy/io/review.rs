@@ -181,25 +181,26 @@ impl Services {
     ) -> Result<FilesInputs, StoreError> {
         let mut inputs = FilesInputs::default();
         for upload in deletions::changed_uploads(plan, snapshot) {
-            let Some(old) = upload.old else {
-                if deletions::is_left_by_removed_service(snapshot, upload.path)
-                    && deletions::is_first_upload(
-                        snapshot,
-                        &self.project_history(snapshot).await?,
-                        upload.path,
-                    )
-                {
-                    inputs.uploads.insert(upload.path.to_owned(), Listing::default());
+            let old = match upload.old {
+                Some(old) => old.clone(),
+                None if deletions::is_left_by_removed_service(snapshot, upload.path) => {
+                    let history = self.project_history(snapshot).await?;
+                    let Some(old) = deletions::last_upload(snapshot, &history, upload.path) else { continue };
+                    old
                 }
-                continue;
+                None => continue,
             };
+            if old.files == 0 || old.chunks == upload.new.chunks {
+                inputs.uploads.insert(upload.path.to_owned(), Listing::default());
+                continue;
+            }
             // A new upload's blobs are sent only after the plan is accepted, so the request lists its files.
             let new = match request.upload_files.get(upload.path) {
                 Some(files) => Some(files.iter().map(PathBuf::from).collect()),
                 None => self.archived_files(upload.new).await?,
             };
             let Some(new) = new else { continue };
-            let Some(old) = self.archived_files(old).await? else { continue };
+            let Some(old) = self.archived_files(&old).await? else { continue };
             inputs.uploads.insert(upload.path.to_owned(), Listing { old, new });
         }
         if !exposure::new_names(plan).is_empty() {

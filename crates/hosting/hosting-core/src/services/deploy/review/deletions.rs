@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use host_proto::desired::Upload;
-use hosting_model::hosting::{Phase, ProjectSnapshot, Release, RiskKind};
+use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Release, RiskKind};
 use hosting_model::service::bind::Archive;
 use hosting_model::service::{MountSource, bind};
 
@@ -75,8 +75,30 @@ pub(crate) fn is_left_by_removed_service(snapshot: &ProjectSnapshot, path: &str)
         .any(|owner| snapshot.service(owner).is_none_or(|service| service.current.is_none()))
 }
 
+/// What was last uploaded into a directory, which may be nothing. `None` if the releases no longer tell.
+pub(crate) fn last_upload(
+    snapshot: &ProjectSnapshot,
+    history: &ProjectHistory,
+    path: &str,
+) -> Option<Archive> {
+    // A rollback returns to an earlier release, so the order is that of the deployments.
+    let mut deployments: Vec<_> = history.deployments.iter().collect();
+    deployments.sort_by_key(|deployment| deployment.id);
+    let mut deployed = Vec::new();
+    for deployment in deployments {
+        for item in &deployment.items {
+            let last = if deployment.state == DeploymentState::RolledBack { &item.from } else { &item.to };
+            deployed.extend(last.as_ref().or(item.from.as_ref()).and_then(|id| history.releases.get(id)));
+        }
+    }
+    if let Some(archive) = merged_uploads(deployed.into_iter()).remove(path) {
+        return Some(archive.clone());
+    }
+    has_had_no_upload(snapshot, history, path).then(Archive::default)
+}
+
 /// Whether the releases of all services that have used a directory prove that nothing was uploaded into it.
-pub(crate) fn is_first_upload(snapshot: &ProjectSnapshot, history: &ProjectHistory, path: &str) -> bool {
+fn has_had_no_upload(snapshot: &ProjectSnapshot, history: &ProjectHistory, path: &str) -> bool {
     for owner in owners(snapshot, path) {
         let mut services =
             snapshot.services.iter().chain(history.removed.iter().map(|removed| &removed.service));
@@ -95,7 +117,7 @@ pub(crate) fn is_first_upload(snapshot: &ProjectSnapshot, history: &ProjectHisto
 /// The names of the services that have had data in a directory.
 fn owners<'a>(snapshot: &'a ProjectSnapshot, path: &'a str) -> impl Iterator<Item = &'a str> {
     let volumes = snapshot.volumes.iter().filter(|volume| !volume.pending_deletion);
-    let claims = volumes.flat_map(|volume| &volume.spec.claims);
+    let claims = volumes.flat_map(|volume| &volume.state.claims);
     claims.filter(move |(_, claimed)| claimed == path).map(|(owner, _)| owner.as_str())
 }
 

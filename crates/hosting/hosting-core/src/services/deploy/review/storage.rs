@@ -97,6 +97,10 @@ pub(super) fn check(
     let trashed = trashed_names::refusals(snapshot, &proposed, &inputs.trash, &inputs.trash_hosts);
 
     plan.new_volumes = findings.new_volumes;
+    // An action, such as a restart, is no occasion to edit the files.
+    if plan.summary.is_empty() {
+        plan.without_backup = Vec::from_iter(findings.without_backup);
+    }
     plan.destructive.extend(findings.destructive);
     plan.warnings.extend(findings.warnings.into_iter().map(PlanWarning::Storage));
     plan.refusals.extend(findings.refusals.into_iter().map(PlanRefusal::Storage));

@@ -1,0 +1,92 @@
+//! Interrupts every configuration at every step, with the real machine, runner and edits on a model of one volume.
+
+mod model;
+
+pub(crate) use model::empty_project;
+use model::{BACKUP, Fault, World};
+
+use super::{Config, Disposal, Judge, Method};
+
+/// More than an undisturbed move and its way back take.
+const FAULTY_STEPS: usize = 14;
+const MAX_STEPS: usize = 60;
+
+fn configurations() -> Vec<Config> {
+    let mut all = vec![Config { method: Method::Sync, judge: Judge::MoveBack, old_data: Disposal::Trash }];
+    for method in [Method::Unpack, Method::LoadBeside, Method::LoadInPlace] {
+        for (judge, old_data) in [
+            (Judge::Report, Disposal::Keep),
+            (Judge::Report, Disposal::Trash),
+            (Judge::Deployment, Disposal::Trash),
+        ] {
+            all.push(Config { method, judge, old_data });
+        }
+    }
+    all
+}
+
+/// Runs a replacement to its end, with faults before the given steps. The world checks the data after each one.
+fn run(config: Config, faults: &[(usize, Fault)]) -> World {
+    let mut world = World::new(config, format!("{config:?} with {faults:?}"));
+    for step in 0..MAX_STEPS {
+        for (_, fault) in faults.iter().filter(|(at, _)| *at == step) {
+            world.suffer(*fault);
+        }
+        if world.has_ended() && faults.iter().all(|(at, _)| *at <= step) {
+            world.check_end();
+            return world;
+        }
+        world.step();
+    }
+    panic!("{} does not end", world.name);
+}
+
+#[test]
+fn without_a_fault_every_configuration_ends_on_the_new_data() {
+    for config in configurations() {
+        let world = run(config, &[]);
+        assert!(world.has_succeeded(), "{}", world.name);
+        assert_eq!(world.live_rows().contains(&BACKUP), config.method != Method::Sync, "{}", world.name);
+        assert_eq!(
+            world.volumes_in_trash(),
+            usize::from(config.old_data == Disposal::Trash),
+            "{}",
+            world.name
+        );
+    }
+}
+
+#[test]
+fn after_one_fault_at_any_step_the_old_data_or_the_whole_new_data_is_in_use() {
+    for config in configurations() {
+        let mut failures = 0;
+        for at in 0..FAULTY_STEPS {
+            for fault in Fault::all(at) {
+                failures += usize::from(!run(config, &[(at, fault)]).has_succeeded());
+            }
+        }
+        assert!(failures > 0, "{config:?}");
+    }
+}
+
+#[test]
+fn after_two_faults_at_random_steps_that_still_holds() {
+    let mut random = fastrand::Rng::with_seed(2);
+    for config in configurations() {
+        for _ in 0..600 {
+            let faults = [(); 2].map(|()| {
+                let at = random.usize(..FAULTY_STEPS);
+                (at, random.choice(Fault::all(at)).unwrap())
+            });
+            run(config, &faults);
+        }
+    }
+}
+
+#[test]
+fn a_move_whose_services_do_not_start_returns_with_their_writes() {
+    let world = run(configurations()[0], &[(0, Fault::DoesNotStart)]);
+    assert!(!world.has_succeeded());
+    assert_eq!(world.live_host(), "hst_a");
+    assert_eq!(world.volumes_in_trash(), 2);
+}
