@@ -12,7 +12,8 @@ import re
 import shutil
 import subprocess
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 import images
 import wire
@@ -64,7 +65,7 @@ def _postgres(major: int, packages: str, files: str) -> Image:
 
 
 CONDA_POSTGRES = "share/*.bki share/*.sql share/*.sample share/*.txt share/extension share/ts* share/timezonesets share/zoneinfo/E* "
-CONDA_POSTGRES += "share/zoneinfo/UTC lib/plpgsql.so lib/dict_snowball.so"
+CONDA_POSTGRES += "share/zoneinfo/UTC lib/plpgsql.so lib/dict_snowball.so lib/utf8_and_iso8859_1.so"
 IMAGES = {
     "postgres:15": _postgres(
         15, "postgresql-15 postgresql-client-15 postgresql-15-cron libpq5 libxml2 libicu72 tzdata",
@@ -116,6 +117,16 @@ def load(lab: Lab, *names: str, hosts: Sequence[Host] | None = None) -> None:
             wire.run("mount", "-o", "remount,size=5g", str(host.folder / "disk"))
     for name in names:
         lab.load(_archive(name, IMAGES[name]), hosts)
+
+
+def derive(lab: Lab, name: str, base: str, env: Mapping[str, str], files: Mapping[str, str] | None = None) -> None:
+    """Puts `lab/NAME` into the engines: what a Dockerfile with `FROM base`, `ENV` and `COPY` would build."""
+    layers, settings = _parts(base, IMAGES[base])
+    if files:
+        layers.append(images._layer({path.lstrip("/"): (text.encode(), 0o644) for path, text in files.items()}))  # noqa: SLF001
+    inherited = [it for it in settings["Env"] if it.partition("=")[0] not in env]
+    settings["Env"] = [*inherited, *(f"{key}={value}" for key, value in env.items())]
+    lab.load(_save(name, layers, settings))
 
 
 def _install(name: str, image: Image) -> pathlib.Path:
@@ -187,17 +198,25 @@ def _setup(image: Image) -> bytes:
     return buffer.getvalue()
 
 
-def _archive(name: str, image: Image) -> bytes:
+def _parts(name: str, image: Image) -> tuple[list[bytes], dict[str, Any]]:
+    """An image's layers and its configuration."""
     root = _install(name, image)
     programs, path = _programs(image, root)
     layers = [images._base(), programs, _setup(image)]  # noqa: SLF001
     server = image.programs.split()[0]
     env = [f"PATH=/usr/local/bin:/bin:{':'.join(path)}", "LANG=C.UTF-8", *image.env, f"LAB_SERVER={server}", f"LAB_USER={image.user}"]
     env += [f"LAB_HOME={HOMES[image.entrypoint]}", f"LAB_ZONES={root if image.is_conda else '/usr'}/{ZONES}"]
-    config = images._image(  # noqa: SLF001
-        layers, Entrypoint=["docker-entrypoint.sh"], Cmd=[server], Env=env, Volumes={it: {} for it in image.volumes},
-        WorkingDir="/data" if image.entrypoint == "redis" else "/", StopSignal="SIGINT" if server == "postgres" else "SIGTERM",
-        ExposedPorts={f"{PORTS[image.entrypoint]}/tcp": {}},
-    )
-    archive: bytes = images.save({f"lab/{name}": (layers, config)})
+    return layers, {
+        "Entrypoint": ["docker-entrypoint.sh"], "Cmd": [server], "Env": env, "Volumes": {it: {} for it in image.volumes},
+        "WorkingDir": "/data" if image.entrypoint == "redis" else "/", "StopSignal": "SIGINT" if server == "postgres" else "SIGTERM",
+        "ExposedPorts": {f"{PORTS[image.entrypoint]}/tcp": {}},
+    }
+
+
+def _save(name: str, layers: list[bytes], settings: dict[str, Any]) -> bytes:
+    archive: bytes = images.save({f"lab/{name}": (layers, images._image(layers, **settings))})  # noqa: SLF001
     return archive
+
+
+def _archive(name: str, image: Image) -> bytes:
+    return _save(name, *_parts(name, image))
