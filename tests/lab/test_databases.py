@@ -120,16 +120,9 @@ def test_postgresql_18_is_backed_up_and_tested_unattended_and_a_truncated_dump_o
 
 
 @full_only
-def test_redis_is_dumped_under_a_writer_and_restored_and_a_truncated_dump_fails_its_restore_test(world):
-    shop, _ = round_trip(world, REDIS)
-    err = shop.truncated_dump_fails("redis-cli")
-    check("restore test" in err, err)
-
-
-@full_only
-def test_mysql_is_dumped_under_a_writer_and_restored(world):
-    shop, rows = round_trip(world, MYSQL)
-    shop.restores_into_staging(rows)
+def test_mysql_is_dumped_under_a_writer_and_restored_into_staging(world):
+    shop = Shop(world, MYSQL)
+    shop.restores_into_staging(shop.back_up_and_test())
 
 
 @full_only

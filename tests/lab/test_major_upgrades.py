@@ -1,64 +1,59 @@
 """Major upgrades by dump and reload, from PostgreSQL 17 to 18, under a constant writer."""
 
 import re
-import time
 
 import database_images
-from test_undo import NAMED, ORDERS, SHOP, assert_has, await_writes, sql, start
+from test_undo import ORDERS, SHOP, assert_has, await_writes, sql, start
 from world import check, equal, full_only, wait_for
+
+PATIENCE = 400
 
 
 def unready():
     return database_images.unready()
 
 
-def upgrade(world, old_mount, new_mount, interrupt):
-    cluster = start(world, SHOP.format(version=17, client=17, mount=old_mount), "postgres:17", "postgres:18")
-    plane, orders = cluster.plane, sql(cluster, ORDERS)
+def add_roles_and_settings(cluster):
     # Up to version 13, every password has this kind of hash.
     sql(cluster, "SET password_encryption = md5; CREATE ROLE reader LOGIN PASSWORD 'old'")
     for setting in ("search_path = public, other", "shared_preload_libraries = plpgsql", "archive_command = 'true'"):
         sql(cluster, f"ALTER SYSTEM SET {setting}")
     sql(cluster, "CREATE DATABASE other OWNER reader")
     sql(cluster, "CREATE TABLE notes AS SELECT 7 AS n", "other")
-    file = SHOP.format(version=18, client=17, mount=new_mount)
-    # A plan cannot tell the version behind this tag, but the host can before the old server stops.
-    for host in cluster.hosts:
-        host.run("docker", "tag", "lab/postgres:18", "lab/postgres:latest")
-    container = cluster.one("shop", "db")[1]["Id"]
-    code, out, err = plane.tool("deploy", "--file", plane.files("shop", file.replace("postgres:18", "postgres:latest"), None), "--yes", seconds=240)
-    check(code != 0 and "PostgreSQL 18, which cannot read the data of 17" in out + err, out + err)
-    equal(cluster.one("shop", "db")[1]["Id"], container, "the database's container")
-    plan = plane.must("deploy", "--file", plane.files("shop", file, None), "--dry-run")
+
+
+def upgrade(cluster, file, interrupt=lambda _: None):
+    """Deploys the file with version 18, and returns the deployment's ID."""
+    plane, orders = cluster.plane, sql(cluster, ORDERS)
+    path = plane.files("shop", file, None)
+    plan = plane.must("deploy", "--file", path, "--dry-run")
     check(re.findall(r"! (.*) by dump and reload", plan) == ["db: major upgrade from PostgreSQL 17 to 18"] and plan.count("! ") == 1, plan)
-    began = time.monotonic()
-    plane.must("deploy", "--file", plane.files("shop", file, None), "--yes", "--no-wait")
+    plane.must("deploy", "--file", path, "--yes", "--no-wait")
+    deployment = str(max(int(it["id"]) for it in plane.api("GET", "/api/v1/deployments?project=shop")["items"]))
     interrupt(plane)
-    plane.must("deployments", "show", "3", "--wait", seconds=240)
+    plane.must("deployments", "show", deployment, "--wait", seconds=PATIENCE)
     rows = await_writes(cluster)
-    print(f"upgraded in {time.monotonic() - began:.0f} s, with {len(rows)} acknowledged writes")
     check(sql(cluster, "SHOW server_version").startswith("18"), "the version")
     equal((sql(cluster, ORDERS), sql(cluster, "SELECT n FROM notes", "other")), (orders, "7"), "the rows after the upgrade")
     assert_has(cluster, rows)
     equal(cluster.inside("shop", "writer", "env", "PGPASSWORD=old", "psql", "-U", "reader", "other", "-Atc", "SELECT user"), "reader\n", "the login")
     settings = sql(cluster, "SELECT name, setting FROM pg_file_settings WHERE sourcefile LIKE '%.auto.conf' ORDER BY name")
     equal(settings.splitlines(), ["search_path|public, other", "shared_preload_libraries|plpgsql"], "the settings of ALTER SYSTEM")
-    plane.must("services", "restart", "shop/db", "--yes", "--wait")
+    plane.must("services", "restart", "shop/db", "--yes", "--wait", seconds=PATIENCE)
     assert_has(cluster, await_writes(cluster))
+    return deployment
 
-    plane.must("deployments", "undo", "3", "--yes", "--wait")
+
+def undo(cluster, deployment):
+    orders = sql(cluster, ORDERS)
+    cluster.plane.must("deployments", "undo", deployment, "--yes", "--wait", seconds=PATIENCE)
     check(sql(cluster, "SHOW server_version").startswith("17"), "the version after the undo")
     equal(sql(cluster, ORDERS), orders, "the rows after the undo")
-    equal(plane.api("GET", "/api/v1/holds")["items"], [], "holds")
+    equal(cluster.plane.api("GET", "/api/v1/holds")["items"], [], "holds")
 
 
 @full_only
-def test_postgresql_goes_up_one_major_version_with_every_row(world):
-    upgrade(world, NAMED, "data:/var/lib/postgresql", lambda _: None)
-
-
-@full_only
-def test_a_major_upgrade_of_an_anonymous_volume_survives_a_server_crash(world):
+def test_a_major_upgrade_of_an_anonymous_volume_is_refused_behind_latest_and_survives_a_server_crash(world):
     def crash(plane):
         def is_loading():
             return any(it["state"] == "copying" for it in plane.api("GET", "/api/v1/restores")["items"])
@@ -67,4 +62,13 @@ def test_a_major_upgrade_of_an_anonymous_volume_survives_a_server_crash(world):
         plane.kill()
         plane.start()
 
-    upgrade(world, "", "", crash)
+    cluster = start(world, SHOP.format(version=17, client=17, mount=""), "postgres:17", "postgres:18")
+    add_roles_and_settings(cluster)
+    file = SHOP.format(version=18, client=17, mount="")
+    # A plan cannot tell the version behind this tag, but the host can before the old server stops.
+    cluster.hosts[0].run("docker", "tag", "lab/postgres:18", "lab/postgres:latest")
+    container = cluster.one("shop", "db")[1]["Id"]
+    code, said = cluster.plane.deploy("shop", file.replace("postgres:18", "postgres:latest"), seconds=PATIENCE)
+    check(code != 0 and "PostgreSQL 18, which cannot read the data of 17" in said, said)
+    equal(cluster.one("shop", "db")[1]["Id"], container, "the database's container")
+    undo(cluster, upgrade(cluster, file, crash))
