@@ -6,6 +6,7 @@ mod context;
 mod copies;
 mod lost_hosts;
 mod moves;
+mod notify;
 pub mod recovery;
 mod replacement;
 mod restore_tests;

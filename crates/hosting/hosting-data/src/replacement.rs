@@ -5,14 +5,16 @@
 //! also serve undos, major upgrades, copies and recoveries; moves read a live volume.
 
 mod edit;
+mod history;
 mod machine;
 mod runner;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub(crate) use edit::{Edit, Volumes, replace};
+pub(crate) use history::{Began, history, legacy_restore};
 pub(crate) use machine::{
     Cancellation, Config, Disposal, Ending, Facts, History, InUse, Interruption, Judge, Method, NewVolumes,
     Progress, Stage, Waiting,
 };
-pub(crate) use runner::{Began, Replacement, Side, StepError, commit, history, notify, step, verdict};
+pub(crate) use runner::{Replacement, Side, StepError, commit, step, verdict};

@@ -46,7 +46,6 @@ use host_proto::task::{JOBS, Job, JobKind, Outcome, Status};
 use hosting_model::hosting::{ProjectSnapshot, Task};
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
-use model::RunningTime;
 use records::{BackupRecord, BackupState, RestoreRecord};
 pub(crate) use routes::{find_for, router};
 use scheduler::Presence;
@@ -57,11 +56,12 @@ use server_base::blobs::files::FileBlobs;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use server_base::tasks::workflow::{Runner, Wake, Workflow};
-use store::{RESTORED_AT, StoreError};
+use store::StoreError;
 use tokio::sync::Mutex;
 pub(crate) use transfer::backup_endpoint;
 
 use crate::Context;
+pub(crate) use crate::notify::notify_changed;
 
 /// Directory of volume backups, relative to the blob store.
 pub const DIRECTORY: &str = "volume-backups";
@@ -88,6 +88,8 @@ pub(crate) struct Backups {
     pub(crate) changes: Mutex<()>,
     /// Notified when the off-site target changes.
     pub(crate) offsite_changed: tokio::sync::Notify,
+    /// Notified when a target may have lost its files.
+    pub(crate) scan_due: tokio::sync::Notify,
     creating_key: Mutex<()>,
     beginning_installation: Mutex<()>,
     uploads: parts::Uploads,
@@ -102,6 +104,7 @@ impl Backups {
         Self {
             directory,
             offsite_changed: tokio::sync::Notify::new(),
+            scan_due: tokio::sync::Notify::new(),
             changes: Mutex::new(()),
             creating_key: Mutex::new(()),
             beginning_installation: Mutex::new(()),
@@ -216,15 +219,6 @@ pub(crate) async fn has_schedules(context: &Context) -> Result<bool, StoreError>
     Ok(!context.store.records::<records::ScheduleRecord>(Filter::Project(None)).await?.is_empty())
 }
 
-/// When an earlier release restored the server's database. Those releases recorded no loss, and had only one clock.
-pub(crate) async fn legacy_restore(context: &Context) -> Result<Option<RunningTime>, StoreError> {
-    let setting = context.store.setting(RESTORED_AT).await?;
-    if context.history.lost_at().is_some() {
-        return Ok(None);
-    }
-    Ok(setting.and_then(|millis| millis.parse().ok()).map(RunningTime))
-}
-
 /// The age identity of this server, which is created on first use.
 pub(crate) async fn identity(context: &Context) -> Result<Identity, ApiError> {
     let _once = context.backups.creating_key.lock().await;
@@ -314,12 +308,6 @@ pub(crate) async fn project(context: &Context, name: &str) -> Result<ProjectSnap
     let snapshot = context.store.project(name).await?;
     snapshot
         .ok_or_else(|| ApiError::not_found(format!("project {name:?} not found; see muster projects list")))
-}
-
-/// Notifies consoles, the task dispatcher and the background task.
-pub(crate) fn notify_changed(context: &Context, project: &str) {
-    context.services.tasks.changed.send_replace(());
-    context.hub.projects_changed([project.to_owned()]);
 }
 
 pub(crate) fn invalid(field: &str, detail: impl Into<String>) -> ApiError {

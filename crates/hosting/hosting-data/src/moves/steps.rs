@@ -29,10 +29,9 @@ pub(super) async fn advance(context: &Context, mut record: MoveRecord) -> Result
         return Ok(context.store.put_record(record, cancellations, None, clock::now()).await?);
     };
     let hosts = context.services.host_views(&HostViewQuery::project_hosts(&snapshot, true)).await?;
-    let is_host_held = hosts
-        .iter()
-        .any(|view| view.host.adopting && [&record.leg.from.id, &record.leg.to.id].contains(&&view.host.id));
-    let began = Began { at: record.created_at, lost_at: record.lost_at, is_host_held };
+    let own = [&record.leg.from.id, &record.leg.to.id];
+    let is_host_held = hosts.iter().any(|view| view.host.adopting && own.contains(&&view.host.id));
+    let began = Began { at: record.created_at, lost_at: record.lost_at, is_host_held, hosts: &own };
     let history = replacement::history(context, began).await?;
     let fresh = MoveRecord { waiting_for: None, may_have_switched: false, ..record.clone() };
     let mut change = Change::new(context, snapshot, hosts, fresh);

@@ -17,7 +17,7 @@ use hosting_store::tasks::TaskWrite;
 use scheduler::desired::engine_volume_name;
 use scheduler::restore::{services_of, users};
 use scheduler::storage::directories::with_directories;
-use scheduler::storage::{VolumeHost, data_sets, data_volumes, mount_points};
+use scheduler::storage::{VolumeHost, data_sets, data_volumes, is_left_out, mount_points};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{Expected, StoreError};
@@ -204,14 +204,15 @@ pub(super) async fn needed(
             continue;
         };
         let is_superseded = volume.storage() == StorageKind::Directory
-            && all_relative_mounts.is_some_and(|all| all.created_at > own.created_at);
+            && all_relative_mounts.is_some_and(|all| all.is_restorable() && all.created_at > own.created_at);
         if !is_superseded {
             lost.push(volume);
         }
     }
-    // An earlier dump of all relative bind mounts would be loaded over the directories.
+    // An earlier dump of all relative bind mounts would be loaded over the directories, and a backup of them that is
+    // gone must not hold up those that are there.
     if lost.iter().any(|volume| volume.storage() == StorageKind::Directory)
-        && all_relative_mounts.is_some_and(|all| all.mode == BackupMode::Dump)
+        && all_relative_mounts.is_some_and(|all| all.mode == BackupMode::Dump || !all.is_restorable())
     {
         lost.retain(|volume| volume.storage() != StorageKind::DirectoryVolume);
     }
@@ -232,6 +233,9 @@ pub(super) fn holds_data(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -
     }
     if mount_points(snapshot, name).is_empty() {
         return false;
+    }
+    if is_left_out(snapshot, name) {
+        return true;
     }
     let mut writers = services_of(snapshot, name);
     writers.retain(|writer| writer.release.spec.backup != Some(BackupPolicy::Off));

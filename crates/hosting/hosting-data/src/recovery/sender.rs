@@ -219,6 +219,9 @@ async fn survey(context: &Context, target: &TargetRecord, mut own: Installation)
     }
     let mut writers = stored.clone();
     if stored.is_for(&own.id, location) {
+        if stored.is_emptied(&listing) {
+            context.backups.scan_due.notify_one();
+        }
         writers.observe(listing, clock::now());
     } else {
         writers = Writers::begin(&own.id, location, listing, clock::wall());

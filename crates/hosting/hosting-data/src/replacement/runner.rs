@@ -3,7 +3,6 @@
 use hosting_model::hosting::{ProjectSnapshot, Replica, VolumePlacement};
 use hosting_store::backups::Record;
 use hosting_store::trash::Deletion;
-use model::RunningTime;
 use scheduler::restore::VolumeSwitch;
 use scheduler::verdict::{FaultKind, Verdict};
 use server_base::clock;
@@ -15,7 +14,7 @@ use super::machine::{
     Action, Config, Ending, Facts, History, Interruption, Machine, Progress, Stage, Waiting,
 };
 use crate::Context;
-use crate::volumes::{legacy_restore, notify_changed};
+use crate::notify::notify_project;
 
 pub(crate) enum StepError<F> {
     /// The action is impossible and has changed nothing. The replacement is given up.
@@ -123,29 +122,6 @@ async fn apply<R: Replacement>(
     Ok(())
 }
 
-/// When a replacement began.
-pub(crate) struct Began {
-    pub(crate) at: RunningTime,
-    /// `History::lost_at` at that time.
-    pub(crate) lost_at: Option<RunningTime>,
-    /// Whether one of its hosts has been put on hold since, which shows that this host is ahead.
-    pub(crate) is_host_held: bool,
-}
-
-/// Whether the database has lost changes since a replacement began.
-pub(crate) async fn history(context: &Context, began: Began) -> Result<History, StoreError> {
-    let was_restored = match legacy_restore(context).await? {
-        Some(restored_at) => restored_at > began.at,
-        None => context.history.lost_at().is_some_and(|lost_at| began.lost_at != Some(lost_at)),
-    };
-    if !was_restored && !began.is_host_held {
-        return Ok(History::Intact);
-    }
-    let has_holds =
-        context.history.frozen_since().is_some() || !context.store.host_holds(None).await?.is_empty();
-    Ok(History::Lost { has_holds })
-}
-
 /// Whether a replica works on its new data. A failure has the evidence.
 pub(crate) async fn verdict(
     context: &Context,
@@ -176,17 +152,6 @@ pub(crate) async fn commit<R: Replacement>(
     let expected = Expected::OneOf(vec![edit.snapshot.project.version]);
     let entry = edit.entry.take();
     context.store.put_record_with_steps(record, project, expected, writes, entry, clock::now()).await?;
-    notify(context, &edit.snapshot);
+    notify_project(context, &edit.snapshot);
     Ok(())
-}
-
-/// Tells the project's hosts, the ingress, the controller and consoles that its volumes have changed.
-pub(crate) fn notify(context: &Context, snapshot: &ProjectSnapshot) {
-    let services = &context.services;
-    for host in snapshot.hosts() {
-        services.live.state_changed(host);
-    }
-    services.ingress.project_changed(&snapshot.project.id);
-    services.enqueue_reconcile(snapshot.project.id.clone());
-    notify_changed(context, &snapshot.project.name);
 }

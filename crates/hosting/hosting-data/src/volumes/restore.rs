@@ -30,10 +30,10 @@ use store::{AuditEntry, Expected, StoreError};
 pub(crate) use switch::abandon;
 
 use super::continuous::replay;
-use super::notify_changed;
 use super::records::{BackupRecord, Evacuation, RestoreRecord, RestoreState, RestoreVolume};
 use super::refusal::RestoreRefusal;
 use super::routes::find;
+use super::{lines, notify_changed};
 use crate::Context;
 
 const MAX_BACKUPS: usize = 32;
@@ -83,8 +83,6 @@ pub(crate) async fn start_with(
     let plan::Placement { target, switch } = plan::choose_host(&snapshot, &hosts, &items, &request)?;
     let host = check_host(context, &target.host.id, &items).await?;
     let origin = context.store.project(&first.project).await?;
-    let known: Vec<BackupRecord> =
-        context.store.records(Filter::Project(Some(first.project.clone()))).await?;
     let mut risks = Vec::new();
     for item in &items {
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
@@ -96,18 +94,7 @@ pub(crate) async fn start_with(
     }
     let mut plan = plan::describe(&snapshot, &items, &switch, &host.name, risks);
     for item in &items {
-        if let Some(gap) = replay::LogGap::of(context, &snapshot.project.name, &item.volume).await? {
-            plan.warnings.push(gap.to_string());
-        }
-        let backup: BackupRecord = find(context, "backup", &item.backup).await?;
-        let other_line = super::lines::LineWarning::of(&with_directories(&snapshot), &backup);
-        if let Some(earlier) = super::lines::discarded_for(&backup, &known) {
-            plan.warnings.push(format!(
-                "backup {} has data that was discarded by restoring {}",
-                backup.id, earlier.id
-            ));
-        }
-        plan.warnings.extend(other_line.as_ref().map(ToString::to_string));
+        plan.warnings.extend(warnings(context, &snapshot, item).await?);
     }
     let restore = RestoreRecord {
         services: switch.services.into_iter().collect(),
@@ -120,6 +107,32 @@ pub(crate) async fn start_with(
         save(context, &restore, entry).await?;
     }
     Ok((restore, plan))
+}
+
+/// Why an item may not have the data that a person expects.
+async fn warnings(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    item: &RestoreVolume,
+) -> Result<Vec<String>, ApiError> {
+    let gap = replay::LogGap::of(context, &snapshot.project.name, &item.volume).await?;
+    let mut warnings = Vec::from_iter(gap.map(|gap| gap.to_string()));
+    let backup: BackupRecord = find(context, "backup", &item.backup).await?;
+    let of_origin = Filter::Project(Some(backup.project.clone()));
+    let backups: Vec<BackupRecord> = context.store.records(of_origin.clone()).await?;
+    if let Some(earlier) = lines::discarded_for(&backup, &backups) {
+        warnings
+            .push(format!("backup {} has data that was discarded by restoring {}", backup.id, earlier.id));
+    }
+    let restores: Vec<RestoreRecord> = context.store.records(of_origin).await?;
+    if let Some(time) = plan::discarded_after(item, &restores) {
+        let time = clock::rfc3339(time);
+        warnings
+            .push(format!("backup {} has data that was discarded by the restore to {time:.19}Z", backup.id));
+    }
+    warnings
+        .extend(lines::LineWarning::of(&with_directories(snapshot), &backup).map(|line| line.to_string()));
+    Ok(warnings)
 }
 
 /// Whether every item restores a volume that is marked as lost.
@@ -318,6 +331,6 @@ pub(crate) async fn write(
 ) -> Result<(), StoreError> {
     let project = snapshot.project.id.clone();
     context.store.write_steps(project, expected, writes, Vec::from_iter(entry), clock::now()).await?;
-    crate::replacement::notify(context, snapshot);
+    crate::notify::notify_project(context, snapshot);
     Ok(())
 }

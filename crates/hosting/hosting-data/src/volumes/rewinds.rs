@@ -106,6 +106,29 @@ fn forgotten<'a>(mut backups: Vec<&'a BackupRecord>, noted: &[String]) -> Vec<&'
     backups
 }
 
+/// Marks a base whose database is behind its log. That is a rewind if the host has reconnected since the log last grew,
+/// and no restore explains it.
+pub(crate) async fn mark_log(
+    context: &Context,
+    base: &BackupRecord,
+    host: &HostId,
+    grown_at: RunningTime,
+) -> Result<(), StoreError> {
+    let has_reconnected = context.services.live.status(host).connected_at.is_some_and(|at| at > grown_at);
+    let restores: Vec<RestoreRecord> =
+        context.store.records(Filter::Project(Some(base.project.clone()))).await?;
+    let is_restored =
+        restores.iter().any(|restore| restore.restores(&base.volume) && restore.since > base.started_at());
+    if has_reconnected && !is_restored {
+        let mark = |stored: &mut BackupRecord| {
+            stored.is_ahead = true;
+            true
+        };
+        context.store.change_record(&base.id, None, mark).await?;
+    }
+    Ok(())
+}
+
 /// A restore is a person's choice between the two histories of its volumes.
 pub(crate) async fn settle(context: &Context, restore: &RestoreRecord) -> Result<(), StoreError> {
     let backups: Vec<BackupRecord> =

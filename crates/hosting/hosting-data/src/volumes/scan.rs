@@ -79,9 +79,14 @@ struct Candidate {
     previous_state: Option<BackupState>,
 }
 
-/// Scans all targets immediately, and then periodically.
+/// Scans all targets immediately, then periodically, and whenever one may have lost its files.
 pub(super) async fn run(context: &Context) {
-    workflow::run(Scans { context, failures: 0 }, &context.base.store, Trigger::None).await;
+    workflow::run(
+        Scans { context, failures: 0 },
+        &context.base.store,
+        Trigger::Notified(&context.backups.scan_due),
+    )
+    .await;
 }
 
 struct Scans<'a> {

@@ -46,15 +46,13 @@ async fn must_wait(
     {
         return Ok(true);
     }
-    // A base is due as soon as the data changes, which a deployment or a restore may be doing.
-    if record.declared_by.is_none() && record.max_log_mib.is_none() {
-        return Ok(false);
-    }
     let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
     let is_backing_up = backups.iter().any(|backup| backup.is_running_for(&record.project, &record.volume));
     let is_restoring = restores.iter().any(|restore| restore.project == record.project);
-    Ok(snapshot.deployment.is_some() || is_backing_up || is_restoring)
+    // A declaration or a base is due as soon as the data changes, which a deployment may be doing.
+    let follows_data = record.declared_by.is_some() || record.max_log_mib.is_some();
+    Ok(is_backing_up || is_restoring || (follows_data && snapshot.deployment.is_some()))
 }
 
 /// Whether a lasting backup has begun since the schedule was set.
@@ -219,7 +217,7 @@ pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) ->
     let scope = retention::Scope {
         schedule: &schedule,
         lost_at: context.history.lost_at(),
-        legacy_restore: super::legacy_restore(context).await?,
+        legacy_restore: crate::replacement::legacy_restore(context).await?,
         now: clock::wall(),
     };
     let backups: Vec<_> = backups.iter().filter(|backup| scope.contains(backup)).collect();

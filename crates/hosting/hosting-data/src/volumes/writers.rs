@@ -61,6 +61,11 @@ impl Writers {
         listing.get(&self.installation).is_some_and(|latest| *latest > self.named_at)
     }
 
+    /// Whether the backups that this installation has sent are all gone.
+    pub(crate) fn is_emptied(&self, listing: &Listing) -> bool {
+        self.named_at != WallTime::default() && !listing.contains_key(&self.installation)
+    }
+
     pub(crate) fn observe(&mut self, mut listing: Listing, now: RunningTime) {
         listing.remove(&self.installation);
         let before = std::mem::take(&mut self.others);
@@ -100,6 +105,16 @@ mod tests {
 
     fn send(writers: &mut Writers, bucket: &mut Listing, clock: i64) {
         bucket.insert(writers.installation.clone(), writers.next_name(WallTime(clock)));
+    }
+
+    #[test]
+    fn a_bucket_is_emptied_once_it_lacks_the_backups_that_were_sent() {
+        let mut bucket = Listing::new();
+        let mut writers = Writers::begin("own", "", bucket.clone(), WallTime(0));
+        assert!(!writers.is_emptied(&bucket));
+        send(&mut writers, &mut bucket, 1);
+        assert!(!writers.is_emptied(&bucket));
+        assert!(writers.is_emptied(&Listing::new()));
     }
 
     #[test]

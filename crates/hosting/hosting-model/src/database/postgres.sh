@@ -274,8 +274,8 @@ import() {
   admit_md5_roles
 } 6>&1
 
-# In Supabase, an event trigger adds the entry point of pg_graphql to that extension. No dump has the function, and the
-# triggers are loaded last. The extension keeps no data.
+# In Supabase, an event trigger adds the entry point of pg_graphql to that extension. No dump has the function or the
+# grants on its schema, and the triggers are loaded last. The extension keeps no data.
 renew_graphql() {
   [ -n "$(sql -c "SELECT 1 FROM pg_available_extensions WHERE name = 'pg_graphql'")" ] || return 0
   list_databases true | while IFS= read -r PGDATABASE; do
@@ -283,6 +283,8 @@ renew_graphql() {
 SELECT format('DROP EXTENSION pg_graphql; CREATE EXTENSION pg_graphql SCHEMA %s', extnamespace::regnamespace) FROM pg_extension
 WHERE extname = 'pg_graphql' AND to_regnamespace('graphql_public') IS NOT NULL
 AND NOT EXISTS (SELECT FROM pg_proc WHERE proname = 'graphql' AND pronamespace = to_regnamespace('graphql_public')) \gexec
+SELECT DISTINCT format('GRANT USAGE ON SCHEMA graphql_public TO %s', grantee::regrole) FROM pg_proc, aclexplode(proacl)
+WHERE proname = 'graphql' AND pronamespace = to_regnamespace('graphql_public') AND grantee <> 0 \gexec
 SQL
   done
 }

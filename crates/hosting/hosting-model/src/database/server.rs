@@ -192,7 +192,12 @@ fn engine_of_image(image: &str) -> Option<Engine> {
 
 fn engine_of_mounts(container: &ContainerSpec) -> Option<Engine> {
     let is_mounted = |directory: &&str| container.mounts.iter().any(|mount| is_mount_for(mount, directory));
-    Engine::ALL.into_iter().find(|engine| engine.profile().own_directories.iter().any(is_mounted))
+    Engine::ALL.into_iter().find(|engine| {
+        let profile = engine.profile();
+        let mut writable = container.mounts.iter().filter(|mount| !mount.read_only);
+        profile.own_directories.iter().any(is_mounted)
+            || writable.any(|mount| (profile.versioned_directory)(&mount.target, None).is_some())
+    })
 }
 
 fn is_mount_for(mount: &Mount, directory: &str) -> bool {

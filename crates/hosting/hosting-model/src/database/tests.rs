@@ -60,6 +60,22 @@ fn the_version_that_an_image_states_overrides_its_tag() {
 }
 
 #[test]
+fn a_mount_at_the_versioned_directory_of_postgres_holds_its_data() {
+    for (image, target, holds_data) in [
+        ("postgres:18", "/var/lib/postgresql/18/docker", true),
+        ("postgres:latest", "/var/lib/postgresql/19/docker/", true),
+        ("pgvector/pgvector:pg18", "/var/lib/postgresql/18", true),
+        ("example.com/shop-db:3", "/var/lib/postgresql/18/docker", true),
+        ("postgres:19", "/var/lib/postgresql/18/docker", false),
+        ("postgres:17", "/var/lib/postgresql/17/docker", false),
+    ] {
+        let database = Database::of(&container(image, target, &[])).unwrap();
+        let found = database.data_mount(["/var/lib/postgresql", target].into_iter());
+        assert_eq!(found == Some(target), holds_data, "{image} at {target}");
+    }
+}
+
+#[test]
 fn engines_and_versions_are_read_from_stock_images() {
     use Engine::{MariaDb, MongoDb, MySql, Postgres, Redis, Valkey};
     for (image, target, expected) in [

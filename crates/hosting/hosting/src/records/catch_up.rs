@@ -157,8 +157,8 @@ impl Replicator {
     fn is_yet_to_be_asked(&self, host: &Host) -> bool {
         let live = &self.context.services.live;
         if live.presence(&host.id) == Presence::Awaited {
-            // A host that has never connected has no records.
-            return host.last_seen.is_some();
+            // A host that has never connected has no records, and the real server's hosts never connect to a drill.
+            return host.last_seen.is_some() && !self.context.history.is_drill();
         }
         live.supports(&host.id, host_proto::records::FEATURE) && !self.by_host.contains_key(&host.id)
     }

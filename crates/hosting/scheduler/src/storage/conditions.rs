@@ -182,7 +182,8 @@ fn contested_directories(snapshot: &ProjectSnapshot, conflicts: &[Conflict<'_>])
 }
 
 fn title(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> String {
-    format!("volume {}/{}", snapshot.project.name, volume.spec.name.base)
+    let replaced = if volume.spec.name.is_replaced() && !volume.state.lost { "the replaced " } else { "" };
+    format!("{replaced}volume {}/{}", snapshot.project.name, volume.spec.name.base)
 }
 
 /// `None` for a volume that no container mounts.

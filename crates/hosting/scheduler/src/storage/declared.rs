@@ -267,7 +267,8 @@ pub fn without_backup(snapshot: &ProjectSnapshot, scheduled: &BTreeSet<String>) 
             continue;
         }
         let is_uploaded = mount.subpath.is_some_and(|subpath| is_uploaded_configuration(release, subpath));
-        if !is_uploaded && data_volumes(snapshot, mount.service).contains(mount.name()) {
+        let is_data = needs_backup(&mount) || data_volumes(snapshot, mount.service).contains(mount.name());
+        if is_data && !is_uploaded {
             names.insert(mount.name().to_owned());
         }
     }
@@ -280,6 +281,11 @@ pub(super) fn left_out(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     let mut mounts = data_mounts(snapshot);
     mounts.retain(|mount| !schedules.contains_key(mount.name()) && needs_backup(mount));
     mounts
+}
+
+/// Whether a volume or directory is among the mounts that a declaration leaves out, such as a database's exports.
+pub fn is_left_out(snapshot: &ProjectSnapshot, name: &str) -> bool {
+    left_out(snapshot).iter().any(|mount| mount.name() == name)
 }
 
 fn needs_backup(mount: &DataMount<'_>) -> bool {

@@ -204,3 +204,27 @@ fn a_service_that_returns_is_compared_with_its_kept_volume() {
         ["db mounts `data` at /e instead of /d, so /d loses its data"]
     );
 }
+
+#[test]
+fn a_declaration_that_leaves_the_bucket_or_stops_its_service_says_so() {
+    use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
+    use scheduler::storage::{Findings, Proposed, describe_backup, review_declarations};
+
+    let declare = |spec: BackupSpec| Some(BackupPolicy::Scheduled(Box::new(spec)));
+    let mut fleet = running(&["app data:/d"]);
+    fleet.snapshot.releases.values_mut().for_each(|it| it.spec.backup = declare(BackupSpec::daily()));
+    let (service, mut release) = fleet.parse("app data:/d");
+    release.spec.backup = declare(BackupSpec {
+        target: Some("server".to_owned()),
+        mode: Some(Mode::Stop),
+        ..BackupSpec::daily()
+    });
+    assert!(describe_backup(&release.spec, false).unwrap().contains("stops the service during each copy"));
+    for (targets, risks) in [(vec!["offsite".to_owned()], 1), (Vec::new(), 0)] {
+        let proposed = [Proposed { service: &service, release: Some(&release), hosts: Vec::new() }];
+        let mut findings = Findings::default();
+        let targets = targets.into_iter().collect();
+        review_declarations(&fleet.snapshot, &proposed, &Default::default(), &targets, &mut findings);
+        assert_eq!(findings.destructive.len(), risks, "{:?}", findings.destructive);
+    }
+}

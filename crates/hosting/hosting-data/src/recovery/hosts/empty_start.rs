@@ -12,6 +12,7 @@ use store::StoreError;
 
 use crate::Context;
 use crate::recovery::backups;
+use crate::volumes::records::BackupState;
 
 pub(super) struct EmptyStart {
     /// Each project with the volumes and directories that it gives up.
@@ -30,7 +31,8 @@ impl EmptyStart {
             if only.is_some_and(|name| name != snapshot.project.name) {
                 continue;
             }
-            let backups = backups::on_host(&context.store, &snapshot, &host.id).await?;
+            let mut backups = backups::on_host(&context.store, &snapshot, &host.id).await?;
+            backups.retain(|backup| backup.is_restorable() || backup.state == BackupState::Verifying);
             let mut lost = Vec::new();
             for volume in &snapshot.volumes {
                 let name = &volume.spec.name.base;
@@ -51,7 +53,8 @@ impl EmptyStart {
         for (snapshot, lost) in &self.projects {
             let project = &snapshot.project.name;
             for (_, name) in lost {
-                let text = format!("volume {name} of {project} starts empty; it has no backup");
+                let text =
+                    format!("volume {name} of {project} starts empty; it has no backup that can be read");
                 risks.push(RiskKind::EmptyVolume.to(&[project, name, &host.name], text));
             }
         }

@@ -220,6 +220,10 @@ async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiErro
         true
     };
     let has_succeeded = context.store.change_record(&backup.id, None, finish).await?.is_some();
+    // A target that is back after an outage may be a new, empty one.
+    if backup.failures > 0 {
+        context.backups.scan_due.notify_one();
+    }
     // The local file goes only once the verified copy in the bucket is on record.
     if has_succeeded && goes_to_bucket(context, backup) {
         let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;

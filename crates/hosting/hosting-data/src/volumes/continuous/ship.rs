@@ -19,6 +19,7 @@ use super::log::{self, End, Log, PendingMark};
 use super::{backups_of, exec, max_log_mib};
 use crate::Context;
 use crate::volumes::records::BackupRecord;
+use crate::volumes::rewinds;
 
 /// How much of the stored log is read again. It includes the time of the last commit.
 const OVERLAP: usize = 256;
@@ -87,8 +88,15 @@ pub(super) async fn round(context: &Context, id: &str) -> Option<WallTime> {
     let _turn = turn.lock().await;
     let base = context.store.record(id).await.ok()?.filter(log::is_open)?;
     let mut round = Round { context, log: base.log.clone()?, base };
+    let had_failed = round.log.error.is_some();
     let halt = match round.run().await {
-        Ok(at) => return Some(at),
+        Ok(at) => {
+            // A target that is back after an outage may no longer have the base.
+            if had_failed {
+                context.backups.scan_due.notify_one();
+            }
+            return Some(at);
+        }
         Err(halt) => halt,
     };
     if let Err(error) = round.record(halt).await {
@@ -157,6 +165,9 @@ impl Round<'_> {
         let output = self.run_command(replica, &wal::mark_command(max_mib)).await?;
         let mark: Mark = serde_json::from_slice(&output).map_err(|_| RoundError::NoMark)?;
         if !self.log.leads_to(&mark) {
+            if self.log.origin.as_ref().is_some_and(|origin| origin.system == mark.system) {
+                rewinds::mark_log(self.context, &self.base, &replica.host_id, self.log.saved_at).await?;
+            }
             return Err(Halt::Ended(End::Replaced));
         }
         let at = mark.at;

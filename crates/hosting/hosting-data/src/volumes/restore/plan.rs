@@ -6,6 +6,7 @@ use hosting_api::volumes::{BackupMode, NewRestore};
 use hosting_model::database::{Engine, differing_name};
 use hosting_model::hosting::{ProjectSnapshot, Risk, RiskKind};
 use hosting_model::service::{StorageKind, bind};
+use model::WallTime;
 use scheduler::adoption::unknown_to_compose;
 use scheduler::restore::{OtherVolumes, VolumeSwitch, services_of, staged, switch};
 use scheduler::storage::directories::with_directories;
@@ -14,7 +15,7 @@ use scheduler::{HostView, Presence};
 use server_base::clock;
 
 use super::loader;
-use crate::volumes::records::{BackupRecord, DumpLoad, RestoreVolume};
+use crate::volumes::records::{BackupRecord, DumpLoad, RestoreRecord, RestoreVolume};
 use crate::volumes::refusal::{IneligibleHost, RestoreRefusal};
 use crate::volumes::scan;
 
@@ -182,6 +183,16 @@ pub(super) fn earlier_data(item: &RestoreVolume, record: &BackupRecord) -> Risk 
     };
     let text = format!("volume {volume} returns to {state} ({backup}), without later writes");
     RiskKind::EarlierData.to(&[volume, backup], text)
+}
+
+/// The time that an earlier restore from the same log has returned to, if this item goes beyond it.
+pub(super) fn discarded_after(item: &RestoreVolume, restores: &[RestoreRecord]) -> Option<WallTime> {
+    let replay = item.replay.as_ref()?;
+    let opened = restores.iter().filter(|restore| restore.is_loaded);
+    let mut replays = opened.flat_map(|restore| &restore.items).filter_map(|earlier| earlier.replay.as_ref());
+    // Restores are listed newest first.
+    let latest = replays.find(|earlier| earlier.base == replay.base)?;
+    (latest.at < replay.at).then_some(latest.at)
 }
 
 /// A dump is loaded into an empty volume, which then lacks what other services kept beside the database.

@@ -52,7 +52,12 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
         return Ok(());
     }
     // A restore may begin on a host that is already held.
-    let began = Began { at: restore.created_at, lost_at: restore.lost_at, is_host_held: false };
+    let began = Began {
+        at: restore.created_at,
+        lost_at: restore.lost_at,
+        is_host_held: false,
+        hosts: &[&restore.host_id],
+    };
     let history = replacement::history(context, began).await?;
     let (state, was_loaded) = (restore.state, restore.is_loaded);
     let edit = Edit::new(snapshot.clone());

@@ -85,7 +85,13 @@ pub fn review_declarations(
     let new_schedules = declared(&after);
     for (volume, old) in &old_schedules {
         if !scheduled.contains(volume) {
-            findings.destructive.extend(fewer_backups(&after, volume, old, new_schedules.get(volume)));
+            findings.destructive.extend(fewer_backups(
+                &after,
+                volume,
+                old,
+                new_schedules.get(volume),
+                targets,
+            ));
         }
     }
     for (volume, new) in &new_schedules {
@@ -164,7 +170,12 @@ fn fewer_backups(
     volume: &str,
     old: &Declared<'_>,
     new: Option<&Declared<'_>>,
+    targets: &BTreeSet<String>,
 ) -> Option<Risk> {
+    // Without a target of its own, a schedule uses the off-site one.
+    let is_on_server = |schedule: &Declared<'_>| {
+        schedule.spec.target.as_ref().map_or(targets.is_empty(), |target| target == "server")
+    };
     let text = match new {
         None if leaves_data_unprotected(after, volume, old.service) => {
             format!("the backup schedule of `{volume}` ends with its x-muster.backup; its backups are kept")
@@ -174,6 +185,9 @@ fn fewer_backups(
         }
         Some(new) if new.spec.retention.keeps_less_than(old.spec.retention) => {
             format!("x-muster.backup keeps fewer backups of `{volume}`, and the others expire")
+        }
+        Some(new) if is_on_server(new) && !is_on_server(old) => {
+            format!("new backups of `{volume}` stay on the server, and would be lost with it")
         }
         _ => return None,
     };
@@ -233,9 +247,12 @@ pub fn review_stops(
     warnings
 }
 
-/// A service's line in a plan, if only its files can tell whether a backup stops it.
+/// A service's line in a plan, if a backup may stop it and no warning says so.
 pub fn describe_backup(spec: &ServiceSpec, is_new: bool) -> Option<String> {
     let backup = spec.backup_schedule()?;
+    if backup.mode == Some(Mode::Stop) {
+        return Some("backup: stops the service during each copy".to_owned());
+    }
     if backup.mode.is_some() || backup.dump_command.is_some() || is_database(&spec.container) {
         return None;
     }
