@@ -59,7 +59,7 @@ async function backups(page, server) {
   await rejected(page, 422, () => press(page, 'Save schedule'));
   await look(page, 'the schedule dialog');
   await page.getByLabel('Cron expression').fill('0 3 29 2 *');
-  await page.getByLabel('Weekly').fill('4');
+  await page.getByLabel('Daily').fill('0');
   await page.getByLabel('Consistency').selectOption('live');
   await confirm(page, 'Save schedule');
   await page.getByText('keeps last 7, 4 weekly').waitFor();

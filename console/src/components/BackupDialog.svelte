@@ -38,10 +38,10 @@
     return null;
   });
 
-  /** Naming an unchanged mode would keep the host from stopping a database that it finds among the files. */
+  /** What is not named keeps following the policy: the target a later bucket, and the mode what the host finds. */
   function changedOptions(): BackupOptions {
-    const { mode, ...others } = cleanOptions(options);
-    return mode === policy?.options.mode ? others : { ...others, mode };
+    const { mode, target, ...commands } = cleanOptions(options);
+    return { ...commands, ...(mode !== policy?.options.mode && { mode }), ...(target !== policy?.options.target && { target }) };
   }
 
   function schedule(): Schedule {
