@@ -72,7 +72,7 @@ async function backups(page, server) {
   await look(page, 'the restore dialog');
   await confirm(page, 'Restore');
   await page.getByRole('table', { name: 'Restores' }).getByText('succeeded').waitFor();
-  await page.getByRole('table', { name: 'Volumes' }).getByText('replaced').waitFor();
+  await page.getByRole('table', { name: 'Volumes' }).getByText('replaced', { exact: true }).waitFor();
   await press(page, 'Export backup key');
   await confirm(page, 'Show key');
   assert.match(await page.getByRole('region', { name: 'age identity' }).innerText(), /^AGE-SECRET-KEY-1/);
