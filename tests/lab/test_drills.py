@@ -1,18 +1,22 @@
 """A test of the recovery beside the running server, with `--drill` and without it."""
 
 import copy
+import dataclasses
 import re
 import shlex
 import subprocess
 import urllib.parse
 
+import database_images
+import databases
 import s3
 import test_backups
 import wire
+from databases import POSTGRES, Client
 from journey import follow
 from test_install import says
 from test_recovery import FILE, GUIDE, NOTE, PATIENCE, Site
-from world import Failed, check, equal, wait_for
+from world import Failed, check, equal, full_only, wait_for
 
 unready = test_backups.unready
 
@@ -125,3 +129,39 @@ def a_recovery_asks_which_server_is_meant(site):
     says(site.recover(fails=True), f"--installation {real}", f"--installation {site.second}", f"recovered from {real}")
     check(not site.plane.data.exists(), "it wrote a data directory without an answer")
     says(site.recover("--installation", real), f"installation {real}:", "is restored")
+
+
+@full_only
+def test_a_drill_recovers_from_a_server_backup_taken_during_restores(world):
+    site = Site(world, s3.Seaweed)
+    plane = site.plane
+    # This restore waits before its switch. The spare's new volume has no gate.
+    settings = POSTGRES.settings | {"volumes": [f"db:{POSTGRES.data}", "gate:/gate:ro"]}
+    gated = dataclasses.replace(POSTGRES, settings=settings, init={"gate.sh": "if [ -e /gate/closed ]; then sleep 3600; fi\n"})
+    text, files = databases.project({"db": gated}, backup=False)
+    database_images.load(site.lab, POSTGRES.image)
+    plane.deployed("shop", text.replace('"volumes": {', '"volumes": {"gate": {}, '), files)
+    Client(site.hosts[0], "shop", "db", POSTGRES).fill(3)
+    test_backups.back_up(plane, "shop/db")
+    [gate] = [it["Source"] for it in site.one("shop", "db")[1]["Mounts"] if it["Destination"] == "/gate"]
+    site.hosts[0].run("touch", f"{gate}/closed")
+    plane.must("backups", "restore", "shop/db", "--yes", "--no-wait")
+    # This one waits after its switch, while the service loads the dump.
+    plane.deployed("app", NOTE.replace("backup: daily", "backup: false"))
+    site.inside("app", "note", "sh", "-c", "echo real >/data/note")
+    test_backups.back_up(plane, "app/data", "--dump-command", "cat /data/note", "--restore-command", "cat >/data/note")
+    plane.must("backups", "restore", "app/data", "--restore-command", "sleep 3600", "--yes", "--no-wait")
+    wait_for("both restores", lambda: sorted(it["state"] for it in plane.api("GET", "/api/v1/restores")["items"]) == ["copying", "loading"], PATIENCE)
+    site.save_file()
+
+    site.recover("--drill", "--data-dir", world.folder / "drill")
+    drill = start_second_server(site, "drill")
+    site.replace_host(site.hosts[1])
+
+    def has_data():
+        note = drill.tool("exec", "app/note", "--", "cat", "/data/note")[1]
+        rows = drill.tool("exec", "shop/db", "--", "sh", "-c", POSTGRES.script("db", "count"))[1]
+        equal((note, rows), ("real\n", "3\n"), f"the data, with {drill.tool('status')[1]}{drill.api('GET', '/api/v1/restores')['items']}")
+        return True
+
+    wait_for("the data", has_data, PATIENCE, pause=2)

@@ -1,8 +1,11 @@
 """A host returns to its provider's snapshot, which is older than the latest backup."""
 
+import test_continuous
 from cluster import Cluster
 from test_backups import back_up, succeeded
 from world import check, equal, full_only, wait_for
+
+unready = test_continuous.unready
 
 PATIENCE = 300
 NOTE = """services:
@@ -60,3 +63,20 @@ def test_a_host_that_returns_to_a_snapshot_is_reported_and_the_newer_backup_outl
     plane.must("backups", "restore", newer, "--yes", seconds=PATIENCE)
     equal(read(), "new", "the restored note")
     wait_for("the condition to end", lambda: check(newer not in (said := plane.tool("status")[1]), said) or True, 60, pause=1)
+
+
+@full_only
+def test_a_continuous_backup_that_is_ahead_of_a_snapshot_is_reported_and_restored(world):
+    shop = test_continuous.open_shop(world, 15)
+    plane, host = shop.cluster.plane, shop.cluster.hosts[0]
+    [base] = [it["id"] for it in shop.backups("base")]
+    host.snapshot()
+    shop.sql("INSERT INTO orders SELECT generate_series(101, 200)")
+    shop.until_covered(shop.now())
+    host.return_to_snapshot()
+    equal(shop.sql("SELECT count(*) FROM orders"), "100", "the rows in the snapshot")
+    advice = f"muster backups restore {base}"
+    wait_for("the advice", lambda: check(advice in (said := plane.tool("status")[1]), said) or True, PATIENCE, pause=1)
+    shop.must(*advice.split()[1:], "--yes")
+    equal(shop.sql("SELECT count(*) FROM orders"), "200", "the restored rows")
+    wait_for("the condition to end", lambda: check(base not in (said := plane.tool("status")[1]), said) or True, 60, pause=1)
