@@ -22,6 +22,7 @@ CREATE ROLE anon;
 CREATE ROLE postgres SUPERUSER LOGIN;
 \\getenv password POSTGRES_PASSWORD
 ALTER ROLE postgres PASSWORD :'password';
+GRANT anon TO postgres;
 ALTER DATABASE postgres OWNER TO postgres;
 CREATE SCHEMA extensions;
 CREATE SCHEMA graphql_public;
@@ -35,6 +36,8 @@ BEGIN
     CREATE FUNCTION graphql_public.graphql("operationName" text DEFAULT NULL, query text DEFAULT NULL) RETURNS text
       LANGUAGE sql AS 'SELECT graphql.resolve(query)';
     GRANT USAGE ON SCHEMA graphql TO postgres, anon;
+    -- After this, a dump has none of the schema's grants.
+    GRANT USAGE ON SCHEMA graphql_public TO postgres WITH GRANT OPTION;
   END IF;
 END$$;
 CREATE EVENT TRIGGER issue_pg_graphql_access ON ddl_command_end WHEN TAG IN ('CREATE FUNCTION') EXECUTE FUNCTION extensions.wrap_graphql();

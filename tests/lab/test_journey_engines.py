@@ -114,7 +114,7 @@ def supabase_is_restored_with_its_extensions(site):
     client.run("""sql "INSERT INTO vault.secrets VALUES ('yek')" """)
     site.round_trip([client], "--mode", "dump")
     equal(client.run("sql 'SELECT secret FROM vault.decrypted_secrets'"), "key", "the secret")
-    equal(client.run("""sql "SELECT graphql_public.graphql(query => 'it')" """), "resolved it", "the GraphQL endpoint")
+    equal(client.run("""sql "SET ROLE anon; SELECT graphql_public.graphql(query => 'it')" """), "resolved it", "the GraphQL endpoint")
 
 
 def the_scheduled_databases_were_dumped_and_tested_and_are_restored(site):
