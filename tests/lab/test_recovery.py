@@ -223,7 +223,7 @@ def test_a_surviving_host_keeps_its_newer_data_and_the_lost_servers_backups_stay
     site.inside("app", "note", "sh", "-c", "echo new >/data/note")
     plane.deployed("later", NOTE)
     containers = [site.one(it, "note")[1]["Id"] for it in ("app", "later")]
-    wait_for("both project records", lambda: len(site.hosts[0].run("ls", "/var/lib/5050/records")[1].split()) >= 2, 60)
+    wait_for("both project records", lambda: site.hosts[0].run("ls", "/var/lib/5050/records")[1].count("prj_") >= 2, 60)
     site.lose_server()
     site.bucket.objects = objects.copy()
     site.recover()
