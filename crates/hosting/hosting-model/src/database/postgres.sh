@@ -321,8 +321,10 @@ begin_load() {
   [ -w "$file" ] || return 0
   original=$(cat "$file") && unflushed=$directory || return
   # A server ignores a file with a parameter that its version lacks.
-  sql -c "SELECT '' UNION ALL SELECT name || ' = off' FROM pg_settings
-    WHERE name IN ('fsync', 'full_page_writes', 'autovacuum', 'wal_init_zero') UNION ALL SELECT 'muster.loading = on'" >>"$file" || return
+  # A short log is written over and over in the page cache, and needs no second gigabyte of disk.
+  sql -c "SELECT '' UNION ALL SELECT name || ' = ' || value FROM pg_settings JOIN (VALUES ('fsync', 'off'), ('full_page_writes', 'off'),
+    ('autovacuum', 'off'), ('wal_init_zero', 'off'), ('max_wal_size', '128MB'), ('checkpoint_completion_target', '0'),
+    ('checkpoint_warning', '0')) wanted (name, value) USING (name) UNION ALL SELECT 'muster.loading = on'" >>"$file" || return
   reload on && printf '%s\n' "$original" >"$file"
 }
 

@@ -113,7 +113,8 @@ impl Evidence<'_> {
             let evidence = "it did not complete in time; raise x-muster.deadline".to_owned();
             return broken_at(replica, until, self.now, evidence);
         }
-        let uptime_ms = self.uptime_ms.unwrap_or(if replica.has_health_check() { 0 } else { SETTLE_MS });
+        let is_proven = replica.has_health_check() || crate::restore::is_proven_ready(self.snapshot, replica);
+        let uptime_ms = self.uptime_ms.unwrap_or(if is_proven { 0 } else { SETTLE_MS });
         let settled_at = replica.state_since().after(Duration::from_millis(uptime_ms));
         if replica.is_ready() && (uptime_ms == 0 || self.now >= settled_at) {
             return Verdict::Works;

@@ -66,6 +66,7 @@ fn a_stranded_service_follows_its_restored_volume_and_both_volumes_keep_their_en
 #[test]
 fn only_a_listening_replica_of_the_release_that_loaded_its_volume_needs_no_uptime() {
     use host_proto::report::{ReplicaReport, ReplicaState};
+    use scheduler::verdict::{Evidence, Verdict};
     for (is_loaded, socket, restarts, expected) in [
         (true, "0.0.0.0:5432", 0, true),
         (false, "0.0.0.0:5432", 0, false),
@@ -81,6 +82,8 @@ fn only_a_listening_replica_of_the_release_that_loaded_its_volume_needs_no_uptim
         replica.report =
             Some(ReplicaReport { restarts, listeners, ..ReplicaReport::new(ids, "", ReplicaState::Running) });
         assert_eq!(scheduler::restore::is_proven_ready(&fleet.snapshot, &replica), expected);
+        let verdict = Evidence::of(&fleet.snapshot, replica.state_since()).newcomer(&replica);
+        assert_eq!(matches!(verdict, Verdict::Works), expected, "{verdict:?}");
     }
 }
 
