@@ -18,7 +18,7 @@ from cluster import Cluster
 from databases import POSTGRES, Client
 from world import World, equal
 
-TARGET_RATIOS = {"backup": 1.5, "restore": 1.0}
+TARGET_RATIOS = {"backup": 1.5, "restore": 1.1}
 TARGET_MIB, PATIENCE = 128, 3600
 ROWS_PER_GIB = 3_750_000
 FILL = """CREATE TABLE orders AS SELECT n, md5(n::text) AS token, repeat(md5((n % 1000)::text), 6) AS body FROM generate_series(1, {}) n;
