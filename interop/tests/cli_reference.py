@@ -60,6 +60,7 @@ INTERNAL = (
     ("MUSTER_SUPERVISOR_CONFIG_DIR", "The directory of the configuration files that the supervisor passes to its agent"),
     ("MUSTER_HOST_NAME", "Gives the host's name to the Collector that `x-muster.telemetry` runs"),
     ("MUSTER_COMMIT", "Gives a Git source's commit to the Compose files and Dockerfiles that ask for it"),
+    ("MUSTER_ADAPTS_DUMP", "Tells a PostgreSQL restore command that the host agent adapts the dump"),
     ("INVOCATION_ID", "Set by systemd. Without it, the host agent starts netd itself."),
 )
 
