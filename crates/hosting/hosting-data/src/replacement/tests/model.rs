@@ -184,10 +184,13 @@ impl World {
         }
     }
 
-    /// The passes of a move end with the server that relays them.
+    /// The passes of a move end with the server that relays them, and may leave half a copy.
     fn restart(&mut self) {
-        if self.is_sync && self.database.stage != Stage::Open {
+        if self.is_sync && self.database.stage != Stage::Open && !self.has_ended() {
             self.database.work = Work::Orphaned;
+            if let Some(copy) = self.disks.get_mut(&self.database.new).filter(|_| !self.has_lost_history) {
+                copy.is_whole = false;
+            }
         }
     }
 
