@@ -14,7 +14,7 @@ struct Fixed;
 
 impl Sources for Fixed {
     fn env(&self, name: &str) -> Option<String> {
-        (name.len() % 2 == 0).then(|| name.to_owned())
+        name.len().is_multiple_of(2).then(|| name.to_owned())
     }
 
     fn read(&self, _: &Path) -> std::io::Result<Vec<u8>> {
