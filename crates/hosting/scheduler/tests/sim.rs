@@ -35,6 +35,17 @@ fn first_deployment_starts_services_in_dependency_order() {
 }
 
 #[test]
+fn a_masking_copy_starts_no_service_that_only_has_a_databases_tools() {
+    let mut sim = Sim::new();
+    let postgres = || spec("postgres:16");
+    let client = postgres().with(|it| it.container.command = Some(vec!["sleep".into(), "infinity".into()]));
+    sim.deploy(&[("db", postgres()), ("client", client), ("tools", postgres().replicas(0))]);
+    sim.finish();
+    let copy = scheduler::copy::preview::masking_copy(&sim.snapshot, &[], None).unwrap();
+    assert_eq!(copy.started, ["db".to_owned()].into());
+}
+
+#[test]
 fn a_slow_pull_does_not_use_up_the_time_to_become_healthy() {
     let mut sim = Sim::new();
     sim.set_behavior("large:1", Behavior::SlowPull);

@@ -7,6 +7,7 @@ use hosting_model::service::{Condition, Order, Restart, Scale};
 use model::RunningTime;
 use proptest::prelude::*;
 use scheduler::Presence;
+use scheduler::conditions::service::{ServiceFacts, conditions};
 use scheduler::migration::{due_reading, looks_first, with_finding};
 
 use crate::world::{Behavior, Fault, Sim, SpecBuilder, spec};
@@ -199,6 +200,32 @@ fn in_a_rollback_over_a_migration_a_worker_waits_until_the_web_service_works() {
         assert!(sim.waits_for("worker").unwrap().contains("web to show"));
         sim.end();
         assert_eq!((sim.state(), sim.ids("worker") == running), (state, state == RolledBack));
+    }
+}
+
+#[test]
+fn a_finished_rollback_ends_the_failure_of_a_service_that_it_left_alone() {
+    let mut sim = update(&[], &[("web", spec("web:2").with_health_check())], 20, Fault::Unhealthy);
+    until_not_done(&mut sim);
+    let failed = sim.last_deployment.clone().unwrap();
+    for (state, is_reported) in [(RolledBack, true), (Done, false)] {
+        let mut rollback = failed.clone();
+        rollback.id = DeploymentId(failed.id.0 + 1);
+        rollback.items.clear();
+        rollback.data.undoes = Some(failed.id);
+        rollback.state = state;
+        let facts = ServiceFacts {
+            snapshot: &sim.snapshot,
+            hosts: &Default::default(),
+            deployments: &[failed.clone(), rollback],
+            backups: &[],
+            image_checks: &[],
+            memory: &Default::default(),
+            is_image_update_due: false,
+            now: RunningTime(sim.now()),
+        };
+        let all = conditions(&facts, &sim.snapshot.services[0]);
+        assert_eq!(all.iter().any(|it| it.reason == "failed_after_deployment"), is_reported, "{all:?}");
     }
 }
 

@@ -463,6 +463,7 @@ async fn an_exporter_is_renamed_in_a_base_and_a_layer_in_stages() {
     let mut request = json!({ "config": "base", "selector": "", "assignment": "1" });
     let alone = fleet.post("/assignments/preview", request.clone()).await;
     assert_eq!(details(&alone["impact"]), ["invalid merge: the exporter otlp/a is used but not defined"]);
+    assert!(alone["impact"]["withheld"].to_string().contains("(layers: shop)"), "{alone}");
     request["with"] = json!([{ "config": "layer/shop", "revision": 2, "selector": "", "assignment": "2" }]);
     assert_eq!(details(&fleet.post("/assignments/preview", request).await["impact"]), [""; 0]);
 

@@ -49,6 +49,11 @@ async fn until_backup(api: &Api<'_>, id: &str, state: &str) -> Value {
 
 /// Deploys a volume on h1, backs it up on the server and returns the backup's ID. An outdated agent sends one request.
 pub(super) async fn back_up(server: &TestServer, api: &Api<'_>, xattrs: bool) -> String {
+    back_up_with(server, api, Outcome { xattrs, ..Outcome::default() }).await
+}
+
+async fn back_up_with(server: &TestServer, api: &Api<'_>, outcome: Outcome) -> String {
+    let xattrs = outcome.xattrs;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
     let token = joined.host_token.expose();
@@ -64,7 +69,7 @@ pub(super) async fn back_up(server: &TestServer, api: &Api<'_>, xattrs: bool) ->
         };
         upload_done.await.unwrap();
         let digest = Some(format!("sha256:{}", hex::encode(Sha256::digest("archive"))));
-        let outcome = Outcome { digest, xattrs, ..Outcome::default() };
+        let outcome = Outcome { digest, ..outcome };
         host.send(ToServer::JobResult(TaskResult { id: job.id, log_size: 0, outcome })).await;
         host.run().await
     });
@@ -96,6 +101,20 @@ pub(super) async fn back_up(server: &TestServer, api: &Api<'_>, xattrs: bool) ->
     uploaded.send(()).unwrap();
     until_backup(api, id, "succeeded").await;
     id.to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_says_whether_its_host_stopped_the_services() {
+    for (has_stopped, mode) in [(true, "stop"), (false, "live")] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let id = back_up_with(&server, &api, Outcome { has_stopped, ..Outcome::default() }).await;
+        let backup = until_backup(&api, &id, "succeeded").await;
+        assert_eq!(backup["mode"], mode, "{backup}");
+        assert_eq!(backup["warnings"].to_string().contains("its services were stopped"), has_stopped);
+        server.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
