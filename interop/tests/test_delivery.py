@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import subprocess
 from collections.abc import Callable
@@ -20,7 +21,7 @@ def wrong_key(group: Group, exporter: str) -> dict:
 def is_rolled_back(group: Group, config: dict, cause: str) -> None:
     group.roll_out(config)
     rollout = group.ends("rolled back")
-    check("stopped delivering" in json.dumps(rollout) and cause in json.dumps(rollout), f"{cause} in {rollout}")
+    check(re.search(cause, rollout["pause"]["text"]), f"{cause} in {rollout}")
     equal(rollout["gates"]["agents"], 1, "agents that got the revision")
 
 
@@ -28,13 +29,13 @@ def wrong_key_under_a_30_s_scrape_beside_steady_metrics(group: Group) -> None:
     group.add_metrics("steady", "1s")
     group.add_metrics("scraped", "30s")
     group.start()
-    is_rolled_back(group, wrong_key(group, "otlp_http/scraped"), "metrics to otlp_http/scraped")
+    is_rolled_back(group, wrong_key(group, "otlp_http/scraped"), "stopped delivering.*metrics to otlp_http/scraped")
 
 
 def wrong_key_under_a_60_s_scrape(group: Group) -> None:
     group.add_metrics("scraped", "60s")
     group.start()
-    is_rolled_back(group, wrong_key(group, "otlp_http/scraped"), "metrics to otlp_http/scraped")
+    is_rolled_back(group, wrong_key(group, "otlp_http/scraped"), "stopped delivering.*metrics to otlp_http/scraped")
 
 
 def lost_pipeline(group: Group) -> None:
@@ -42,13 +43,14 @@ def lost_pipeline(group: Group) -> None:
     group.start(records=260)
     # The plan cannot know that nobody sends to the new port.
     elsewhere = {"receivers": {"otlp": {"protocols": {"http": {"endpoint": f"127.0.0.1:{fixed_port()}"}}}}}
-    is_rolled_back(group, merged(group.config, elsewhere), "logs")
+    # The counters and the supervisor's comparison both show the loss, and either can come first.
+    is_rolled_back(group, merged(group.config, elsewhere), "stopped delivering.*logs|logs of receiver otlp fell from .* to 0")
 
 
 def revision_that_blocks_an_unchanged_exporter(group: Group) -> None:
     group.start()
     poison = {"attributes": [{"key": "poison", "value": 1, "action": "upsert"}]}
-    is_rolled_back(group, merged(group.harmless(), {"processors": {"resource": poison}}), "logs to otlp_http")
+    is_rolled_back(group, merged(group.harmless(), {"processors": {"resource": poison}}), "stopped delivering.*logs to otlp_http")
     wait_for("the old revision", lambda: all(it["config"]["state"] == "in sync" for it in group.agents()), pause=0.5)
 
 

@@ -287,7 +287,7 @@ def test_findings_on_the_oldest_supported_collector(world):
 
 def stops_for(nodes, edit, cause, flags=""):
     result = nodes.attempt(edit, flags)
-    check(result.is_stopped and cause in result.rollout["pause"]["text"], str(result))
+    check(result.is_stopped and re.search(cause, result.rollout["pause"]["text"]), str(result))
     return result
 
 
@@ -320,7 +320,9 @@ def cuts_off_a_sender(nodes, stage):
     remote = Shop(nodes.ports[-1], nodes.world.folder, "billing", "127.0.0.2")
     threading.Thread(target=remote.run, args=(nodes.done,), daemon=True).start()
     wait_for("half a minute of traffic", lambda: len(nodes.backend.records) >= 800, 180, pause=1)
-    result = stops_for(nodes, edits.put(endpoint, "localhost:${env:PORT}"), "from otlp fell", nodes.canary_flag())
+    # The receiver's counters and the supervisor's comparison both show the loss, and either can come first.
+    cause = "from otlp fell|of service billing fell"
+    result = stops_for(nodes, edits.put(endpoint, "localhost:${env:PORT}"), cause, nodes.canary_flag())
     check("otlp stops listening on 0.0.0.0" in result.plan and result.rollout["stage"]["number"] == stage, str(result))
 
 

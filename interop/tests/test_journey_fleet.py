@@ -57,7 +57,7 @@ def collectors_connect_and_deliver(fleet):
 
 
 def a_wrong_key_is_rolled_back_after_one_agent(fleet):
-    is_rolled_back(fleet, wrong_key(fleet, "otlp_http"), "logs to otlp_http")
+    is_rolled_back(fleet, wrong_key(fleet, "otlp_http"), "stopped delivering.*logs to otlp_http")
     equal(fleet.rollout()["conditions"][0]["next_step"], f"muster rollouts dismiss {fleet.assignment}", "the next step")
     wait_for("the old revision", lambda: all(it["config"]["state"] == "in sync" for it in fleet.agents()), 120, pause=0.5)
     until_all_deliver(fleet)
