@@ -38,6 +38,7 @@ impl Unit {
     }
 
     /// The unit file, then its drop-ins.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only commands for Linux use it"))]
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let drop_ins = self.property("DropInPaths").flat_map(str::split_whitespace);
         self.property("FragmentPath").chain(drop_ins).map(PathBuf::from).collect()
@@ -48,6 +49,7 @@ impl Unit {
     }
 
     /// The binary that it runs.
+    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only commands for Linux use it"))]
     pub(crate) fn program(&self) -> Option<PathBuf> {
         self.command_field("path=").map(PathBuf::from)
     }
