@@ -11,8 +11,8 @@ use model::condition::Condition;
 
 use super::service::is_updating;
 use crate::traffic::History;
-use crate::traffic::fronts::is_behind;
-use crate::traffic::probes::{best_answer, serving};
+use crate::traffic::fronts::behind_since;
+use crate::traffic::probes::best_answer;
 
 const RULE: Rule = Rule::DomainFailing;
 
@@ -65,7 +65,7 @@ pub fn condition(facts: &AnsweringFacts<'_>) -> Option<Condition> {
     let Some(serving_since) = facts.backends.iter().map(|replica| replica.phase_since).min() else {
         return Some(without_backend(&facts.claim));
     };
-    let serving_since = serving_since.max(behind_since(&facts.claim));
+    let serving_since = serving_since.max(behind_since(facts.claim.project, facts.claim.service));
     let domain = facts.claim.domain.to_string();
     let owner = facts.claim.owner();
     let is_answering_since = |from| facts.history.is_some_and(|history| history.is_answering(from));
@@ -97,14 +97,6 @@ pub fn condition(facts: &AnsweringFacts<'_>) -> Option<Condition> {
     facts
         .is_probed
         .then(|| Condition::unknown(RULE, "probing", format!("Domain {domain} is being probed.")).expected())
-}
-
-/// Since when the services behind a proxy have had the replicas that they have now.
-fn behind_since(claim: &Claim<'_>) -> RunningTime {
-    let project = claim.project;
-    let behind = project.services.iter().filter(|other| is_behind(project, other, claim.service));
-    let oldest = behind.filter_map(|other| serving(project, &other.id).iter().map(|it| it.phase_since).min());
-    oldest.max().unwrap_or(RunningTime(0))
 }
 
 fn blocked(facts: &AnsweringFacts<'_>) -> Option<Condition> {

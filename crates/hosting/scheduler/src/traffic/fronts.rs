@@ -4,6 +4,7 @@ use host_proto::probe::DomainProbe;
 use hosting_model::database::Database;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::{Check, Order};
+use model::RunningTime;
 
 use super::probes::{ProjectDomains, request_path, serving};
 use crate::jobs::dependencies;
@@ -56,6 +57,14 @@ pub(crate) fn users<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Vec
 pub fn is_behind(snapshot: &ProjectSnapshot, service: &Service, front: &Service) -> bool {
     dependencies(snapshot, &front.name).contains(service.name.as_str())
         || connects_to(snapshot, front, service)
+}
+
+/// Since when the services behind `front` have had the replicas that they have now. Earlier errors may be those of others.
+pub(crate) fn behind_since(snapshot: &ProjectSnapshot, front: &Service) -> RunningTime {
+    let behind = snapshot.services.iter().filter(|other| is_behind(snapshot, other, front));
+    let oldest =
+        behind.filter_map(|other| serving(snapshot, &other.id).iter().map(|it| it.phase_since).min());
+    oldest.max().unwrap_or(RunningTime(0))
 }
 
 /// The services with domains whose requests can reach a service.

@@ -11,7 +11,7 @@ use model::RunningTime;
 use super::{EXCUSE_INTERVAL, Finding, WatchInputs, is_host_up, stores_data};
 use crate::host_view::HostView;
 use crate::jobs::dependencies;
-use crate::traffic::fronts::is_behind;
+use crate::traffic::fronts::{behind_since, is_behind};
 use crate::traffic::probes::{Answer, best_answer, serving};
 use crate::traffic::{History, is_unreliable};
 use crate::verdict::limits::{RECOVERY, WRONG_ANSWER};
@@ -34,8 +34,9 @@ impl<'a> Observed<'a> {
         self.probed.filter(|answer| answer.result.has_failed())
     }
 
-    fn baseline(&self, now: RunningTime) -> Baseline {
+    fn baseline(&self, snapshot: &ProjectSnapshot, now: RunningTime) -> Baseline {
         let serving_since = self.backends.iter().map(|replica| replica.phase_since).fold(now, Ord::min);
+        let serving_since = serving_since.max(behind_since(snapshot, self.service));
         let mut history = self.history;
         // The counts lag behind the probe, and those from before an outage are no measure for the time during it.
         if let Some(failed) = self.failed_probe() {
@@ -92,7 +93,7 @@ impl<'a> WatchInputs<'a> {
             if self.has_switched(observed.service) {
                 continue;
             }
-            let mut baseline = observed.baseline(self.now);
+            let mut baseline = observed.baseline(self.snapshot, self.now);
             if let Some(recorded) = baselines.get(domain) {
                 let has_changed = observed.probed.is_some()
                     && (recorded.answered, recorded.status) != (baseline.answered, baseline.status);

@@ -100,6 +100,26 @@ fn an_app_behind_an_unchanged_proxy_is_blamed_for_the_proxys_errors() {
 }
 
 #[test]
+fn behind_a_proxy_the_errors_of_an_older_release_excuse_no_later_one() {
+    let services = |image| {
+        let proxy = web("proxy:1").depends_on("app", Condition::Started);
+        [("app", spec(image).with_health_check()), ("web", proxy)]
+    };
+    let mut site = established(&services("app:1"), 5.0);
+    site.has_static_home_page = true;
+    site.error_rate = 1.0;
+    site.run_for(240);
+    site.sim.deploy(&services("app:2"));
+    site.error_rate = 0.0;
+    site.run_for(180);
+    site.sim.deploy(&services("app:3"));
+    site.run_for(10);
+    site.error_rate = 0.4;
+    site.run_for(240);
+    assert_eq!((site.sim.state(), site.sim.images("app")), (RolledBack, vec!["app:2".to_owned()]));
+}
+
+#[test]
 fn a_proxy_that_reaches_only_the_old_replica_fails_the_deployment_before_it_is_done() {
     let services = |image| {
         [
