@@ -121,7 +121,11 @@ impl<'a> Life<'a> {
         self.deploy_good(Version { number: 1, schema: 1, flaw: None }).await?;
         self.pass(Duration::from_mins(1)).await?;
         self.failed_requests = 0;
-        self.deploy_good(Version { number: 2, schema, flaw: None }).await?;
+        let upgrade = self.deploy_good(Version { number: 2, schema, flaw: None }).await;
+        if upgrade.is_err() && !self.is_start_visible() {
+            return self.check_advice().await;
+        }
+        upgrade?;
         self.pass(WATCH).await?;
         ensure(self.latest().await["state"] == "done", Invariant::TrueStatus, "a good release fails later")?;
         self.check_seamless("a good upgrade fails requests")?;
@@ -157,13 +161,28 @@ impl<'a> Life<'a> {
         self.await_site().await
     }
 
-    /// Two replicas of an app can run side by side unless it has a volume. A start page of 4xx hides when it is up.
-    fn check_seamless(&self, check: &'static str) -> Checked<()> {
+    /// A start page of 4xx hides when an app is up, if its root page has such a status too.
+    fn is_start_visible(&self) -> bool {
         let traits = self.traits;
-        let is_start_visible =
-            traits.health_check.is_some() || traits.while_starting != "404" || traits.root_status < 400;
+        traits.health_check.is_some() || traits.while_starting != "404" || traits.root_status < 400
+    }
+
+    /// A long start that only visitors see looks like a broken release. The site must return, and the reason must help.
+    async fn check_advice(&mut self) -> Checked<()> {
+        let deployment = self.latest().await;
+        let has_advice = text(&deployment["reason"]).contains("give it a health check");
         ensure(
-            self.failed_requests == 0 || traits.own_volume || !is_start_visible,
+            deployment["state"] == "rolled back" && has_advice,
+            Invariant::TrueStatus,
+            "a good release fails",
+        )?;
+        self.await_site().await
+    }
+
+    /// Two replicas of an app can run side by side unless it has a volume.
+    fn check_seamless(&self, check: &'static str) -> Checked<()> {
+        ensure(
+            self.failed_requests == 0 || self.traits.own_volume || !self.is_start_visible(),
             Invariant::OneStage,
             check,
         )

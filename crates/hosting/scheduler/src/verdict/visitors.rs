@@ -50,7 +50,11 @@ impl<'a> Evidence<'a> {
             return verdict;
         };
         let name = if domain == service.id.as_str() { &service.name } else { domain };
-        let evidence = describe(name, new, before.requests);
+        let mut evidence = describe(name, new, before.requests);
+        // Some servers answer 404 while their app loads, which no probe can tell from a root page of 404.
+        if new.rejected == new.total && !backends.iter().any(|replica| replica.has_health_check()) {
+            evidence.push_str("; if it was still starting, give it a health check");
+        }
         Verdict::Broken(Fault { kind: FaultKind::Requests, evidence, since: self.from })
     }
 
