@@ -6,6 +6,7 @@ mod attempt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use hosting_model::states::{OverrideKind, SourcePhase, SourceState};
 use serde_json::json;
 use server_base::{clock, error_chain, lock};
@@ -103,6 +104,8 @@ impl SourceTask {
         loop {
             let requested = {
                 let mut activity = lock(&self.control.activity);
+                // This round answers every wake-up so far.
+                self.control.wake.notified().now_or_never();
                 activity.is_busy = activity.requested.is_some();
                 activity.requested.take()
             };

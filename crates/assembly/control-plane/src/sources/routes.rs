@@ -156,8 +156,9 @@ pub(super) fn request_sync(
     if !request.approved.is_empty() || activity.requested.is_none() {
         activity.requested = Some(request);
     }
-    drop(activity);
+    // Under the lock, so that the task takes the request and its wake-up together.
     control.wake.notify_one();
+    drop(activity);
     let mut response = describe(sources, caller, source);
     show_as_syncing(&mut response);
     response

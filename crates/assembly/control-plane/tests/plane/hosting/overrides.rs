@@ -192,6 +192,19 @@ async fn an_edit_of_a_git_project_is_announced_and_lasts_until_a_commit_changes_
 }
 
 #[tokio::test]
+async fn a_source_that_does_not_poll_fetches_once_for_each_request() {
+    with_shop(async |shop| {
+        shop.follow(&web(1)).await;
+        let second = shop.commit(&format!("{}# No service changes.\n", web(1)));
+        sync(&shop.api, &second, "synced", "").await;
+        shop.commit(&web(2));
+        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        assert_eq!(shop.get("/sources/shop").await["commit"], second);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn an_undo_returns_the_variables_too() {
     with_shop(async |shop| {
         shop.change(DEPLOY, files(&web(1))).await;
