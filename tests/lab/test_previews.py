@@ -153,7 +153,10 @@ def test_a_preview_migrates_a_masked_copy_and_holds_no_byte_of_productions_secre
     commit = gitea.push({"migrate.sql": migration, "mask.sh": "true"}, "change")
     shown = until_comment(f"{commit[:12]} is ready")
     check("masked copy" in comments() and "web/migrate took" in shown, comments() + shown)
-    password = plane.api("GET", "/api/v1/previews")["items"][0]["data"]["password"]
+    data = plane.api("GET", "/api/v1/previews")["items"][0]["data"]
+    check(f"muster jobs logs {data['masking_task']}" in shown, shown)
+    check("UPDATE 500" in plane.must("jobs", "logs", data["masking_task"]), "the masking job's log")
+    password = data["password"]
     check(" 401 " in visit(), visit())
     page = visit("-u", f"preview:{password}")
     check("1|1@masked.test|free" in page and "x-robots-tag: noindex" in page.lower(), page)

@@ -6,6 +6,7 @@
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { awaitsCi, phaseMark } from '../lib/sources';
+  import { taskPath } from '../lib/tasks';
   import { oneLine } from '../lib/text';
   import { preciseSpan } from '../lib/time';
   import Age from './Age.svelte';
@@ -42,6 +43,7 @@
   <CommitChecks checks={source.checks} />
 {/snippet}
 {#snippet copy()}{#if data}{data.is_masked ? 'Masked' : 'Unmasked'} copy of production, taken <Age time={data.taken_at} />{/if}{/snippet}
+{#snippet masking()}{#if data?.masking_task}<a href={taskPath(data.masking_task)}>Log of the masking job</a>{/if}{/snippet}
 {#snippet login()}{#if data}<PreviewLogin {name} user={data.user} password={data.password} />{/if}{/snippet}
 {#snippet migrations()}
   {#each data?.migrations ?? [] as migration (migration.name)}<p><code>{oneLine(migration.name, 130)}</code> took {preciseSpan(migration.duration_ms)}</p>{/each}
@@ -52,7 +54,8 @@
     {#if ended}<p>Ended, because {ended}.</p>
     {:else}
       {@const missing: Fact[] = preview.missing_variables.length > 0 ? [{ name: 'Missing variables', value: preview.missing_variables.join(', '), code: true }] : []}
-      {@const copied: Fact[] = data ? [{ name: 'Data', value: copy }, { name: 'Login', value: login }] : []}
+      {@const masked: Fact[] = data?.masking_task ? [{ name: 'Masking', value: masking }] : []}
+      {@const copied: Fact[] = data ? [{ name: 'Data', value: copy }, ...masked, { name: 'Login', value: login }] : []}
       {@const migrated: Fact[] = data?.migrations.length ? [{ name: 'Migrations', value: migrations }] : []}
       <KeyValues facts={[{ name: 'State', value: phase }, { name: 'URL', value: address }, { name: 'Latest commit', value: commit }, { name: 'Expires', value: expiry }, ...copied, ...migrated, ...missing]} />
       {#each source.reasons as reason, at (at)}<p><bdi><Prose text={oneLine(reason, 600)} /></bdi></p>{/each}

@@ -4002,6 +4002,8 @@ export interface components {
         PreviewCopy: {
             /** @description Whether a job has masked it. */
             is_masked: boolean;
+            /** @description The ID of that job's run, whose log says what it did. */
+            masking_task: string | null;
             /** @description The longest successful run of each pre-deploy job on this data. */
             migrations: components["schemas"]["PreviewMigration"][];
             /** @description That user's password; `null` for viewers. */

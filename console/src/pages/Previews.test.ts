@@ -98,7 +98,7 @@ test('the first variable is saved without a deployment', async () => {
 });
 
 const PASSWORD = '0f3a9c1e7b';
-const copy = { is_masked: true, taken_at: '2020-01-01T00:00:00Z', user: 'preview', password: PASSWORD, migrations: [] };
+const copy = { is_masked: true, masking_task: null, taken_at: '2020-01-01T00:00:00Z', user: 'preview', password: PASSWORD, migrations: [] };
 
 test('a preview without a copy says nothing about data', async () => {
   const { findByText, queryByText } = open('operator', [preview()]);
@@ -110,6 +110,11 @@ test.each([[true, 'Masked'], [false, 'Unmasked']])('a copy shows its kind and ag
   const { findByText, queryByText } = open('operator', [preview({ data: { ...copy, is_masked } })]);
   expect((await findByText('Data')).nextElementSibling?.textContent).toMatch(new RegExp(`^${kind} copy of production, taken \\d+ d ago$`));
   expect(queryByText('Migrations')).toBeNull();
+});
+
+test('a masked copy links to the log of its masking job', async () => {
+  const { findByRole } = open('operator', [preview({ data: { ...copy, masking_task: 'tsk_1' } })]);
+  expect((await findByRole('link', { name: 'Log of the masking job' })).getAttribute('href')).toBe('/tasks/tsk_1');
 });
 
 test('each migration shows its duration', async () => {

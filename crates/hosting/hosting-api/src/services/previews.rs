@@ -39,6 +39,9 @@ pub enum PreviewData {
 pub struct PreviewCopy {
     /// Whether a job has masked it.
     pub is_masked: bool,
+    /// The ID of that job's run, whose log says what it did.
+    #[schema(required)]
+    pub masking_task: Option<String>,
     /// When it was taken (RFC 3339).
     pub taken_at: String,
     /// The user that the preview's domains ask for.

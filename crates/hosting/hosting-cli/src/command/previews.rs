@@ -150,6 +150,9 @@ fn describe(preview: &Preview) -> String {
 fn describe_copy(copy: &PreviewCopy) -> Vec<(&'static str, String)> {
     let kind = if copy.is_masked { "masked" } else { "unmasked" };
     let mut lines = vec![("data", sanitize(&format!("{kind} copy of {}", copy.taken_at)))];
+    if let Some(task) = &copy.masking_task {
+        lines.push(("masking", sanitize(&format!("see muster jobs logs {task}"))));
+    }
     if let Some(password) = &copy.password {
         lines.push(("login", sanitize(&format!("user {}, password {password}", copy.user))));
     }

@@ -39,8 +39,11 @@ const GRACE: Duration = Duration::from_mins(10);
 #[derive(Debug)]
 pub enum Filling {
     Pending,
-    /// It has the data of this time.
-    Done(RunningTime),
+    /// It has the data of `taken_at`.
+    Done {
+        taken_at: RunningTime,
+        masking_task: Option<TaskId>,
+    },
     Failed(String),
     /// Another attempt may succeed.
     Interrupted(String),
@@ -198,7 +201,7 @@ pub async fn fill_preview(
     };
     let error = QuotingFailure::without_output(restore.error.as_deref().unwrap_or_default()).to_owned();
     Ok(match restore.state {
-        RestoreState::Succeeded => Filling::Done(record.created_at),
+        RestoreState::Succeeded => Filling::Done { taken_at: record.created_at, masking_task: record.task },
         RestoreState::Failed if restore.was_interrupted => Filling::Interrupted(error),
         RestoreState::Failed => Filling::Failed(error),
         RestoreState::Starting => {

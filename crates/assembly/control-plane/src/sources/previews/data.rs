@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use host_proto::id::TaskId;
 use hosting_api::services::Deploy;
 use hosting_api::services::git::SetSource;
 use hosting_api::services::previews::{PreviewCopy, PreviewData, PreviewMigration, PreviewSettings};
@@ -33,6 +34,8 @@ pub(super) struct DataCopy {
     pub(super) masking_job: Option<String>,
     /// When production's data was read. `None` until it is loaded.
     pub(super) taken_at: Option<RunningTime>,
+    /// The run of the masking job that the loaded data comes from.
+    pub(super) masking_task: Option<TaskId>,
 }
 
 pub(super) fn validate(settings: &PreviewSettings) -> Result<(), ApiError> {
@@ -78,7 +81,8 @@ impl Preview {
         if wanted == self.data.as_ref().map(|copy| &copy.masking_job) {
             return false;
         }
-        self.data = wanted.map(|job| DataCopy { masking_job: job.clone(), taken_at: None });
+        self.data =
+            wanted.map(|job| DataCopy { masking_job: job.clone(), taken_at: None, masking_task: None });
         true
     }
 
@@ -136,10 +140,10 @@ pub(in crate::sources) async fn load(
             .await
             .map_err(not_copied)?
     };
-    let taken_at = loop {
+    let (taken_at, masking_task) = loop {
         let entry = caller.entry("preview.load", format!("preview/{name}"));
         match hosting_data::fill_preview(hosting, name, &id, &validated, &entry).await {
-            Ok(Filling::Done(taken_at)) => break taken_at,
+            Ok(Filling::Done { taken_at, masking_task }) => break (taken_at, masking_task),
             Ok(Filling::Failed(reason)) => return Err(SyncError::Permanent(explain(&reason))),
             Ok(Filling::Interrupted(reason)) => return Err(SyncError::Temporary(explain(&reason))),
             Err(error) if error.status() != StatusCode::PRECONDITION_FAILED => return Err(not_copied(error)),
@@ -149,6 +153,7 @@ pub(in crate::sources) async fn load(
     let note_loaded = |preview: &mut Preview| {
         if let Some(copy) = preview.data.as_mut().filter(|copy| **copy == wanted) {
             copy.taken_at = Some(taken_at);
+            copy.masking_task.clone_from(&masking_task);
         }
     };
     sources.change_preview(name, None, note_loaded).await.map_err(not_copied)
@@ -184,12 +189,15 @@ impl Sources {
         name: &str,
         preview: &Preview,
     ) -> Result<Option<PreviewCopy>, ApiError> {
-        let Some(DataCopy { masking_job, taken_at: Some(taken_at) }) = &preview.data else { return Ok(None) };
+        let Some(DataCopy { masking_job, taken_at: Some(taken_at), masking_task }) = &preview.data else {
+            return Ok(None);
+        };
         if preview.end.is_some() {
             return Ok(None);
         }
         Ok(Some(PreviewCopy {
             is_masked: masking_job.is_some(),
+            masking_task: masking_task.as_ref().map(ToString::to_string),
             taken_at: clock::rfc3339(*taken_at),
             user: PREVIEW_USER.to_owned(),
             password: (caller.role() >= Role::Operator).then(|| self.preview_password(name)),
