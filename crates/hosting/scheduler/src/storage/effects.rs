@@ -182,7 +182,18 @@ impl<'a> Comparison<'a> {
 
     fn current(&self, service: &Service) -> Option<&'a Release> {
         let old = self.before.services.iter().find(|old| old.id == service.id)?;
+        let deployed = self.before.desired(old).release;
+        if self.is_next_deployment() && deployed.map(|release| &release.id) == service.current.as_ref() {
+            // Its deployment ended before the host heard of that, and the next plan started from this release.
+            return deployed;
+        }
         current_release(self.before, old)
+    }
+
+    /// Whether a host goes straight from one deployment to another.
+    fn is_next_deployment(&self) -> bool {
+        let deployments = self.before.deployment.as_ref().zip(self.after.deployment.as_ref());
+        deployments.is_some_and(|(sent, next)| sent.id != next.id)
     }
 
     fn includes(&self, host: &HostId) -> bool {

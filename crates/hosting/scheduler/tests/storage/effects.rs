@@ -1,6 +1,9 @@
 //! The effects of a change, as plans print them and as the guard sees them on a host.
 
-use hosting_model::hosting::{Effect, Phase, ProjectSnapshot};
+use hosting_model::hosting::{
+    Deployment, DeploymentId, DeploymentItem, DeploymentState, Effect, ItemOutcome, Phase, ProjectSnapshot,
+};
+use model::RunningTime;
 use scheduler::storage::effects;
 
 use super::{NONE, running};
@@ -10,6 +13,61 @@ use crate::Fleet;
 fn on_host(before: &ProjectSnapshot, fleet: &Fleet) -> Vec<Effect> {
     let host = &fleet.hosts[0].host.id;
     effects(&before.part_on(host), Some(&fleet.snapshot), Some(host)).into_keys().collect()
+}
+
+/// Starts the deployment `id` of one service, in place of any other.
+fn start_deployment(fleet: &mut Fleet, id: i64, text: &str) {
+    let (service, release) = fleet.parse(text);
+    let item = DeploymentItem {
+        service_id: service.id,
+        service_name: service.name,
+        from: service.current,
+        to: Some(release.id.clone()),
+        outcome: ItemOutcome::Waiting,
+        canary: Vec::new(),
+        replaces: None,
+    };
+    fleet.snapshot.releases.insert(release.id.clone(), release);
+    fleet.snapshot.deployment = Some(Deployment {
+        id: DeploymentId(id),
+        project_id: service.project_id,
+        state: DeploymentState::Running,
+        reason: None,
+        aborted: false,
+        items: vec![item],
+        created_by: String::new(),
+        message: String::new(),
+        created_at: RunningTime(0),
+        finished_at: None,
+        watch: Default::default(),
+        data: Default::default(),
+    });
+}
+
+#[test]
+fn a_host_that_missed_the_end_of_a_deployment_sees_only_the_effects_of_the_next_plan() {
+    for (first, second, third, count) in [
+        ("db data:/d", "db data:/d replicas=2 share_volumes", "db data:/d replicas=2", 0),
+        ("db data:/d", "db data:/d more:/m", "db data:/d", 1),
+    ] {
+        let mut fleet = running(&[first]);
+        start_deployment(&mut fleet, 1, second);
+        let sent = fleet.snapshot.clone();
+        fleet.snapshot.services[0].current = fleet.snapshot.deployment.take().unwrap().items.remove(0).to;
+        let planned = fleet.review(&[third], 0, &[]).effects;
+        assert_eq!(planned.len(), count, "{second} to {third}");
+        start_deployment(&mut fleet, 2, third);
+        assert_eq!(on_host(&sent, &fleet), planned, "{second} to {third}");
+    }
+}
+
+#[test]
+fn a_deployment_that_never_finished_does_not_excuse_the_next_one() {
+    let mut fleet = running(&["db data:/d"]);
+    start_deployment(&mut fleet, 1, "db data:/d replicas=2 share_volumes");
+    let sent = fleet.snapshot.clone();
+    start_deployment(&mut fleet, 2, "db data:/d replicas=2");
+    assert_eq!(on_host(&sent, &fleet), [Effect::SecondReplica(sent.services[0].id.clone(), "/d".to_owned())]);
 }
 
 #[test]
