@@ -66,6 +66,9 @@ pub struct ReplicaReport {
     /// Paths of database files in the container's own layer, which is deleted with it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub layer_databases: Vec<String>,
+    /// Directories in that layer with files that look like uploads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub layer_uploads: Vec<String>,
     /// A problem that does not stop it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -132,6 +135,7 @@ impl ReplicaReport {
             oom_killed: false,
             oom_kills: Vec::new(),
             layer_databases: Vec::new(),
+            layer_uploads: Vec::new(),
             restarts: 0,
             ip: None,
             other_ips: Vec::new(),

@@ -261,6 +261,8 @@ pub struct Details {
     pub resolved_image: Option<ResolvedImage>,
     /// Paths of database files outside its volumes.
     pub layer_databases: Vec<String>,
+    /// Directories with uploads outside its volumes.
+    pub layer_uploads: Vec<String>,
     /// A warning from the engine at creation, such as a discarded limit.
     pub warning: Option<String>,
 }

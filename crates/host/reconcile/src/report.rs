@@ -146,6 +146,7 @@ fn container_report(
         oom_killed: details.oom_killed,
         oom_kills: details.oom_kills,
         layer_databases: details.layer_databases,
+        layer_uploads: details.layer_uploads,
         restarts: details.restarts,
         ip,
         other_ips: other_addresses(container, spec, ip),

@@ -104,6 +104,7 @@ fn details(found: ContainerInspectResponse) -> Details {
         oom_killed: state.oom_killed.unwrap_or_default(),
         oom_kills: Vec::new(),
         layer_databases: Vec::new(),
+        layer_uploads: Vec::new(),
         error: state.error.filter(|error| !error.is_empty()).or(check),
         restarts: found.restart_count.and_then(|count| u64::try_from(count).ok()).unwrap_or_default(),
         pid: state.pid.and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid != 0),

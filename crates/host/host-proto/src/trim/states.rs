@@ -111,6 +111,7 @@ impl Trim for ReplicaReport {
             anonymous_volumes,
             warning,
             layer_databases,
+            layer_uploads,
             probes,
             listeners,
         } = self;
@@ -142,8 +143,10 @@ impl Trim for ReplicaReport {
         if listeners.len() > crate::probe::MAX_LISTENERS {
             listeners.clear();
         }
-        truncate_list(layer_databases, MAX_LAST_LINES);
-        layer_databases.iter_mut().for_each(|path| sanitize_line(path, MAX_NAME_CHARS));
+        for paths in [layer_databases, layer_uploads] {
+            truncate_list(paths, MAX_LAST_LINES);
+            paths.iter_mut().for_each(|path| sanitize_line(path, MAX_NAME_CHARS));
+        }
         oom_kills.iter_mut().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
         *oom_kills = crate::report::latest_oom_kills(std::mem::take(oom_kills));
         truncate_list(last_log_lines, MAX_LAST_LINES);

@@ -140,7 +140,7 @@ fn before_stops(
     before
 }
 
-/// Adds a risk for each database file that is deleted with a container's writable layer.
+/// Adds a risk for each database file and directory of uploads that is deleted with a container's writable layer.
 pub(super) fn check_container_layers(plan: &mut DeploymentPlan, snapshot: &ProjectSnapshot) {
     for planned in &plan.planned {
         let removes_containers = planned.change == Change::Changed || planned.after() < planned.before;
@@ -150,11 +150,14 @@ pub(super) fn check_container_layers(plan: &mut DeploymentPlan, snapshot: &Proje
         let service = &planned.service.name;
         let serving =
             snapshot.replicas_of(&planned.service.id).filter(|replica| replica.phase == Phase::Serving);
-        let reports = serving.flat_map(|replica| &replica.report);
-        let paths: BTreeSet<_> = reports.flat_map(|report| &report.layer_databases).collect();
-        for path in paths {
+        let mut found = BTreeMap::new();
+        for report in serving.flat_map(|replica| &replica.report) {
+            found.extend(report.layer_databases.iter().map(|path| (path, "the database")));
+            found.extend(report.layer_uploads.iter().map(|path| (path, "what the app has saved in")));
+        }
+        for (path, what) in found {
             let text = format!(
-                "{service}: the database {path} is in no volume, and is deleted with its container; copy it \
+                "{service}: {what} {path} is in no volume, and is deleted with its container; copy it \
                  out with muster exec and mount a volume, or mount a tmpfs if it is disposable"
             );
             plan.destructive.push(RiskKind::DeletedData.to(&[service, path], text));
