@@ -61,6 +61,7 @@
 <ConfirmDialog title={scheduled ? `Backup schedule of ${name}` : `Back up ${name}`} action={!scheduled ? 'Back up' : enabled ? 'Save schedule' : 'Remove schedule'} {why} {act} {onclose}>
   <div class="form">
     {#if scheduled && old?.declared_by}<p class="muted">This schedule comes from x-muster.backup of {old.declared_by}. One that you save here takes precedence until you remove it.</p>
+    {:else if scheduled && old?.by_default}<p class="muted">This is the default schedule. To end the backups, set x-muster.backup of its service to false.</p>
     {:else if scheduled && old}<label><input type="checkbox" bind:checked={enabled} /> Back up on a schedule</label>{/if}
     {#if enabled}
       {#if scheduled}

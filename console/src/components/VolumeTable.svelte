@@ -40,10 +40,11 @@
     {#if volume.schedule}
       {volume.schedule.continuous ? 'continuous, bases ' : ''}<code>{volume.schedule.cron}</code> {volume.schedule.time_zone}
       <span class="detail">next <Age time={volume.schedule.next_at} />; keeps {retentionWords(volume.schedule.retention)}</span>
-      {#if volume.schedule.declared_by}<span class="detail">from x-muster.backup of {volume.schedule.declared_by}</span>{/if}
+      {#if volume.schedule.declared_by}<span class="detail">from x-muster.backup of {volume.schedule.declared_by}</span>
+      {:else if volume.schedule.by_default}<span class="detail">by default</span>{/if}
       {#each volume.schedule.warnings ?? [] as warning (warning)}<bdi class="detail">Warning: <Prose text={oneLine(warning, 400)} /></bdi>{/each}
     {:else if volume.conditions?.some(({ reason }) => reason === 'no_backup')}
-      <span class="warn">none, and it is a database</span><span class="detail">Choose Schedule, or add <code>backup: daily</code> to the service's <code>x-muster</code>.</span>
+      <span class="warn">none, and it has data</span><span class="detail">Choose Schedule, or add <code>backup: daily</code> to the service's <code>x-muster</code>.</span>
     {:else}<span class="muted">none</span>{/if}
   {:else if isUsed(volume) && !session.whyNot('operator')}{@render action('backup', 'Back up', volume)} {@render action('schedule', 'Schedule', volume)}
   {:else if (volume.state === 'unused' || volume.state === 'replaced') && !session.whyNot('admin')}{@render action('delete', 'Delete', volume)}{/if}

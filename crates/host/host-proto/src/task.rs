@@ -234,6 +234,9 @@ pub struct Outcome {
     /// Whether the host stopped containers for a backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_stopped: bool,
+    /// Whether a live backup has copied a database other than SQLite, which may not restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_open_database: bool,
 }
 
 impl Outcome {

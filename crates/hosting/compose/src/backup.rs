@@ -28,13 +28,7 @@ const KEYS: [&str; 11] = [
 
 pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<BackupPolicy> {
     let extension = service.get("x-muster")?;
-    let Some(cursor) = option(&extension, "backup") else {
-        problems.warn_serious(
-            &extension.get("backup")?,
-            "empty, so nothing is backed up; write daily, or false to say so",
-        );
-        return None;
-    };
+    let cursor = option(&extension, "backup")?;
     let mut spec = BackupSpec::daily();
     if cursor.is_map() {
         options(&cursor, &mut spec, problems);

@@ -377,9 +377,12 @@ pub struct BackupSchedule {
     pub retention: BackupRetention,
     /// Backup mode and target.
     pub options: BackupOptions,
-    /// The service whose `x-muster.backup` declares it, unless it was set by command.
+    /// The service whose `x-muster.backup` declares it, if one does.
     #[serde(default)]
     pub declared_by: Option<String>,
+    /// Whether it is the daily backup that data gets if no file or command says otherwise.
+    #[serde(default)]
+    pub by_default: bool,
     /// When the latest backup is tested.
     #[serde(default)]
     pub restore_test: Option<RestoreTestSchedule>,

@@ -24,6 +24,7 @@ mod refusal;
 pub(crate) mod restore;
 mod retention;
 pub(crate) mod rewinds;
+mod room;
 mod routes;
 pub(crate) mod scan;
 mod schedule;

@@ -67,6 +67,15 @@ pub enum Filter {
     Active,
 }
 
+/// The fields of a stored schedule that say who has set it.
+#[derive(serde::Deserialize)]
+struct ScheduleOrigin {
+    volume: String,
+    declared_by: Option<String>,
+    #[serde(default)]
+    is_default: bool,
+}
+
 impl Store {
     /// Returns the matching documents, by descending key.
     pub async fn records<R: Record>(&self, filter: Filter) -> Result<Vec<R>, StoreError> {
@@ -83,36 +92,27 @@ impl Store {
         self.read(move |reader| Ok(select(&reader.conn, "WHERE id = ?1", Some(&id))?.pop())).await
     }
 
-    /// The names of a project's volumes that have a backup schedule.
+    /// The names of a project's volumes for which a file or a command has set a backup schedule.
     pub async fn scheduled_volumes(&self, project: &str) -> Result<BTreeSet<String>, StoreError> {
-        let project = project.to_owned();
-        self.read(move |reader| {
-            let mut select =
-                reader.conn.prepare_cached("SELECT id FROM backup_schedule WHERE project = ?1")?;
-            let ids = json::rows(&mut select, [&project], |row| Ok(row.get::<_, String>(0)?))?;
-            Ok(ids.iter().filter_map(|id| Some(id.split_once('/')?.1.to_owned())).collect())
-        })
-        .await
+        self.volumes_with_schedule(project, |schedule| !schedule.is_default).await
     }
 
     /// The part of [`Self::scheduled_volumes`] that was set by command, not by `x-muster.backup`.
     pub async fn volumes_scheduled_by_command(&self, project: &str) -> Result<BTreeSet<String>, StoreError> {
-        #[derive(serde::Deserialize)]
-        struct Schedule {
-            volume: String,
-            declared_by: Option<String>,
-        }
+        self.volumes_with_schedule(project, |schedule| schedule.declared_by.is_none()).await
+    }
+
+    async fn volumes_with_schedule(
+        &self,
+        project: &str,
+        matches: fn(&ScheduleOrigin) -> bool,
+    ) -> Result<BTreeSet<String>, StoreError> {
         let project = project.to_owned();
         self.read(move |reader| {
             let mut select =
                 reader.conn.prepare_cached("SELECT document FROM backup_schedule WHERE project = ?1")?;
-            let all: Vec<Schedule> =
-                json::rows(&mut select, [&project], |row| json::read(row, 0, "backup_schedule"))?;
-            Ok(all
-                .into_iter()
-                .filter(|schedule| schedule.declared_by.is_none())
-                .map(|schedule| schedule.volume)
-                .collect())
+            let all = json::rows(&mut select, [&project], |row| json::read(row, 0, "backup_schedule"))?;
+            Ok(all.into_iter().filter(matches).map(|schedule| schedule.volume).collect())
         })
         .await
     }

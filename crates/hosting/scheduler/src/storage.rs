@@ -5,6 +5,7 @@ mod conditions;
 pub mod continuous;
 pub mod data_sets;
 mod declared;
+mod defaults;
 pub mod directories;
 mod effects;
 mod findings;
@@ -20,8 +21,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use conditions::{BackupRun, ScheduledBackups, VolumeConditions, VolumeHost, conditions};
 pub use declared::{
     DatabaseElsewhere, Declared, VolumeDatabase, data_volumes, database_elsewhere, database_in,
-    database_volume, declared, is_left_out, newly_located, service_beside_database, without_backup,
+    database_volume, declared, is_left_out, newly_located, service_beside_database,
 };
+pub use defaults::{schedules, without_backup};
 pub use effects::{Effects, SecondReplica, effects};
 pub use findings::{DataInUse, DataLocation, Findings, StopCause, StorageRefusal, StorageWarning, Writer};
 use host_proto::id::{HostId, ServiceId};

@@ -81,7 +81,10 @@ async fn declare(world: &mut World, arguments: Arguments<'_>) {
     );
     for key in keys_in_use(world, project) {
         let is_overridden = volumes.iter().any(|it| {
-            it["name"] == key && it["schedule"].is_object() && it["schedule"]["declared_by"].is_null()
+            it["name"] == key
+                && it["schedule"].is_object()
+                && it["schedule"]["declared_by"].is_null()
+                && it["schedule"]["by_default"] == false
         });
         if !is_overridden && !taken.iter().any(|it| it["volume"] == key && is_new(it, &known)) {
             let evidence = format!("{project}/{key}");

@@ -120,7 +120,8 @@ async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
             .ok_or_else(|| "the dump command wrote nothing to standard output".into());
     }
     let mut source = file_tree(&engine, &job.source).await?;
-    if job.fail_if_stop_needed && database_needing_stop(source.clone()).await?.is_some() {
+    let has_open_database = !job.stop && database_needing_stop(source.clone()).await?.is_some();
+    if job.fail_if_stop_needed && has_open_database {
         return Err("it has a database that cannot be copied while it runs".to_owned());
     }
     let stopped = match job.stop && (!job.only_if_needed || needs_stop(task, source.clone()).await?) {
@@ -142,7 +143,7 @@ async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
     let ((digest, _), packed) = join_transfer(upload, copy).await?;
     Ok(match packed {
         Packed::Archive { xattrs } => {
-            Outcome { digest: Some(digest), xattrs, has_stopped, ..Outcome::default() }
+            Outcome { digest: Some(digest), xattrs, has_stopped, has_open_database, ..Outcome::default() }
         }
         Packed::EmptyVolume => Outcome::empty_volume(),
     })

@@ -261,10 +261,10 @@ async fn unschedule(client: &Client, volume: &str) -> Result<(), Failure> {
     client.delete_backup_schedule(project, name).await?;
     // The project may be gone.
     let volumes = client.volumes(Some(project)).await.unwrap_or_default().items;
-    let declared_by =
-        volumes.into_iter().filter(|it| it.name == name).find_map(|it| it.schedule?.declared_by);
-    output::line(&sanitize(&match declared_by {
-        Some(service) => format!("volume/{volume} follows x-muster.backup of {service}"),
+    let schedule = volumes.into_iter().filter(|it| it.name == name).find_map(|it| it.schedule);
+    output::line(&sanitize(&match schedule.map(|schedule| schedule.declared_by) {
+        Some(Some(service)) => format!("volume/{volume} follows x-muster.backup of {service}"),
+        Some(None) => format!("volume/{volume} has the default schedule, a daily backup"),
         None => format!("volume/{volume} has no schedule; its backups are kept"),
     }))
 }

@@ -59,7 +59,7 @@ impl Trigger {
 }
 
 /// Whether a backup's target is a bucket, and not the server's disk.
-fn goes_to_bucket(context: &Context, backup: &BackupRecord) -> bool {
+pub(super) fn goes_to_bucket(context: &Context, backup: &BackupRecord) -> bool {
     backup.target != SERVER_TARGET || matches!(context.blobs.backend().location(), BlobLocation::S3 { .. })
 }
 
@@ -128,14 +128,15 @@ pub(crate) async fn start(
     let _changes = context.backups.changes.lock().await;
     let snapshot = with_directories(&super::project(context, project).await?);
     let volume = find_volume(&snapshot, volume)?;
+    let is_default = matches!(need, Need::Default);
     let Method { options, may_stop } = declared::policy(context, &snapshot, volume).await?.method(need)?;
     let mut request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
     let copies_files = request.options.mode != Some(BackupMode::Dump);
-    if trigger.is_scheduled() && copies_files && needs_whole_bind_volume(context, volume) {
+    if trigger.is_scheduled() && !is_default && copies_files && needs_whole_bind_volume(context, volume) {
         request.volume = bind::DATA_VOLUME.to_owned();
         request.options.mode = Some(BackupMode::Stop);
     }
-    let mut backup = BackupRecord { may_stop, ..record(context, &request, &entry, trigger)? };
+    let mut backup = BackupRecord { may_stop, is_default, ..record(context, &request, &entry, trigger)? };
     if trigger == Trigger::Schedule && backup.mode == BackupMode::Dump {
         backup.log = continuous::new_log(context, &snapshot, volume).await?;
     }

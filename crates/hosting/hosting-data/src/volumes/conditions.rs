@@ -211,6 +211,9 @@ impl Protection {
             cron: record.cron.clone(),
             schedule: record.schedule()?,
             set_at: record.set_at,
+            is_default: record.is_default,
+            has_open_database: record.is_default
+                && self.latest(&record.volume).is_some_and(|backup| backup.has_open_database),
             is_live: record.options.mode == Some(BackupMode::Live),
             covered: record.covered.clone(),
             falls_back: Attempts::of(record, &self.backups).falls_back(),

@@ -1,4 +1,4 @@
-//! Mirrors `x-muster.backup` into backup schedules. A schedule that was set by command takes precedence until it is
+//! Mirrors `x-muster.backup`, and the default for data without it, into backup schedules. A schedule that was set by command takes precedence until it is
 //! removed, because someone chose it for that volume.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use hosting_api::volumes::{BackupMode, BackupOptions, BackupRetention, RestoreTe
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::backup::{Mode, Retention, TEST_HOUR, expand_schedule};
 use hosting_store::backups::{Filter, Record};
-use scheduler::storage::{Declared, MountPoints, declared};
+use scheduler::storage::{Declared, MountPoints};
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
@@ -52,6 +52,7 @@ pub(super) fn record(
         lost_at: None,
         covered: MountPoints::new(),
         declared_by: Some(declaration.service.to_owned()),
+        is_default: declaration.is_default,
         // Adding the line must not stop a service.
         starts_early: mode != BackupMode::Stop && declaration.max_log_mib().is_none(),
         max_log_mib: declaration.max_log_mib(),
@@ -98,7 +99,8 @@ pub(super) fn effective(
     for schedule in all.iter_mut().filter(|schedule| schedule.keeps_default_target) {
         schedule.options.target = Some(offsite.unwrap_or(SERVER_TARGET).to_owned());
     }
-    for (volume, declaration) in declared(snapshot) {
+    let by_command = all.iter().map(|schedule| schedule.volume.clone()).collect();
+    for (volume, declaration) in scheduler::storage::schedules(snapshot, &by_command) {
         let new = record(&snapshot.project.name, volume, &declaration, offsite);
         match stored.iter().find(|old| old.volume == new.volume) {
             None => all.push(new),
@@ -167,10 +169,12 @@ pub(super) async fn mirror(context: &Context, project: &str) -> Result<(), Store
     let entry = |action, schedule: &ScheduleRecord| {
         AuditEntry::system(now, action, format!("volume/{}", schedule.id()))
     };
+    // The default follows from the deployments, which the audit log has.
+    let audited = |action, schedule: &ScheduleRecord| (!schedule.is_default).then(|| entry(action, schedule));
     for gone in old.iter().filter(|old| new.iter().all(|kept| kept.volume != old.volume)) {
         context
             .store
-            .delete_record::<ScheduleRecord>(&gone.id(), Some(entry("backup-schedule.delete", gone)))
+            .delete_record::<ScheduleRecord>(&gone.id(), audited("backup-schedule.delete", gone))
             .await?;
     }
     for mut changed in new.into_iter().filter(|schedule| !old.contains(schedule)) {
@@ -180,8 +184,8 @@ pub(super) async fn mirror(context: &Context, project: &str) -> Result<(), Store
             changed.lost_at = context.history.lost_at();
         }
         let after = serde_json::json!(changed.view(&snapshot));
-        let entry = entry("backup-schedule.declare", &changed).with(None, Some(after));
-        context.store.put_record(changed, Vec::new(), Some(entry), now).await?;
+        let entry = audited("backup-schedule.declare", &changed).map(|entry| entry.with(None, Some(after)));
+        context.store.put_record(changed, Vec::new(), entry, now).await?;
     }
     Ok(())
 }

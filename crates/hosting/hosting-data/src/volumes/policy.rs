@@ -24,6 +24,8 @@ pub(crate) enum Need {
     FullDump,
     /// Like `Complete`, on the server's disk and without stopping a container.
     Online,
+    /// What the default schedule takes, which nobody has allowed to stop a container.
+    Default,
 }
 
 /// How one backup is taken.
@@ -61,7 +63,8 @@ impl<'a> Policy<'a> {
         let daily = BackupSpec::daily();
         let declaration = declared(snapshot).remove(name);
         let declaration = declaration.unwrap_or_else(|| Declared::for_volume(snapshot, name, &daily));
-        let current = schedules.iter().find(|schedule| schedule.volume == *name);
+        // The default schedule holds no choice of anyone's.
+        let current = schedules.iter().find(|schedule| schedule.volume == *name && !schedule.is_default);
         let mut schedule = current
             .cloned()
             .unwrap_or_else(|| record(&snapshot.project.name, name.clone(), &declaration, offsite));
@@ -98,6 +101,10 @@ impl<'a> Policy<'a> {
                 self.with(named)?
             }
             Need::Complete => self.complete(),
+            Need::Default => {
+                may_stop = false;
+                self.without_stop()?
+            }
             Need::FullDump => plain(target, BackupMode::Dump),
             Need::Online => {
                 may_stop = false;
@@ -119,6 +126,15 @@ impl<'a> Policy<'a> {
         let is_stopped = self.snapshot.desired(database.service).count == 0;
         if is_stopped || !(has_asked_for_dump || self.can_dump_automatically()) {
             return Ok(plain(options.target, BackupMode::Stop));
+        }
+        Ok(options)
+    }
+
+    fn without_stop(&self) -> Result<BackupOptions, BackupRefusal> {
+        let options = self.with(plain(None, self.schedule.options.mode.unwrap_or_default()))?;
+        if options.mode == Some(BackupMode::Stop) && users(self.snapshot, self.volume).any(Replica::is_active)
+        {
+            return Err(BackupRefusal::NeedsStop);
         }
         Ok(options)
     }

@@ -72,6 +72,12 @@ pub(crate) struct BackupRecord {
     pub(crate) failures: u32,
     pub(crate) retry_at: RunningTime,
     pub(crate) scheduled: bool,
+    /// Whether a default schedule took it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_default: bool,
+    /// Whether a default schedule has copied the files of a running database.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_open_database: bool,
     /// Whether it is a dump that a continuous schedule took in place of a base.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_fallback: bool,
@@ -240,9 +246,12 @@ pub(crate) struct ScheduleRecord {
     /// Where services have written to the volume since then.
     #[serde(default)]
     pub(crate) covered: MountPoints,
-    /// The service whose `x-muster.backup` it mirrors; `None` if it was set by command.
+    /// The service whose `x-muster.backup` or data it follows; `None` if it was set by command.
     #[serde(default)]
     pub(crate) declared_by: Option<String>,
+    /// Whether it is the default of data whose file says nothing about backups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_default: bool,
     /// Whether it was set by command, and has left the mode to the volume's policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_declared_mode: bool,
@@ -316,6 +325,10 @@ pub(crate) enum BackupWarning {
         "it was copied while in use, and a database in it other than SQLite may not restore; x-muster.backup_before_deploy: true stops the service for a safe copy"
     )]
     CopiedInUse,
+    #[error(
+        "it has a database that was running, and may not restore; x-muster.backup: daily stops the service for a safe copy"
+    )]
+    OpenDatabase,
     #[error(
         "its services were stopped, because its files include a database other than SQLite; x-muster.backup.mode: live copies them in use"
     )]
@@ -522,7 +535,8 @@ impl ScheduleRecord {
             time_zone: self.time_zone.clone(),
             retention: self.retention,
             options: self.options.clone(),
-            declared_by: self.declared_by.clone(),
+            declared_by: self.declared_by.clone().filter(|_| !self.is_default),
+            by_default: self.is_default,
             continuous: self.max_log_mib.is_some(),
             restore_test: self.restore_test.clone(),
             next_at: self.schedule().and_then(|schedule| schedule.next(clock::now())).map(clock::rfc3339),

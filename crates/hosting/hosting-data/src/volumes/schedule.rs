@@ -21,7 +21,7 @@ use store::accounts::owners::Kind;
 use super::backup::{Need, Trigger};
 use super::records::{BackupFailure, BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use super::tested::TestRecord;
-use super::{backup, continuous, lines, notify_changed, retention};
+use super::{backup, continuous, declared, lines, notify_changed, retention, room};
 use crate::Context;
 
 /// How long after its declaration a schedule takes its first backup. A new database initialises meanwhile.
@@ -52,7 +52,17 @@ async fn must_wait(
     let is_restoring = restores.iter().any(|restore| restore.project == record.project);
     // A declaration or a base is due as soon as the data changes, which a deployment may be doing.
     let follows_data = record.declared_by.is_some() || record.max_log_mib.is_some();
+    if record.is_default && is_host_busy(snapshot, record, &backups) {
+        return Ok(true);
+    }
     Ok(is_backing_up || is_restoring || (follows_data && snapshot.deployment.is_some()))
+}
+
+/// Whether another default backup is running on a volume's host. All of them are due at once, and would slow its apps down.
+fn is_host_busy(snapshot: &ProjectSnapshot, record: &ScheduleRecord, active: &[BackupRecord]) -> bool {
+    let Some(volume) = scheduler::storage::primary_copy(snapshot, &record.volume) else { return false };
+    let running = active.iter().filter(|backup| backup.is_default && backup.state == BackupState::Running);
+    running.filter_map(|backup| backup.task.as_ref()).any(|task| task.host == volume.host_id)
 }
 
 /// Whether a lasting backup has begun since the schedule was set.
@@ -141,6 +151,10 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
         context.store.delete_record::<ScheduleRecord>(&record.id(), Some(entry)).await?;
         return Ok(());
     };
+    // Replicas can spread to other hosts without a change to their project.
+    if record.is_default && declared::schedule_of(context, &snapshot, &record.volume).await?.is_none() {
+        return Ok(declared::mirror(context, &record.project).await?);
+    }
     let snapshot = with_directories(&snapshot);
     // A host that is still expected to reconnect is no reason to report a failed backup.
     let mut copies = snapshot.volumes.iter().filter(|volume| volume.spec.name.is_live_named(&record.volume));
@@ -153,6 +167,9 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
     if due.is_only_first && has_backup(context, &snapshot, record).await? {
         return mark_handled(context, record, MountPoints::new(), now).await;
     }
+    if now.since(due.since) < MAX_WAIT && room::make(context, record).await? == room::Room::BeingFreed {
+        return Ok(());
+    }
     let entry = AuditEntry::system(now, "backup.start", object);
     let request = NewBackup {
         project: record.project.clone(),
@@ -161,7 +178,8 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
     };
     let started = match check_owner(context, record).await {
         Ok(()) => {
-            let as_scheduled = Need::Named(BackupOptions::default());
+            let as_scheduled =
+                if record.is_default { Need::Default } else { Need::Named(BackupOptions::default()) };
             backup::start(context, &record.project, &record.volume, as_scheduled, entry.clone(), due.trigger)
                 .await
         }

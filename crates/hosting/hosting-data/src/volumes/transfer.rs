@@ -4,7 +4,7 @@
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use age::x25519::{Identity, Recipient};
@@ -32,6 +32,7 @@ use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
 use super::manifest;
 use super::ranges::RangeReader;
 use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
+use super::room::Disk;
 use super::target::{TargetRecord, remote};
 use crate::Context;
 
@@ -103,10 +104,13 @@ pub(super) async fn store(
     let recipient = super::identity(context).await?.to_public();
     let incoming = context.backups.directory.join(INCOMING);
     let manifest = manifest::frame(&backup).map_err(|error| ApiError::internal(&error))?;
+    let chunks =
+        if backup.scheduled || backup.is_quick { leaving_reserve(chunks, incoming.clone()) } else { chunks };
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&manifest, chunks, &recipient, &incoming));
     let (temporary, file) =
         encrypted.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionAborted => ApiError::malformed("the transfer was interrupted"),
+            io::ErrorKind::QuotaExceeded => ApiError::conflict(error.to_string()),
             _ => disk_error(error),
         })?;
     // A backup that has ended in the meantime must not get a file, because nothing would delete it.
@@ -125,6 +129,11 @@ pub(super) async fn store(
     };
     context.store.change_record(id, None, record_file).await?;
     Ok(())
+}
+
+/// Ends a transfer with an error before it fills the disk of `directory`.
+fn leaving_reserve(chunks: Chunks, directory: PathBuf) -> Chunks {
+    chunks.map(move |chunk| Disk::of(&directory)?.require_reserve().and(chunk)).boxed()
 }
 
 /// Hashes what is written through it.

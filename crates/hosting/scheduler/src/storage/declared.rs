@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hosting_model::database::{Database, is_auxiliary, is_client};
+use hosting_model::database::{Database, is_auxiliary};
 use hosting_model::hosting::{ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::StorageKind;
-use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
+use hosting_model::service::backup::{BackupSpec, Mode};
 
 use super::schedules::{DataMount, all_mounts, current_releases, data_mounts, database_service};
-use crate::restore::{ServiceRelease, is_uploaded_configuration, users};
+use crate::restore::{ServiceRelease, users};
 
 /// The database of a release, with the data directory that a host has reported for its image.
 fn database_of(snapshot: &ProjectSnapshot, release: &Release) -> Option<Database> {
@@ -174,6 +174,8 @@ pub fn service_beside_database<'a>(snapshot: &'a ProjectSnapshot, volume: &str) 
 pub struct Declared<'a> {
     pub service: &'a str,
     pub spec: &'a BackupSpec,
+    /// Whether no file declares it, so that it is the daily backup that all data gets.
+    pub is_default: bool,
     /// Whether Muster has the commands to dump the volume.
     pub is_database: bool,
     /// Whether it holds the other files of a service whose database is dumped. They are copied without a stop.
@@ -188,6 +190,7 @@ impl<'a> Declared<'a> {
         Self {
             service,
             spec,
+            is_default: false,
             is_database: database_in(snapshot, volume).is_some(),
             is_beside_database: database_volume.as_ref().is_some_and(|name| name != volume),
             has_server_files: database_volume.is_some() || database_service(snapshot, volume).is_some(),
@@ -262,62 +265,29 @@ pub fn declared(snapshot: &ProjectSnapshot) -> BTreeMap<String, Declared<'_>> {
     schedules
 }
 
-/// The databases that have not turned backups off, each with its mount.
-pub(super) fn databases(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
-    let mut mounts = Vec::new();
-    for ServiceRelease { service, release } in current_releases(snapshot) {
-        if release.spec.backup != Some(BackupPolicy::Off) && !is_client(&release.spec) {
-            mounts.extend(covered_mounts(snapshot, &service.name));
-        }
-    }
-    mounts.retain(|mount| mount.holds_database() && !mount.is_excluded());
-    mounts
-}
-
-/// The volumes and directories with data that no schedule covers, apart from those that their services can do without.
-/// `scheduled` are the volumes that have a schedule by command.
-pub fn without_backup(snapshot: &ProjectSnapshot, scheduled: &BTreeSet<String>) -> BTreeSet<String> {
-    let mut covered = scheduled.clone();
-    covered.extend(declared(snapshot).into_keys());
-    let mut names = BTreeSet::new();
-    for mount in data_mounts(snapshot) {
-        let release = mount.release;
-        if mount.is_in_any(&covered) || release.spec.backup == Some(BackupPolicy::Off) {
-            continue;
-        }
-        let is_uploaded = mount.subpath.is_some_and(|subpath| is_uploaded_configuration(release, subpath));
-        let is_data = needs_backup(&mount) || data_volumes(snapshot, mount.service).contains(mount.name());
-        if is_data && !is_uploaded {
-            names.insert(mount.name().to_owned());
-        }
-    }
-    names
-}
-
-/// The mounts of services with `x-muster.backup` that need a backup, and that it does not cover.
-pub(super) fn left_out(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
-    let schedules = declared(snapshot);
-    let mut mounts = data_mounts(snapshot);
-    mounts.retain(|mount| !schedules.contains_key(mount.name()) && needs_backup(mount));
-    mounts
-}
-
-/// Whether a volume or directory is among the mounts that a declaration leaves out, such as a database's exports.
+/// Whether a volume or directory has data that `x-muster.backup` of its service leaves out, such as a database's exports.
 pub fn is_left_out(snapshot: &ProjectSnapshot, name: &str) -> bool {
-    left_out(snapshot).iter().any(|mount| mount.name() == name)
-}
-
-fn needs_backup(mount: &DataMount<'_>) -> bool {
-    let spec = &mount.release.spec;
-    if spec.backup_schedule().is_none() || mount.is_excluded() {
+    if declared(snapshot).contains_key(name) {
         return false;
     }
-    let Some(database) = Database::of(&spec.container) else { return true };
+    data_mounts(snapshot).iter().any(|mount| {
+        let is_declared = mount.release.spec.backup_schedule().is_some() && !mount.is_excluded();
+        mount.name() == name && is_declared && is_beside_data(mount)
+    })
+}
+
+/// Whether a mount may hold data that is not in its service's database.
+pub(super) fn is_beside_data(mount: &DataMount<'_>) -> bool {
+    let Some(database) = Database::of(&mount.release.spec.container) else { return true };
     if !database.is_stock_image {
         return true;
     }
-    // A database's configuration, logs and unused image volumes do not count, nor does a mount around that of its data.
-    !is_auxiliary(mount.target)
-        && StorageKind::of(mount.name()) != StorageKind::Anonymous
-        && !database.is_below(mount.target)
+    match StorageKind::of(mount.name()) {
+        // An image's volume that the database does not use.
+        StorageKind::Anonymous => false,
+        // The server writes its keys there, as Supabase's does.
+        StorageKind::Named if mount.target.starts_with("/etc/") => true,
+        // Its configuration and logs do not count, nor does a mount around that of its data.
+        _ => !is_auxiliary(mount.target) && !database.is_below(mount.target),
+    }
 }

@@ -59,11 +59,6 @@ pub enum StorageWarning {
     BackupStopsServices { service: String, volume: String, cause: StopCause },
     #[error("{service}: x-muster.backup has no volume to back up, unless the image declares one")]
     NothingToBackUp { service: String },
-    #[error(
-        "{service}: its dump command does not cover `{volume}`; see muster backups schedule, or \
-         x-muster.backup.exclude"
-    )]
-    NotCoveredByDump { service: String, volume: String },
     #[error("{service}: x-muster.backup.exclude has `{entry}`, which is no writable mount")]
     UnknownExclusion { service: String, entry: String },
     #[error(

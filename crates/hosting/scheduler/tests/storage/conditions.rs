@@ -14,6 +14,8 @@ use super::running;
 #[test]
 fn a_log_is_behind_only_while_its_database_should_run() {
     let schedules = [ScheduledBackups {
+        is_default: false,
+        has_open_database: false,
         volume: "data".to_owned(),
         cron: String::new(),
         schedule: Schedule::parse("0 3 * * *", None).unwrap(),

@@ -1,4 +1,4 @@
-//! `x-muster.backup`, databases without a backup, and restore tests.
+//! `x-muster.backup` and restore tests.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -113,10 +113,9 @@ async fn a_declaration_follows_renames_yields_to_a_command_and_is_not_removed_si
     let (api, operator) = (Api::admin(&server).await, operator(&server).await);
     host(&server, &api).await;
     deploy_ok(&api, &stack("db", "data", "null")).await;
-    let status = until_notices(&operator, &["no_backup"]).await;
-    assert!(status["items"].as_array().unwrap().iter().all(|it| it["kind"] != "volume"), "{status}");
+    assert_eq!(volume(&operator, "data").await["schedule"]["by_default"], true);
     deploy_ok(&api, &stack("db", "data", "false")).await;
-    until_notices(&operator, &[]).await;
+    assert_eq!(volume(&operator, "data").await["schedule"], Value::Null);
 
     let replica = api.service("db").await.replicas.remove(0).id;
     deploy_ok(&api, &stack("db", "data", "daily")).await;
@@ -131,7 +130,7 @@ async fn a_declaration_follows_renames_yields_to_a_command_and_is_not_removed_si
         ["0 3 * * *", "dump", "db"]
     );
     for (file, list, expected) in [
-        (stack("db", "data", "null"), "destructive", "`data` ends with its x-muster.backup"),
+        (stack("db", "data", "false"), "destructive", "`data` ends with its x-muster.backup"),
         (stack("db", "data", "{exclude: [typo]}"), "warnings", "no writable mount"),
         (stack("db", "data", "{retention: 1}"), "destructive", "keeps fewer backups"),
         (stack("db", "data", "{target: offsite}"), "refusals", "target offsite not found"),
@@ -144,7 +143,9 @@ async fn a_declaration_follows_renames_yields_to_a_command_and_is_not_removed_si
         let planned = plan(&api, request(&file)).await;
         assert!(planned[list].to_string().contains(expected), "{file}: {planned}");
     }
-    assert_eq!(plan(&api, request(&stack("db", "data", "hourly"))).await["destructive"], json!([]));
+    for backup in ["hourly", "null"] {
+        assert_eq!(plan(&api, request(&stack("db", "data", backup))).await["destructive"], json!([]));
+    }
 
     let unschedule = "/backup-schedules?project=shop&volume=data";
     assert_eq!(operator.call("DELETE", unschedule, Value::Null).await.0, 409);

@@ -70,6 +70,14 @@ fn lock(file: &File, (l_start, l_len): (i64, i64)) -> io::Result<()> {
 /// Copies a database and its journals into unnamed files, each with its suffix. SQLite applies the journals when it
 /// opens the copy. Writers without a write-ahead log wait only for this copy, not for the upload.
 pub(super) fn sqlite_snapshot(path: &Path, spool: &Path) -> io::Result<Vec<(&'static str, File)>> {
+    let disk = nix::sys::statvfs::statvfs(spool)?;
+    let free = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
+    let sizes =
+        ["", "-wal"].map(|suffix| with_suffix(path, suffix).symlink_metadata().map_or(0, |it| it.len()));
+    // The database must be able to grow while its copy exists.
+    if free < 2 * u128::from(sizes.iter().sum::<u64>()) {
+        return Err(io::Error::other("the host's disk has no room for a copy of this SQLite database"));
+    }
     copy_sqlite(path, |_| tempfile::tempfile_in(spool))
 }
 

@@ -33,7 +33,7 @@ impl DeploymentPlan {
         }
         if !self.without_backup.is_empty() {
             lines.push(format!(
-                "= no backup schedule covers {}; set x-muster.backup to daily, or to false for a cache",
+                "= {} cannot be backed up without a stop, or from one host; set x-muster.backup, to false for a cache",
                 self.without_backup.join(", ")
             ));
         }

@@ -32,6 +32,7 @@ struct TaskEnd {
     digest: Option<String>,
     xattrs: bool,
     has_stopped: bool,
+    has_open_database: bool,
     noted_by: Option<String>,
     log: Option<Log>,
 }
@@ -46,6 +47,10 @@ impl TaskEnd {
         if self.has_stopped && backup.mode == BackupMode::Live {
             backup.mode = BackupMode::Stop;
             backup.warnings = vec![BackupWarning::Stopped.to_string()];
+        }
+        if self.has_open_database && backup.is_default {
+            backup.has_open_database = true;
+            backup.warnings = vec![BackupWarning::OpenDatabase.to_string()];
         }
         backup.noted_by.clone_from(&self.noted_by);
         backup.log.clone_from(&self.log);
@@ -101,6 +106,7 @@ async fn task_end(context: &Context, backup: &BackupRecord) -> Result<Option<Tas
         digest: None,
         xattrs: false,
         has_stopped: false,
+        has_open_database: false,
         noted_by: None,
         log: backup.log.clone(),
     }))
@@ -113,7 +119,7 @@ async fn check_outcome(
     outcome: Outcome,
 ) -> Result<TaskEnd, ApiError> {
     let digest = outcome.digest.clone();
-    let Outcome { xattrs, has_stopped, .. } = outcome;
+    let Outcome { xattrs, has_stopped, has_open_database, .. } = outcome;
     let mut noted_by = None;
     if let Some(task) = backup.task.as_ref().filter(|_| outcome.is_noted) {
         noted_by = context.store.host(task.host.as_str()).await?.map(|host| host.instance_id);
@@ -131,7 +137,7 @@ async fn check_outcome(
     } else {
         None
     };
-    Ok(TaskEnd { failure, digest, xattrs, has_stopped, noted_by, log })
+    Ok(TaskEnd { failure, digest, xattrs, has_stopped, has_open_database, noted_by, log })
 }
 
 /// Returns why a dump whose command succeeded is no backup. A compressor writes a header even without input.

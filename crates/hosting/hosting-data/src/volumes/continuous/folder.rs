@@ -17,14 +17,12 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use super::log::MAX_PIECE;
 use crate::Context;
 use crate::volumes::records::BackupRecord;
+use crate::volumes::room::Disk;
 use crate::volumes::{identity, target, transfer};
 
 /// No project has this name in a key. Scans skip it, because a log has thousands of pieces a day.
 pub(crate) const ROOT: &str = "muster.log";
 const CONCURRENT_REQUESTS: usize = 16;
-/// What a log leaves free on the server's disk, which its database may share.
-const RESERVE: u128 = 512 << 20;
-
 pub(crate) fn key(base: &str) -> String {
     format!("{ROOT}/{base}")
 }
@@ -81,10 +79,7 @@ impl Folder {
         match self {
             Self::Bucket(object) => object.child(&name).write(file.path()).await.map_err(describe)?,
             Self::Disk(path) => {
-                let disk = nix::sys::statvfs::statvfs(file.path()).map_err(describe)?;
-                if u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()) < RESERVE {
-                    return Err(format!("the server's disk has less than {} MiB free", RESERVE >> 20));
-                }
+                Disk::of(file.path()).and_then(Disk::require_reserve).map_err(describe)?;
                 Backend::directory(path).persist(file.into_temp_path(), &name).await.map_err(describe)?;
             }
         }

@@ -167,6 +167,11 @@ pub(super) async fn delete_schedule(
     let id = format!("{project}/{volume}");
     if let Some(snapshot) = context.store.project(project).await? {
         let schedule = declared::schedule_of(&context, &snapshot, volume).await?;
+        if schedule.as_ref().is_some_and(|schedule| schedule.is_default) {
+            return Err(ApiError::conflict(format!(
+                "{id} is backed up by default; to end that, set x-muster.backup of its service to false, and deploy"
+            )));
+        }
         if let Some(service) = schedule.and_then(|schedule| schedule.declared_by) {
             return Err(ApiError::conflict(format!(
                 "the schedule of {id} is declared in x-muster.backup of {service}; remove it there, and deploy"

@@ -190,7 +190,9 @@ pub(super) async fn delete(
     let changes = context.backups.changes.lock().await;
     find::<TargetRecord>(&context, "backup target", &name).await?;
     require_no_backups(&context, &name).await?;
-    let schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
+    let mut schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
+    // A default schedule returns to the server's disk.
+    schedules.retain(|schedule| !schedule.is_default);
     if let Some(schedule) = schedules.iter().find(|schedule| schedule.options.target.as_ref() == Some(&name))
     {
         return Err(ApiError::conflict(format!(

@@ -125,6 +125,7 @@ fn changed_schedule(
         set_at: now,
         lost_at: None,
         declared_by: None,
+        is_default: false,
         keeps_declared_mode,
         keeps_default_target,
         starts_early: false,

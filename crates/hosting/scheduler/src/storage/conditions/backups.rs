@@ -8,17 +8,19 @@ use hosting_model::schedule::Schedule;
 use hosting_model::states::BackupState;
 use model::RunningTime;
 use model::alert::Rule;
-use model::condition::Condition;
+use model::condition::{Condition, Health};
 
 use crate::restore::services_of;
 use crate::storage::continuous::LogStatus;
 use crate::storage::copies_of;
-use crate::storage::declared::{databases, left_out};
+use crate::storage::defaults::{Obstacle, undeclared};
 use crate::storage::schedules::{DataMount, Gap, MountPoints, database_service, gap, primary_copy};
 
 /// How long a due backup may take to start, and to succeed.
 const START_TIME: Duration = Duration::from_mins(1);
 const RUN_TIME: Duration = Duration::from_hours(1);
+/// Default backups take turns on their host, for up to an hour.
+const TURN_TIME: Duration = Duration::from_hours(2);
 
 /// A volume's backup schedule, with the volume's backups.
 #[derive(Debug, Clone)]
@@ -28,6 +30,10 @@ pub struct ScheduledBackups {
     pub cron: String,
     pub schedule: Schedule,
     pub set_at: RunningTime,
+    /// Whether nobody has set it.
+    pub is_default: bool,
+    /// Whether the last backup has copied the files of a database that was running.
+    pub has_open_database: bool,
     /// Whether files are copied while containers write to them.
     pub is_live: bool,
     /// Where services have written to the volume since the schedule was set.
@@ -72,35 +78,30 @@ pub(super) fn by_volume(
     for backups in schedules {
         conditions.insert(backups.volume.clone(), backed_up(snapshot, backups, &scheduled, now));
     }
-    if model::scope::is_preview(&snapshot.project.name) {
-        return conditions;
-    }
-    for mount in databases(snapshot).into_iter().chain(left_out(snapshot)) {
-        if !mount.is_in_any(&scheduled) {
-            conditions.entry(mount.name().to_owned()).or_insert_with(|| unprotected(snapshot, &mount));
+    for (volume, data) in undeclared(snapshot, &scheduled) {
+        if let Some(obstacle) = data.obstacle {
+            conditions.insert(volume, unprotected(snapshot, &data.mount, obstacle));
         }
     }
     conditions
 }
 
-/// A notice, not a fault: the database may be a cache, or be backed up by other means.
-fn unprotected(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> Condition {
-    let project = &snapshot.project.name;
-    let service = mount.service;
-    let volume = mount.name();
-    if mount.release.spec.backup_schedule().is_some() {
-        let message =
-            format!("The backups of {project}/{service} do not cover its mount at {}.", mount.target);
-        return Condition::unmet(Rule::BackupOverdue, "no_backup", message)
-            .notice()
-            .detail("If it needs none, list it under `x-muster.backup.exclude`.")
-            .next_step(format!("muster backups schedule {project}/{volume} daily"));
+/// A notice, not a fault: the data may be a cache, or be backed up by other means.
+fn unprotected(snapshot: &ProjectSnapshot, mount: &DataMount<'_>, obstacle: Obstacle) -> Condition {
+    let name = format!("{}/{}", snapshot.project.name, mount.name());
+    let cause = match obstacle {
+        Obstacle::NeedsStop => "a backup would stop its service",
+        Obstacle::SeveralHosts => "it exists on several hosts",
+        Obstacle::NotLocal => "it is not on its host's disk",
+    };
+    let message = format!("Volume {name} has no backup schedule, because {cause}.");
+    let condition = Condition::unmet(Rule::BackupOverdue, "no_backup", message).notice();
+    if obstacle != Obstacle::NeedsStop {
+        return condition.detail("If it needs none, add `x-muster: {backup: false}` to its service.");
     }
-    let message = format!("The database {project}/{service} has no backup schedule.");
-    Condition::unmet(Rule::BackupOverdue, "no_backup", message)
-        .notice()
+    condition
         .detail("Add `x-muster: {backup: daily}` to the service, or `backup: false` if it needs none.")
-        .next_step(format!("muster backups schedule {project}/{volume} daily"))
+        .next_step(format!("muster backups schedule {name} daily"))
 }
 
 fn backed_up(
@@ -121,6 +122,14 @@ fn backed_up(
         if live.health() > recent.health() {
             return live;
         }
+    }
+    if backups.has_open_database && recent.health() == Health::Healthy {
+        let message =
+            format!("The backups of volume {name} copy a database while it runs, which may not restore.");
+        return Condition::unmet(Rule::BackupOverdue, "open_database", message)
+            .notice()
+            .detail("Add `x-muster: {backup: daily}` to its service, which then stops for each copy.")
+            .next_step(format!("muster backups schedule {name} daily"));
     }
     // A database that is stopped writes no log.
     let should_run =
@@ -201,7 +210,10 @@ fn recent_backup(name: &str, backups: &ScheduledBackups, now: RunningTime) -> Co
         return failure;
     }
     let is_running = later_runs.iter().any(BackupRun::is_running);
-    let grace = if is_running { RUN_TIME } else { START_TIME };
+    let mut grace = if is_running { RUN_TIME } else { START_TIME };
+    if backups.is_default {
+        grace = TURN_TIME;
+    }
     let back_up = format!("muster backups create {name}");
     if let Some(due) = due
         && now.since(due) >= grace
@@ -238,8 +250,6 @@ fn failed_backup(name: &str, runs: &[BackupRun], due: Option<RunningTime>) -> Op
 
 #[cfg(test)]
 mod tests {
-    use model::condition::Health;
-
     use super::*;
 
     fn minute(number: i64) -> RunningTime {
@@ -276,6 +286,8 @@ mod tests {
                 cron: String::new(),
                 schedule: Schedule::parse("0 3 * * *", None).unwrap(),
                 set_at: minute(set_at),
+                is_default: false,
+                has_open_database: false,
                 is_live: false,
                 covered: MountPoints::new(),
                 runs: [run(FIRST, (Succeeded, false))]

@@ -10,7 +10,8 @@ use hosting_model::service::{ServiceSpec, StorageKind};
 
 use super::{Proposed, deployed};
 use crate::restore::users;
-use crate::storage::declared::{Declared, data_volumes, declared, left_out, without_backup};
+use crate::storage::declared::{Declared, data_volumes, declared};
+use crate::storage::defaults::{schedules, without_backup};
 use crate::storage::directories::with_directories;
 use crate::storage::schedules::{Gap, all_mounts, data_mounts, gap, mount_points, primary_copy};
 use crate::storage::{
@@ -83,13 +84,14 @@ pub fn review_declarations(
     let after = deployed(snapshot, proposed);
     let old_schedules = declared(snapshot);
     let new_schedules = declared(&after);
+    let with_defaults = schedules(&after, scheduled);
     for (volume, old) in &old_schedules {
         if !scheduled.contains(volume) {
             findings.destructive.extend(fewer_backups(
                 &after,
                 volume,
                 old,
-                new_schedules.get(volume),
+                with_defaults.get(volume),
                 targets,
             ));
         }
@@ -120,7 +122,7 @@ pub fn review_declarations(
             findings.refusals.push(StorageRefusal::ContinuousBackup { service: service.clone(), cause });
         }
         findings.warnings.extend(change.continuous_warning());
-        findings.warnings.extend(coverage_warnings(&after, service, spec, scheduled));
+        findings.warnings.extend(unknown_exclusions(&after, service, spec));
         findings.warnings.extend(change.nothing_to_back_up(snapshot, &after));
     }
     let unprotected = without_backup(&after, scheduled);
@@ -263,21 +265,10 @@ pub fn describe_backup(spec: &ServiceSpec, is_new: bool) -> Option<String> {
     Some("backup: stops the service if its files include a database other than SQLite".to_owned())
 }
 
-fn coverage_warnings(
-    snapshot: &ProjectSnapshot,
-    service: &str,
-    spec: &BackupSpec,
-    scheduled: &BTreeSet<String>,
-) -> Vec<StorageWarning> {
+fn unknown_exclusions(snapshot: &ProjectSnapshot, service: &str, spec: &BackupSpec) -> Vec<StorageWarning> {
     let mut warnings = Vec::new();
     let mut mounts = all_mounts(snapshot);
     mounts.retain(|mount| mount.service == service);
-    for mount in left_out(snapshot) {
-        if mount.service == service && !mount.is_in_any(scheduled) {
-            let volume = mount.name().to_owned();
-            warnings.push(StorageWarning::NotCoveredByDump { service: service.to_owned(), volume });
-        }
-    }
     for entry in &spec.exclude {
         if !mounts.iter().any(|mount| mount.matches_exclusion(entry)) {
             warnings

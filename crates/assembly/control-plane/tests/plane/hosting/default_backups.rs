@@ -1,0 +1,87 @@
+//! The backups of data whose file says nothing about them.
+
+use std::time::Duration;
+
+use host_proto::task::JobKind;
+use serde_json::{Value, json};
+
+use super::adoption::{plan, request};
+use super::declared_backups::{host, operator, until_volume, volume};
+use super::hosts::{Api, deploy_ok};
+use crate::fixture::{TestServer, simulate};
+
+const SHOP: &str = "
+services:
+  db: {image: 'postgres:17', volumes: ['data:/var/lib/postgresql/data', 'exports:/srv/reports']}
+  web: {image: 'web:1', volumes: ['uploads:/app/uploads']}
+  cache: {image: 'redis:7', volumes: ['cache:/data'], x-muster: {backup: false}}
+  search: {image: 'elasticsearch:8', volumes: ['index:/usr/share/elasticsearch/data']}
+volumes: {data: {}, exports: {}, uploads: {}, cache: {}, index: {}}
+";
+
+#[tokio::test]
+async fn an_ordinary_file_gets_daily_backups_that_stop_nothing() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+    let jobs = host(&server, &api).await;
+    let planned = plan(&api, request(SHOP)).await;
+    assert!(planned.to_string().contains("= index cannot be backed up"), "{planned}");
+    deploy_ok(&api, SHOP).await;
+
+    until_volume(&operator, "the first dump", |it| it["last_success_at"].is_string()).await;
+    for (name, mode) in [("data", "dump"), ("exports", "live"), ("uploads", "live")] {
+        let is_done = |list: &Value| {
+            let mut volumes = list["items"].as_array().unwrap().iter();
+            volumes.any(|it| it["name"] == name && it["last_success_at"].is_string())
+        };
+        operator.poll_until("the first backup", "/volumes", is_done).await;
+        let volume = volume(&operator, name).await;
+        assert_eq!(
+            [&volume["last_backup"]["mode"], &volume["schedule"]["cron"]],
+            [mode, "0 3 * * *"],
+            "{volume}"
+        );
+    }
+    for name in ["cache", "index"] {
+        let volume = volume(&operator, name).await;
+        assert_eq!([&volume["schedule"], &volume["last_backup"]], [&Value::Null; 2], "{volume}");
+    }
+    let stops = |job: &JobKind| matches!(job, JobKind::Backup(backup) if backup.stop);
+    assert!(!jobs.lock().unwrap().iter().any(stops));
+    assert_eq!(
+        operator.call_ok("GET", "/projects/shop", Value::Null).await["without_backup"],
+        json!(["index"])
+    );
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn only_the_file_ends_a_default_backup_and_it_needs_no_approval() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+    let jobs = host(&server, &api).await;
+    let web = |extension| {
+        format!(
+            "{{services: {{web: {{image: 'web:1', volumes: ['data:/srv'], {extension}}}}}, volumes: {{data: {{}}}}}}"
+        )
+    };
+    deploy_ok(&api, &web("")).await;
+    let (status, body) =
+        operator.call("DELETE", "/backup-schedules?project=shop&volume=data", Value::Null).await;
+    assert!(status == 409 && body.to_string().contains("to false"), "{body}");
+
+    let off = web("x-muster: {backup: false}");
+    assert_eq!(plan(&api, request(&off)).await["destructive"], json!([]));
+    deploy_ok(&api, &off).await;
+    assert_eq!(volume(&operator, "data").await["schedule"], Value::Null);
+    if !crate::fixture::is_on_postgres() {
+        jobs.lock().unwrap().clear();
+        tokio::time::sleep(Duration::from_mins(5)).await;
+        assert!(jobs.lock().unwrap().is_empty());
+    }
+    server.stop().await;
+}
