@@ -19,7 +19,6 @@ async function lifecycle(page, server) {
   await look(page, 'the domain dialog');
   await page.getByLabel('Domain name').fill(NAME);
   await page.getByLabel('Password', { exact: true }).fill('open sesame');
-  await page.getByLabel('Close port 8080').uncheck();
   await page.getByText('Path, protocol and limits').click();
   await page.getByLabel('Largest request body').fill('2');
   await page.getByLabel('Response timeout').fill('7');
@@ -48,7 +47,7 @@ async function lifecycle(page, server) {
   await page.getByRole('row', { name: 'other.example.net' }).waitFor({ state: 'detached' });
 
   await row.getByRole('link', { name: 'shop/web' }).click();
-  await page.getByText(`the published port 8080 bypasses the password of ${NAME}`).waitFor();
+  await page.getByText(`only its host reaches port 8080, which would bypass the access rules of ${NAME}`).waitFor();
   await press(page.getByRole('region', { name: 'Domains' }), `Remove ${NAME}`);
   await confirm(page, 'Remove domain');
   await until('the route to leave the host', () => !host.state.desired.ingress?.routes?.length);
@@ -76,10 +75,7 @@ async function accessRules(page, server) {
 
   await press(page, `Edit the rules of ${NAME}`);
   await page.getByLabel('Allowed addresses').fill('');
-  await confirm(page, 'Save rules and deploy');
-  await summary(page, 'Deployment 2 of shop is done');
-  assert.deepEqual((await server.api('GET', '/services/shop/web')).ports, []);
-  await page.goBack();
+  await confirm(page, 'Save rules');
   await list.getByText(/^password for ann/).waitFor();
   const [{ allow, users, headers }] = (await server.api('GET', '/domain-rules')).items;
   assert.deepEqual([allow, users, Object.values(headers)], [[], ['ann'], ['<https://example.net/>; rel=canonical']]);
@@ -97,15 +93,8 @@ async function closedPort(page, server) {
   await page.getByLabel('Domain name').fill(NAME);
   await page.getByLabel('Container port').fill('3000');
   await page.getByLabel('Password', { exact: true }).fill('open sesame');
-  await page.getByRole('list', { name: 'Plan' }).getByText('web changed').waitFor();
-  await look(page, 'a domain that closes a port');
-  await page.route('**/projects/shop/deployments', (route) => route.fulfill({ status: 503 }), { times: 1 });
-  await press(page, 'Add and deploy');
-  await page.getByText('Action failed').waitFor();
-  await page.getByText('The domain is saved, but port 8080 is still open.').waitFor();
-  await confirm(page, 'Add and deploy');
-  await summary(page, 'Deployment 2 of shop is done');
-  assert.deepEqual((await server.api('GET', '/services/shop/web')).ports, ['2222/tcp → 22']);
+  await confirm(page, 'Add');
+  await server.waitFor('/services/shop/web', ({ ports }) => ports.join() === '2222/tcp → 22,127.0.0.1:8080/tcp → 3000');
   assert.deepEqual((await server.api('GET', '/domain-rules')).items[0].users, ['admin']);
   await server.waitFor('/domains', ({ items }) => items[0].backends === 1);
 }
@@ -130,6 +119,6 @@ async function dnsProvider(page, server) {
 export const domainCases = [
   ['domains: a domain shows why issuance failed, gets a certificate on retry and is removed', lifecycle, { empty: true, refusals: [422] }],
   ['domains: access rules are set, changed one at a time and removed', accessRules, { empty: true, refusals: [422], theme: 'dark', width: 360 }],
-  ['domains: a password closes the published port that would bypass it', closedPort, { empty: true, refusals: [503] }],
+  ['domains: a password closes the published port that would bypass it', closedPort, { empty: true }],
   ['domains: a DNS provider is set and removed', dnsProvider, { empty: true }],
 ];

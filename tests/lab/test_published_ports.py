@@ -188,7 +188,7 @@ def test_the_port_restriction_of_the_guide_holds_over_ipv4_ipv6_and_the_proxy(wo
     host, friend = ground.hosts
     ground.plane.deployed("page", projects.page())
     ground.plane.deployed("other", projects.page("v2", "other", "8082"))
-    guide = (ROOT / "docs/guide/restrict-ports.md").read_text()
+    guide = (ROOT / "docs/guide/restrict-ports.md").read_text().partition("## Admit some addresses")[2]
     steps = re.search(r"```sh\n(.*?)```", guide, re.S)[1]
     for example, actual in (("8080", str(PORT)), ("192.0.2.0/24", friend.ip), ("2001:db8::/32", f"fd50:50::{friend.number}")):
         steps = steps.replace(example, actual)

@@ -8,8 +8,8 @@
   import { services } from '../lib/services';
   import { sources, type Source } from '../lib/sources';
   import { Watched } from '../lib/watched.svelte';
+  import ConfirmDialog from './ConfirmDialog.svelte';
   import Fault from './Fault.svelte';
-  import PortGuardDialog from './PortGuardDialog.svelte';
 
   interface Props {
     /** Limit the services to choose from. */
@@ -32,7 +32,6 @@
   let seconds = $state<number | null>(null);
   const chosen = $derived(offered.length === 1 ? offered[0] : offered.find((one) => fullName(one) === target));
   const name = $derived(form.name.trim());
-  const restricted = $derived(chosen && login.password && !(source && name === '') ? { name, path: form.path, project: chosen.project, service: chosen.name, port: form.port } : null);
   const why = $derived.by(() => {
     if (source) return name === stored ? 'No changes yet.' : null;
     return list.value && offered.length === 0 ? 'Deploy a service first.' : null;
@@ -50,7 +49,7 @@
   }
 </script>
 
-<PortGuardDialog title={source ? 'Change domain' : 'Add domain'} action={source ? 'Save and deploy' : 'Add'} {why} {restricted} save={source ? () => replace(source) : add} {onclose}>
+<ConfirmDialog title={source ? 'Change domain' : 'Add domain'} action={source ? 'Save and deploy' : 'Add'} {why} act={source ? () => replace(source) : add} {onclose}>
   <Fault what="Could not load services" error={list.error} />
   <div class="form">
     <label>Domain name <input class="field" required={!source} placeholder="shop.example.net" autocapitalize="none" bind:value={form.name} /></label>
@@ -85,7 +84,7 @@
       </details>
     {/if}
   </div>
-</PortGuardDialog>
+</ConfirmDialog>
 
 <style>
   .more { padding-top: var(--u2); }

@@ -1,6 +1,6 @@
 <!-- The access rules that are set, including those of names that no domain uses at present. -->
 <script lang="ts">
-  import { ingress, routeName, rulesWords, type Domain, type DomainRules } from '../lib/ingress';
+  import { ingress, routeName, rulesWords, type DomainRules } from '../lib/ingress';
   import { session } from '../lib/session.svelte';
   import { oneLine } from '../lib/text';
   import ConfirmDialog from './ConfirmDialog.svelte';
@@ -8,7 +8,7 @@
   import Prose from './Prose.svelte';
   import Table from './Table.svelte';
 
-  const { domains, rules, ondone }: { domains: Domain[]; rules: DomainRules[]; ondone: () => void } = $props();
+  const { rules, ondone }: { rules: DomainRules[]; ondone: () => void } = $props();
   const COLUMNS = [{ id: 'name', head: 'Name', least: 150 }, { id: 'rules', head: 'Rules', least: 220, fold: 1, label: '' }, { id: 'buttons', head: 'Actions', least: 130 }];
   let editing = $state.raw<DomainRules | null>(null);
   let removing = $state.raw<DomainRules | null>(null);
@@ -25,7 +25,7 @@
 
 <Table caption="Rules by name" columns={COLUMNS} rows={rules} key={routeName} {cell} none="No rules. Select Access beside a domain to require a password, limit addresses or redirect." />
 
-{#if editing}<DomainRulesDialog route={editing} {domains} rules={editing} {ondone} onclose={() => (editing = null)} />{/if}
+{#if editing}<DomainRulesDialog route={editing} rules={editing} {ondone} onclose={() => (editing = null)} />{/if}
 {#if removing}
   {@const one = removing}
   <ConfirmDialog title="Remove the rules of {routeName(one)}?" action="Remove rules" danger act={() => ingress.removeRules(one).then(ondone)} onclose={() => (removing = null)}>

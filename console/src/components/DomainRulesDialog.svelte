@@ -1,19 +1,18 @@
 <!-- Edits the access rules of a name and path. Only changed rules are sent, so a concurrent change of another one is kept. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { ingress, routeName, type Domain, type DomainRules } from '../lib/ingress';
+  import { ingress, routeName, type DomainRules } from '../lib/ingress';
   import type { Schema } from '../lib/openapi';
   import { linesOf, wordsOf } from '../lib/text';
-  import PortGuardDialog from './PortGuardDialog.svelte';
+  import ConfirmDialog from './ConfirmDialog.svelte';
 
   interface Props {
     route: { name: string; path: string };
-    domains: Domain[];
     rules: DomainRules | undefined;
     ondone: () => void;
     onclose: () => void;
   }
-  const { route, domains, rules, ondone, onclose }: Props = $props();
+  const { route, rules, ondone, onclose }: Props = $props();
   const first = untrack(() => ({
     inherit: rules?.inherit ?? true, redirect: rules?.redirect ?? '', allow: rules?.allow.join(', ') ?? '',
     users: rules?.users.map((name) => ({ name, password: '', stored: true })) ?? [],
@@ -30,13 +29,14 @@
   });
   const before: Record<string, unknown> = body(first);
   const change = $derived(Object.fromEntries(Object.entries(body(form)).filter(([key, value]) => JSON.stringify(value) !== JSON.stringify(before[key]))));
-  const why = $derived(linesOf(form.headers).some((line) => !line.includes(':')) ? 'Write each header as Name: value.' : null);
-  const restricts = $derived(form.users.length > 0 || form.allow.trim() !== '' || form.address.trim() !== '');
-  const restricted = $derived(domains.find((domain) => restricts && routeName(domain) === routeName(route)) ?? null);
+  const why = $derived.by(() => {
+    if (linesOf(form.headers).some((line) => !line.includes(':'))) return 'Write each header as Name: value.';
+    return Object.keys(change).length === 0 ? 'No changes yet.' : null;
+  });
   const save = (): Promise<void> => ingress.changeRules(route, change).then(ondone);
 </script>
 
-<PortGuardDialog title="Access to {routeName(route)}" action="Save rules" {why} {restricted} save={Object.keys(change).length > 0 ? save : null} {onclose}>
+<ConfirmDialog title="Access to {routeName(route)}" action="Save rules" {why} act={save} {onclose}>
   <div class="form">
     <label>Allowed addresses <input class="field" bind:value={form.allow} placeholder="all; or 10.0.0.0/8, 192.0.2.7" spellcheck="false" /></label>
     <h3>Basic authentication</h3>
@@ -63,7 +63,7 @@
     </details>
     <p class="muted">The rules also cover longer paths. Deployments do not change them.</p>
   </div>
-</PortGuardDialog>
+</ConfirmDialog>
 
 <style>
   .user { display: grid; grid-template-columns: minmax(0, 1fr) minmax(0, 1fr) auto; gap: var(--u2); align-items: end; }

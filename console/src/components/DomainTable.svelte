@@ -61,7 +61,7 @@
 <Fault what="Could not order the certificate" {error} />
 <Table caption="Domain routes" columns={COLUMNS} rows={domains} key={routeName} {cell} none="Add a domain to serve a service over HTTPS." />
 
-{#if editing}<DomainRulesDialog route={editing} {domains} rules={rulesOf(editing)} {ondone} onclose={() => (editing = null)} />{/if}
+{#if editing}<DomainRulesDialog route={editing} rules={rulesOf(editing)} {ondone} onclose={() => (editing = null)} />{/if}
 {#if removing}
   {@const domain = removing}
   <ConfirmDialog title="Remove {routeName(domain)}?" action="Remove domain" danger command="muster domains rm {shellQuote(routeName(domain))}" act={() => ingress.removeDomain(domain).then(ondone)} onclose={() => (removing = null)}>

@@ -65,7 +65,7 @@ interface PublicPort {
 }
 
 /** The TCP ports that a service publishes beyond loopback. */
-export function publicPorts(service: Service): PublicPort[] {
+function publicPorts(service: Service): PublicPort[] {
   return service.ports.flatMap((text) => {
     const [, bound, host, container] = /^(?:(.+):)?(\d+)\/tcp → (\d+)$/.exec(text) ?? [];
     if (!host || isLoopback(bound ?? '')) return [];

@@ -56,7 +56,7 @@
     {@const [domains, rules] = watched.value}
     <DomainTable domains={domains.filter(inScope)} {rules} {ondone} />
     {#if domains.some(inScope)}<Section title="Traffic" folded lazy><LazyPage load={loadCharts} props={{ domains: domains.filter(inScope) }} /></Section>{/if}
-    {#if domains.length + rules.length > 0}<Section title="Access rules"><DomainRuleList {domains} {rules} {ondone} /></Section>{/if}
+    {#if domains.length + rules.length > 0}<Section title="Access rules"><DomainRuleList {rules} {ondone} /></Section>{/if}
   {/if}
   {#if watched.value?.[2]}
     {@const [certificates, { hosts, settings }] = watched.value[2]}

@@ -125,7 +125,7 @@ fn as_seen_by(caller: &Caller, hold: Hold) -> Option<Hold> {
             let effects = vec!["only an operator without a scope can see and answer them".to_owned()];
             Some(Hold { effects, ..hold })
         }
-        HoldKind::Project | HoldKind::Agents | HoldKind::Source => Some(hold),
+        HoldKind::Project | HoldKind::Agents | HoldKind::Source | HoldKind::Exposure => Some(hold),
     }
 }
 
@@ -189,7 +189,7 @@ async fn decide(
         )));
     }
     match hold.kind {
-        HoldKind::Project | HoldKind::Host => {
+        HoldKind::Project | HoldKind::Host | HoldKind::Exposure => {
             hosting::holds::decide(&hosting_context(context)?, caller, &hold, &project_effects, decision)
                 .await?;
         }

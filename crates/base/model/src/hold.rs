@@ -17,6 +17,8 @@ states! {
         Source = "source",
         /// Sources, schedules and expiries, after a restore or a database failover.
         History = "history",
+        /// What was open before an upgrade, and is closed by default.
+        Exposure = "exposure",
     }
 
     /// A person's answer to a hold.

@@ -32,7 +32,7 @@ pub(super) fn read(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, C
             // The same port on `0.0.0.0` and on `::` is one port on every address.
             let key = Port { host_ip: port.host_ip.filter(|ip| !ip.is_unspecified()), ..port };
             if ports.get(&key).is_some_and(|(other, _)| *other != port) {
-                port = key.clone();
+                port = Port { names_all_addresses: true, ..key.clone() };
             }
             ports.insert(key, (port, item.clone()));
             if ports.len() > MAX_PORTS {
@@ -140,7 +140,7 @@ fn published(raw: &RawPort<'_>) -> Result<Vec<Port>, String> {
     let host_ip = raw.host_ip.filter(|ip| !ip.is_empty()).map(address).transpose()?;
     let protocol = protocol(raw.protocol)?;
     let container = range(raw.container)?;
-    let port = |(host, container)| Port { host, container, protocol, host_ip };
+    let port = |(host, container)| Port { host, container, protocol, host_ip, names_all_addresses: false };
     let Some(host) = raw.host.filter(|host| !matches!(*host, "" | "0")) else {
         return Ok(std::iter::repeat(0).zip(container).map(port).collect());
     };

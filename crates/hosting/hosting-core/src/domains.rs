@@ -7,6 +7,7 @@ mod canary;
 pub mod certificates;
 pub mod conflicts;
 pub mod dns01;
+mod exposure;
 mod renewal;
 pub mod snapshot;
 mod traffic;

@@ -6,6 +6,7 @@ pub mod copy;
 mod data_steps;
 mod deployment;
 mod effect;
+mod exposure;
 mod host;
 pub mod ingress;
 mod mesh;
@@ -25,6 +26,7 @@ pub use deployment::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, WATCH_PERIOD, Watch,
 };
 pub use effect::Effect;
+pub use exposure::Exposure;
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
 pub use mesh::{MeshHost, MeshSettings, Segment};
 pub use migration::{Migration, Reading, SchemaCheck, SchemaSource};

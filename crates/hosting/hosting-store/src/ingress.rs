@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use host_proto::desired::Domain;
 use host_proto::id::{CertificateId, ProjectId, ServiceId};
+use hosting_model::hosting::Exposure;
 use hosting_model::hosting::Service;
 use hosting_model::hosting::ingress::{Certificate, DnsProvider, Domains, Order, Rules, Settings, TxtRecord};
 use model::RunningTime;
@@ -47,6 +48,7 @@ pub struct IngressRows {
     pub orders: Vec<Order>,
     /// The access rules, by name and path.
     pub rules: Vec<Rules>,
+    pub exposure: Exposure,
     /// The DNS provider's sealed secret.
     pub dns_secret: Option<SealedSecret>,
     /// The TXT records that may have been published, newest first.
@@ -58,6 +60,7 @@ pub struct IngressRows {
 pub enum IngressWrite {
     /// Replaces the settings.
     Settings(Settings),
+    Exposure(Exposure),
     /// Adds a manual domain, unless it is claimed.
     AddDomain(Service, Domain),
     /// Removes a manual domain.
@@ -86,6 +89,7 @@ impl Store {
         self.read_cached(|view| {
             let conn = view.conn;
             let settings = query_all(conn, "SELECT value FROM setting WHERE name = 'ingress'", |row| json::read(row, 0, "setting"))?.pop();
+            let exposure = query_all(conn, "SELECT value FROM setting WHERE name = 'exposure'", |row| json::read(row, 0, "setting"))?.pop();
             let sql = "SELECT id, names, chain_pem, issuer, acme_directory, not_before, not_after, c.created_at, key_id,
                        ciphertext FROM ingress_certificate c JOIN secret s ON s.name = c.sealed_as ORDER BY id";
             let sealed = query_all(conn, sql, certificate)?.into_iter();
@@ -96,6 +100,7 @@ impl Store {
             let txt = |row: &Row<'_>| Ok(TxtRecord { name: row.get(0)?, value: row.get(1)?, created_at: millis(row, 2)? });
             Ok(IngressRows {
                 settings: settings.unwrap_or_default(),
+                exposure: exposure.unwrap_or_default(),
                 domains: domains(view)?,
                 certificates: Arc::new(certificates),
                 keys: Arc::new(keys),
@@ -180,6 +185,10 @@ fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
         IngressWrite::Settings(settings) => conn.execute(
             "INSERT INTO setting (name, value) VALUES ('ingress', ?1) ON CONFLICT (name) DO UPDATE SET value = ?1",
             [json::encode(settings, "setting")?],
+        )?,
+        IngressWrite::Exposure(exposure) => conn.execute(
+            "UPDATE setting SET value = ?1 WHERE name = 'exposure'",
+            [json::encode(exposure, "setting")?],
         )?,
         IngressWrite::AddDomain(service, domain) => {
             let row = (&domain.name, &domain.path, service.id.as_str(), json::encode(domain, "domain")?);

@@ -1,5 +1,7 @@
 //! Hosting holds: projects whose change nobody confirmed, and hosts that are ahead of the database.
 
+mod exposure;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::ReplicaId;
@@ -54,6 +56,7 @@ pub async fn list(context: &Context) -> Result<HostingHolds, ApiError> {
             holds.push(host_hold(context, host, &hold).await?);
         }
     }
+    holds.extend(exposure::hold(context).await?);
     Ok(HostingHolds { holds, effects })
 }
 
@@ -65,6 +68,9 @@ pub async fn decide(
     listed: &ListedEffects,
     decision: Decision,
 ) -> Result<(), ApiError> {
+    if hold.kind == HoldKind::Exposure {
+        return exposure::decide(context, caller, decision).await;
+    }
     if hold.kind == HoldKind::Host {
         return decide_host(context, caller, &find_host(context, &hold.subject).await?, decision).await;
     }

@@ -7,7 +7,7 @@ use host_proto::Secret;
 use host_proto::desired::{AccessRules, Domain, HttpRoute};
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
-use hosting_model::service::{PREVIEW_USER, Port, Protocol, ServiceSpec};
+use hosting_model::service::PREVIEW_USER;
 
 /// The rules that every domain of a preview with copied data starts from.
 pub(crate) fn of_preview(project: &ProjectSnapshot) -> Option<AccessRules> {
@@ -114,34 +114,15 @@ pub fn only_redirects(project: &str, domain: &Domain, rules: &[Rules]) -> bool {
 /// Why access rules will not work as their author expects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AccessWarning {
-    PortBypassesPassword {
-        port: u16,
-        domain: String,
-    },
-    PortBypassesRules {
-        port: u16,
-        domain: String,
-    },
     /// No domain serves the forward authentication endpoint.
-    AuthEndpointUnserved {
-        endpoint: String,
-    },
+    AuthEndpointUnserved { endpoint: String },
     /// The forward authentication endpoint itself requires authentication.
-    AuthEndpointProtected {
-        endpoint: String,
-    },
+    AuthEndpointProtected { endpoint: String },
 }
 
 impl fmt::Display for AccessWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const UNPUBLISH: &str = "move it from ports to expose, or publish it on 127.0.0.1";
         match self {
-            Self::PortBypassesPassword { port, domain } => {
-                write!(f, "the published port {port} bypasses the password of {domain}; {UNPUBLISH}")
-            }
-            Self::PortBypassesRules { port, domain } => {
-                write!(f, "the published port {port} bypasses the access rules of {domain}; {UNPUBLISH}")
-            }
             Self::AuthEndpointUnserved { endpoint } => {
                 write!(f, "requests get 503 until a domain serves {endpoint}")
             }
@@ -154,30 +135,12 @@ impl fmt::Display for AccessWarning {
     }
 }
 
-/// Warns if a service publishes the port behind a domain that has restrictions, because only the ingress enforces them.
-pub fn port_bypass(
-    project: &str,
-    spec: &ServiceSpec,
-    domain: &Domain,
-    rules: &[Rules],
-) -> Option<AccessWarning> {
-    let published = spec.ports.iter().find(|port| exposes_backend(port, domain))?;
+/// Whether rules turn some clients away from any path that a domain serves.
+pub fn is_guarded(project: &str, domain: &Domain, rules: &[Rules]) -> bool {
     let all = effective_in_project(rules, &domain.name, project);
     let own = all.iter().rfind(|access| is_under(&domain.path, &access.path));
     let below = all.iter().filter(|access| is_under(&access.path, &domain.path));
-    let bypassed = own.into_iter().chain(below).find(|access| restricts(access))?;
-    let port = if published.host == 0 { published.container } else { published.host };
-    let domain = domain.to_string();
-    if bypassed.users.is_empty() {
-        return Some(AccessWarning::PortBypassesRules { port, domain });
-    }
-    Some(AccessWarning::PortBypassesPassword { port, domain })
-}
-
-/// Whether other machines reach a domain's backend through a published port.
-fn exposes_backend(port: &Port, domain: &Domain) -> bool {
-    let is_loopback = port.host_ip.is_some_and(|ip| ip.is_loopback());
-    port.container == domain.port && port.protocol == Protocol::Tcp && !is_loopback
+    own.into_iter().chain(below).any(restricts)
 }
 
 /// Explains why the forward authentication of `access` would reject every request, if it would.

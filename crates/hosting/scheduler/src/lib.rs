@@ -21,6 +21,7 @@ pub mod data_steps;
 pub mod describe;
 pub mod desired;
 pub mod evacuation;
+pub mod exposure;
 pub mod failover;
 pub mod global;
 pub mod hash;

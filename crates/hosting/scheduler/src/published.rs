@@ -106,7 +106,9 @@ fn first_used<const N: usize>(settings: [(&'static str, bool); N]) -> Option<&'s
     settings.into_iter().find_map(|(key, is_used)| is_used.then_some(key))
 }
 
-fn port(Port { host: _, container: _, protocol, host_ip }: &Port) -> Option<&'static str> {
+fn port(
+    Port { host: _, container: _, protocol, host_ip, names_all_addresses: _ }: &Port,
+) -> Option<&'static str> {
     first_used([
         ("ports (UDP)", *protocol != Protocol::Tcp),
         ("ports (a host address)", host_ip.is_some_and(|ip| !ip.is_unspecified())),

@@ -169,7 +169,13 @@ configs:
 #[test]
 fn ports_are_published_in_both_forms() {
     let spec = |lines: &str| service(lines).spec.ports;
-    let port = |host, container| Port { host, container, protocol: Protocol::Tcp, host_ip: None };
+    let port = |host, container| Port {
+        names_all_addresses: false,
+        host,
+        container,
+        protocol: Protocol::Tcp,
+        host_ip: None,
+    };
     assert_eq!(spec("ports:\n  - 8080:80\n  - \"443:443\""), [port(443, 443), port(8080, 80)]);
     assert_eq!(spec("ports: [\"9000-9001:80-81\"]"), [port(9000, 80), port(9001, 81)]);
     // YAML 1.1 parsers read `22:22` as a base-60 number.
@@ -183,7 +189,10 @@ fn ports_are_published_in_both_forms() {
     name: dns
     app_protocol: dns";
     let host_ip = Some("127.0.0.1".parse().unwrap());
-    assert_eq!(spec(long), [Port { host: 5353, container: 53, protocol: Protocol::Udp, host_ip }]);
+    assert_eq!(
+        spec(long),
+        [Port { names_all_addresses: false, host: 5353, container: 53, protocol: Protocol::Udp, host_ip }]
+    );
     assert_eq!(spec("ports: [80, 81]"), [port(0, 80), port(0, 81)]);
     assert_eq!(spec("ports: ['0.0.0.0:80:80', '[::]:80:80']"), [port(80, 80)]);
     assert_eq!(spec("ports: ['50000-50499:50000-50499/udp']").len(), 500);

@@ -11,7 +11,7 @@ use host_proto::desired::{Acme, AcmeOrder, HttpRoute};
 use host_proto::id::{CertificateId, HostId, ProjectId};
 use host_proto::message::Facts;
 use hosting_model::hosting::ingress::{Domains, Order};
-use hosting_model::hosting::{Host, ProjectSnapshot, Replica};
+use hosting_model::hosting::{Exposure, Host, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
 use model::scope::is_preview;
@@ -96,6 +96,10 @@ impl Snapshot {
         loop {
             let (mut rows, now) = (store.ingress().await?, clock::now());
             guard.keep_domains(&mut rows.domains).await?;
+            if rows.exposure == Exposure::Unlisted {
+                super::exposure::list_open_ports(store, &rows).await?;
+                continue;
+            }
             for certificate in Arc::make_mut(&mut rows.certificates) {
                 certificate.suggested_renewal = suggested.get(&certificate.id).copied();
             }

@@ -192,6 +192,11 @@ impl Services {
         state.retired_replica_ids = retired;
         for project in &projects {
             state.ready_ports.extend(scheduler::readiness::ready_ports(&ingress.domains_of(project), id));
+            scheduler::exposure::confine(
+                &mut state.routes,
+                &ingress.closed_ports(project),
+                !host.facts.published_format,
+            );
         }
         if self.ingress.may_probe(id) {
             shared.probes = Some(cache.probes.encode(&projects, &ingress.revision, |project| {

@@ -30,6 +30,9 @@ pub struct Port {
     /// The host address to bind; `None` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_ip: Option<IpAddr>,
+    /// Whether the file names `0.0.0.0` or `::` in several entries, which together bind all addresses.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub names_all_addresses: bool,
 }
 
 /// Transport protocol of a port.

@@ -48,7 +48,13 @@ fn full_spec() -> ServiceSpec {
     container.health = Some(Health::new(Check::Tcp { port: 80 }));
     container.restart = Restart::OnFailure { max_retries: Some(3) };
     container.init = false;
-    spec.ports.push(Port { host: 80, container: 8080, protocol: Protocol::Tcp, host_ip: None });
+    spec.ports.push(Port {
+        names_all_addresses: false,
+        host: 80,
+        container: 8080,
+        protocol: Protocol::Tcp,
+        host_ip: None,
+    });
     spec.depends_on.push(Dependency { service: "db".to_owned(), condition: Condition::Healthy });
     spec.placement.host = Some("north-1".to_owned());
     spec.shared.networks.push(NetworkSpec {
@@ -124,6 +130,7 @@ fn data_and_singletons_bind_a_service_to_its_host() {
 #[test]
 fn ports_collide_when_one_host_cannot_have_both() {
     let port = |host_ip: Option<&str>, host, protocol| Port {
+        names_all_addresses: false,
         host_ip: host_ip.map(|ip| ip.parse().unwrap()),
         host,
         container: 1,

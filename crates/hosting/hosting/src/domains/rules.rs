@@ -2,6 +2,8 @@
 
 mod change;
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -15,6 +17,7 @@ use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
 use hosting_model::service::domain;
 use hosting_store::ingress::{IngressRows, IngressWrite};
 use model::{Role, Scope};
+use scheduler::exposure::{Cause, ClosedPort};
 use serde_json::{Value, json};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -266,18 +269,19 @@ fn with_warnings(ingress: &Ingress, snapshot: &Snapshot, claims: &[Claim<'_>], r
     if !rules.access.users.is_empty() && affected.iter().any(|it| !it.domain.https) {
         warnings.push("the domain is served without HTTPS, so passwords travel unencrypted".to_owned());
     }
-    let mut bypasses = Vec::new();
+    let mut closed = BTreeSet::new();
     for claim in affected.iter().filter(|_| scheduler::access::restricts(&rules.access)) {
-        let Some(release) = claim.project.desired(claim.service).release else { continue };
-        let project = &claim.project.project.name;
-        let bypass =
-            scheduler::access::port_bypass(project, &release.spec, claim.domain, &snapshot.rows.rules);
-        let Some(bypass) = bypass else { continue };
-        if !bypasses.contains(&(&claim.service.id, bypass.clone())) {
-            warnings.push(format!("{}: {bypass}", claim.owner()));
-            bypasses.push((&claim.service.id, bypass));
+        for ClosedPort { service, port, cause } in snapshot.closed_ports(claim.project).into_values() {
+            if service.id == claim.service.id && cause != Cause::Database {
+                closed.insert(format!(
+                    "{}: only its host reaches port {}, which {cause}",
+                    claim.owner(),
+                    port.host
+                ));
+            }
         }
     }
+    warnings.extend(closed);
     if let Some(problem) =
         scheduler::access::forward_auth_problem(&rules.access, claims, &snapshot.rows.rules)
     {

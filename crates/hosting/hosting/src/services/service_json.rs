@@ -7,11 +7,14 @@ use api_base::status::Condition as ConditionJson;
 use host_proto::id::HostId;
 use hosting_api::services::{Deployment, Replica as ReplicaJson, Service as ServiceJson};
 use hosting_model::hosting::{ProjectSnapshot, Replica, Service};
+use hosting_model::service::Port;
 use hosting_model::states::ServiceState;
 use model::condition::{Condition, Health};
 pub use scheduler::conditions::replica::Hosts;
 use scheduler::conditions::replica::{HostPresence, status};
 use scheduler::conditions::service::{availability, is_updating, subject};
+use scheduler::desired::route_of;
+use scheduler::exposure::{ClosedPorts, LOOPBACK};
 use scheduler::{Presence, describe};
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -69,13 +72,15 @@ pub(super) async fn services_of_each(
     let used: BTreeSet<HostId> = projects.iter().flat_map(|snapshot| snapshot.hosts()).cloned().collect();
     let deployments = recent_deployments(context, ids).await?;
     let volume_hosts = context.services.volume_hosts(Some(used.into_iter().collect())).await?;
+    let ingress = context.services.ingress.snapshot().await?;
     let mut all = Vec::new();
     for (snapshot, deployments) in projects.into_iter().zip(deployments) {
         let conditions = judge_services(context, snapshot, hosts, &deployments).await?;
+        let closed = ingress.closed_ports(snapshot);
         let convert = |(stored, mut conditions): (&Service, Vec<Condition>)| {
             // The volume raises the alert about it.
             conditions.extend(scheduler::storage::service_condition(snapshot, stored, &volume_hosts));
-            service(context, snapshot, stored, hosts, conditions)
+            service(context, snapshot, stored, hosts, &closed, conditions)
         };
         all.push(snapshot.services.iter().zip(conditions).map(convert).collect());
     }
@@ -102,6 +107,7 @@ fn service(
     snapshot: &ProjectSnapshot,
     service: &Service,
     hosts: &Hosts,
+    closed: &ClosedPorts<'_>,
     conditions: Vec<Condition>,
 ) -> ServiceJson {
     let desired = snapshot.desired(service);
@@ -118,6 +124,10 @@ fn service(
             .waits_for(&service.id)
             .or_else(|| stranded_reason(snapshot.replicas_of(&service.id), hosts))
     };
+    let as_bound = |port: &Port| match route_of(service, port).filter(|route| closed.contains_key(route)) {
+        Some(_) => describe::port(&Port { host_ip: Some(LOOPBACK), ..port.clone() }),
+        None => describe::port(port),
+    };
     ServiceJson {
         id: service.id.to_string(),
         project: snapshot.project.name.clone(),
@@ -129,9 +139,7 @@ fn service(
         wanted: desired.count,
         ready,
         waits_for: if ready < desired.count { waiting_reason() } else { None },
-        ports: displayed
-            .map(|release| release.spec.ports.iter().map(describe::port).collect())
-            .unwrap_or_default(),
+        ports: displayed.map(|release| release.spec.ports.iter().map(as_bound).collect()).unwrap_or_default(),
         volumes: displayed
             .iter()
             .flat_map(|release| release.spec.shared_data_volumes())

@@ -112,7 +112,13 @@ impl SpecBuilder {
     }
 
     pub(crate) fn port(mut self, host: u16, container: u16) -> Self {
-        self.0.ports.push(Port { host, container, protocol: Protocol::Tcp, host_ip: None });
+        self.0.ports.push(Port {
+            names_all_addresses: false,
+            host,
+            container,
+            protocol: Protocol::Tcp,
+            host_ip: None,
+        });
         self
     }
 }

@@ -94,6 +94,7 @@ pub(crate) fn review(
         }
         PlanKind::Files(request) => {
             canary::add_stages(&mut plan, before, &inputs.ingress);
+            exposure::name_closed_ports(&mut plan, before, &inputs.ingress);
             exposure::check(&mut plan, &inputs.files.all_projects);
             add_compose_warnings(&mut plan, &request.compose);
             replaced_files::check(&mut plan, &request.intent, inputs.files.stored_intent.as_ref());

@@ -1,15 +1,14 @@
 //! Every warning of a plan, with its text. To add one, add a variant here and push it where it is detected.
 
 use host_proto::desired::Domain;
+use hosting_model::service::Port;
 use hosting_model::service::shared_volumes_warning;
 use hosting_model::states::OverrideKind;
 use scheduler::Presence;
-use scheduler::access::AccessWarning;
 use scheduler::certificates::Unobtainable;
 use scheduler::data_steps::DataWarning;
+use scheduler::exposure::Cause;
 use scheduler::storage::StorageWarning;
-
-use super::render;
 
 /// Something that the user may not expect, but that does not stop a deployment.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -126,18 +125,12 @@ pub enum PlanWarning {
          `muster domains rules set`"
     )]
     LacksAccessRules { service: String, domain: Domain, protected: String },
-    #[error("{service}: {warning}")]
-    Access { service: String, warning: AccessWarning },
     #[error("{service}: no canary, because no domain leads to it")]
     CanaryWithoutDomain { service: String },
     #[error("{service}: no canary, because the old release has no healthy replica")]
     CanaryWithoutBaseline { service: String },
-    #[error(
-        "{service}: port {} opens this database to everyone who can reach its host, even behind ufw or \
-         firewalld; services need no published port, so remove it or bind it to 127.0.0.1",
-        render(.ports).join(", ")
-    )]
-    OpenDatabase { service: String, ports: Vec<u16> },
+    #[error("{service}: only its host reaches port {}, which {cause}{}", .port.host, way_to_open(.port, .cause))]
+    ClosedPort { service: String, port: Port, cause: Cause },
     /// The other project may be another team's, so it is not named.
     #[error(
         "another project also has a service named {name} on the network {network}, so connections to {name} \
@@ -229,4 +222,11 @@ fn explain_overrides(project: &str, overrides: &[OverrideKind]) -> String {
 fn describe_sharing(replicas: u32, volumes: &[String], host: Option<&str>) -> String {
     let volumes: Vec<&str> = volumes.iter().map(String::as_str).collect();
     shared_volumes_warning(replicas, &volumes, host).unwrap_or_default()
+}
+
+fn way_to_open(port: &Port, cause: &Cause) -> String {
+    match cause {
+        Cause::Database => format!("; 0.0.0.0:{}:{} opens it to everyone", port.host, port.container),
+        Cause::Guarded { .. } => String::new(),
+    }
 }

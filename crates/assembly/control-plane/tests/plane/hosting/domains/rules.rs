@@ -70,7 +70,7 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
 }
 
 #[tokio::test]
-async fn a_published_port_that_bypasses_a_password_is_named_by_the_rules_and_by_plans() {
+async fn a_port_that_a_password_closes_is_named_by_the_rules_and_by_plans() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
@@ -83,9 +83,9 @@ async fn a_published_port_that_bypasses_a_password_is_named_by_the_rules_and_by_
     let domain = json!({"name": NAME, "project": "shop", "service": "web"});
     let rules = json!({"users": [{"name": "ann", "password": "open sesame"}]});
     api.call("POST", "/domain-rules", Some(json!({"domain": domain, "rules": rules}))).await;
-    let warning = "port 8080 bypasses the password of shop.test";
+    let warning = "which would bypass the access rules of shop.test";
     until_response_contains(&api, "/domain-rules", warning).await;
-    for (port, is_bypass) in [("8080:80", true), ("127.0.0.1:8080:80", false), ("8080:22", false)] {
+    for (port, is_bypass) in [("8081:80", true), ("127.0.0.1:8080:80", false), ("8080:22", false)] {
         let files = json!({"files": [{"name": "compose.yaml", "text": compose(port)}]});
         let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files)).await;
         assert_eq!(plan["warnings"].to_string().contains(warning), is_bypass, "{plan}");

@@ -7,7 +7,6 @@ use hosting_model::hosting::ingress::{Claim, Settings, name_covers};
 use hosting_model::hosting::{Host, Service};
 use hosting_store::ingress::IngressRows;
 use model::WallTime;
-use scheduler::access::port_bypass;
 use scheduler::certificates::{best, lacks_wildcard, unobtainable};
 
 use crate::domains::conflicts::{IngressConflict, ingress_port};
@@ -92,7 +91,6 @@ pub(super) fn check(plan: &mut DeploymentPlan, inputs: &IngressInputs<'_>) {
     if !routes.is_empty() {
         refuse_port_conflicts(plan, inputs);
     }
-    warn_about_bypasses(plan, inputs);
 }
 
 fn certificate_refusal(service: &str, domain: &Domain, inputs: &IngressInputs<'_>) -> Option<PlanRefusal> {
@@ -133,21 +131,6 @@ fn access_rules_warning(
     let protected =
         inputs.claims.iter().find(|claim| claim.service.id == owner.id && has_rules(claim.domain))?;
     Some(PlanWarning::LacksAccessRules { service, domain, protected: protected.domain.name.clone() })
-}
-
-/// Warns about published ports that lead past a domain's access rules.
-fn warn_about_bypasses(plan: &mut DeploymentPlan, inputs: &IngressInputs<'_>) {
-    for planned in &plan.planned {
-        let Some(release) = &planned.release else { continue };
-        let manual =
-            inputs.claims.iter().filter(|claim| claim.manual && claim.service.id == planned.service.id);
-        for domain in release.spec.domains.iter().chain(manual.map(|claim| claim.domain)) {
-            if let Some(warning) = port_bypass(&plan.project.name, &release.spec, domain, &inputs.rows.rules)
-            {
-                plan.warnings.push(PlanWarning::Access { service: planned.service.name.clone(), warning });
-            }
-        }
-    }
 }
 
 fn refuse_port_conflicts(plan: &mut DeploymentPlan, inputs: &IngressInputs<'_>) {

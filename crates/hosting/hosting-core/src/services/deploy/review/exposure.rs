@@ -1,13 +1,17 @@
-//! Warns about traffic that reaches a service unexpectedly: a database's published port, and a name that two projects
-//! have on one network.
+//! Names what does not reach a service as its file may suggest: a port that is closed to other machines, and a name that
+//! two projects have on one network.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hosting_model::database::{is_client, is_database};
 use hosting_model::hosting::{Project, ProjectSnapshot, Release};
 
-use crate::services::deploy::{Change, DeploymentPlan, PlanWarning, ServicePlan};
+use scheduler::desired::route_of;
+use scheduler::exposure::cause;
+
+use super::domains::IngressInputs;
+use crate::services::deploy::releases::current_release;
+use crate::services::deploy::{Change, DeploymentPlan, PlanWarning};
 
 /// A service's name or alias on a network.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +34,6 @@ pub(crate) fn new_names(plan: &DeploymentPlan) -> BTreeSet<DnsName> {
 }
 
 pub(super) fn check(plan: &mut DeploymentPlan, all_projects: &[Arc<ProjectSnapshot>]) {
-    plan.warnings.extend(plan.planned.iter().filter_map(open_database));
     let own_names = new_names(plan);
     let mut ambiguous = BTreeSet::new();
     for other in all_projects.iter().filter(|other| other.project.id != plan.project.id) {
@@ -56,15 +59,34 @@ fn dns_names(project: &Project, service: &str, release: &Release) -> BTreeSet<Dn
     names
 }
 
-fn open_database(planned: &ServicePlan) -> Option<PlanWarning> {
-    let spec = &planned.deployed_release()?.spec;
-    let open = spec.ports.iter().filter(|port| port.host_ip.is_none_or(|ip| ip.is_unspecified()));
-    let ports: Vec<u16> = open.map(|port| port.host).collect();
-    if ports.is_empty() {
-        return None;
+/// Names each port that the plan closes, or adds as a closed one.
+pub(super) fn name_closed_ports(
+    plan: &mut DeploymentPlan,
+    before: &ProjectSnapshot,
+    inputs: &IngressInputs<'_>,
+) {
+    for planned in &plan.planned {
+        let Some(release) = planned.deployed_release() else { continue };
+        let cause_in = |release: &Release, port| {
+            let manual =
+                inputs.claims.iter().filter(|claim| claim.manual && claim.service.id == planned.service.id);
+            let domains: Vec<_> =
+                release.spec.domains.iter().chain(manual.map(|claim| claim.domain)).collect();
+            cause(&plan.project.name, &release.spec, port, &domains, &inputs.rows.rules)
+        };
+        let current = current_release(before, &planned.service);
+        for port in &release.spec.ports {
+            let was_closed =
+                current.is_some_and(|old| old.spec.ports.contains(port) && cause_in(old, port).is_some());
+            let is_kept_open =
+                route_of(&planned.service, port).is_some_and(|route| inputs.rows.exposure.is_open(&route));
+            if let Some(cause) = cause_in(release, port).filter(|_| !was_closed && !is_kept_open) {
+                plan.warnings.push(PlanWarning::ClosedPort {
+                    service: planned.service.name.clone(),
+                    port: port.clone(),
+                    cause,
+                });
+            }
+        }
     }
-    if !is_database(&spec.container) || is_client(spec) {
-        return None;
-    }
-    Some(PlanWarning::OpenDatabase { service: planned.service.name.clone(), ports })
 }
