@@ -6,6 +6,7 @@ set -eu
 # tools/dist fills these in.
 default_url=''
 default_key=''
+default_sums=''
 
 prefix=/usr/local
 program=$prefix/bin/muster
@@ -150,7 +151,6 @@ check_machine() {
   for tool in curl tar gzip sha256sum; do
     have $tool || die "$tool not found; install it and run this script again"
   done
-  [ -z "$required_key" ] || have minisign || die "minisign not found; install it to verify the release with your key"
   [ ! -e /usr/bin/muster ] || die "/usr/bin/muster exists; upgrade it with the release's .deb or .rpm instead"
   [ -n "$server" ] || return 0
   [ -d /run/systemd/system ] || die "systemd is not running; pass --no-server, then run 'muster server' under your own supervisor"
@@ -168,30 +168,48 @@ download() {
     --output "$work/$1" "$url/$1" || die "cannot download $url/$1; nothing was installed"
 }
 
-verify_signature() {
+# OpenSSL verifies Ed25519 on the command line from version 3.
+can_verify_signatures() { have minisign || openssl pkeyutl -help 2>&1 | grep -q -e -rawin; }
+
+# A minisign key and a signature are base64 of 10 bytes of header and the Ed25519 value. The file's BLAKE2b hash is signed.
+is_signed() {
+  if have minisign; then
+    minisign -V -q -P "$key" -m "$work/SHA256SUMS"
+    return
+  fi
+  # The first bytes are the DER header of an Ed25519 public key.
+  { printf '\060\052\060\005\006\003\053\145\160\003\041\000'; printf '%s\n' "$key" | openssl base64 -d -A | tail -c +11; } >"$work/key.der"
+  sed -n 2p "$work/SHA256SUMS.minisig" | openssl base64 -d -A | tail -c +11 >"$work/signature"
+  openssl dgst -blake2b512 -binary -out "$work/hash" "$work/SHA256SUMS" &&
+    openssl pkeyutl -verify -pubin -keyform DER -inkey "$work/key.der" -rawin -in "$work/hash" -sigfile "$work/signature" >/dev/null 2>&1
+}
+
+# SHA256SUMS comes from the same place as the tarball, so either a key or this script itself must vouch for `line`.
+verify_origin() {
   key=${required_key:-$default_key}
-  if [ -z "$key" ]; then
-    reason="this script has no release key"
-  elif ! have minisign; then
-    reason="minisign is not installed"
-  else
+  if [ -n "$key" ] && can_verify_signatures; then
     download SHA256SUMS.minisig
-    minisign -V -q -P "$key" -m "$work/SHA256SUMS" || die "SHA256SUMS is not signed by the key $key; nothing was installed"
+    is_signed || die "SHA256SUMS is not signed by the key $key; nothing was installed"
     say "verified the signature of SHA256SUMS with the key $key"
     return
   fi
-  say "warning: the signature is NOT verified, because $reason." >&2
-  say "warning: the checksum detects a damaged download, but not a release that was replaced at $url or in transit without HTTPS." >&2
+  if [ -z "$required_key" ]; then
+    case " $default_sums " in
+      *" ${line%% *} "*) say "verified that $tarball is the one that this script was released with"; return ;;
+    esac
+  fi
+  [ -z "$key" ] || die "cannot verify the release's signature; install minisign or OpenSSL 3. Nothing was installed"
+  die "cannot verify $tarball; use the install.sh of its release, or pass --release-key. Nothing was installed"
 }
 
 fetch_release() {
   download SHA256SUMS
-  verify_signature
   line=$(grep -E -m 1 "^[0-9a-f]{64}  muster-[0-9][0-9A-Za-z.+-]*-linux-$arch\\.tar\\.gz\$" "$work/SHA256SUMS") ||
     die "$url/SHA256SUMS lists no tarball for $arch"
   tarball=${line##* }
   version=${tarball#muster-}
   version=${version%-linux-*}
+  verify_origin
   refuse_downgrade
   say "downloading $tarball"
   download "$tarball"
@@ -274,7 +292,7 @@ server_is_listening() { server_log | grep -q '^console  '; }
 
 start_server() {
   if server_is_current; then
-    say "the server is already running this version; its address and first login are in 'journalctl -u muster'"
+    say "the server is already running this version; its address is in 'journalctl -u muster'"
     return
   fi
   say "starting the server"
@@ -293,7 +311,11 @@ start_server() {
   done
   journalctl --sync || true
   echo
-  server_log | sed '/^To connect an agent/,$d'
+  server_log
+  # Output that goes to no terminal may be kept in a log.
+  if [ -t 1 ] && server_log | grep -q 'muster admin first-login'; then
+    (cd / && $program admin first-login 2>/dev/null </dev/null) | sed '/^To connect an agent/,$d'
+  fi
   say "settings are in 'systemctl cat muster' and $settings; the log is in 'journalctl -u muster'"
   if uses_acme; then
     [ "$acme" != yes ] || await_certificate

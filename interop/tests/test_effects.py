@@ -114,7 +114,8 @@ def test_no_removal_rollback_label_or_restore_stops_a_pipeline_that_its_plan_did
 
     server.child.stop()
     old, server.data = server.data, world.folder / "restored"
-    subprocess.run([binary(), "restore", "--data-dir", server.data, backup], check=True, capture_output=True, timeout=60)
+    restore = [binary(), "restore", "--data-dir", server.data, "--key-file", old / "master.key", backup]
+    subprocess.run(restore, check=True, capture_output=True, timeout=60)
     (server.data / "master.key").write_bytes((old / "master.key").read_bytes())
     (server.data / "master.key").chmod(0o600)
     server.start()

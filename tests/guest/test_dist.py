@@ -33,7 +33,8 @@ def log_in(guest):
     def printed(pattern):
         return wait_for(pattern, lambda: re.search(pattern, guest.run("journalctl -u muster -o cat")), PATIENCE, pause=3)[1]
 
-    fingerprint, password = printed(r"\b([0-9a-f]{64})\b"), printed(r"admin / (\S+)")
+    fingerprint = printed(r"\b([0-9a-f]{64})\b")
+    password = guest.run("muster admin first-login").split("admin / ")[1].split()[0]
     guest.run(f"muster login {URL} --password-stdin --fingerprint {fingerprint}", password.encode())
 
 

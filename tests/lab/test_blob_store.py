@@ -95,7 +95,7 @@ def test_blob_store_in_s3_serves_what_was_migrated_and_uploaded_and_is_backed_up
 
     backups["after"] = back_up("after")
     check(backups["after"]["location"].startswith(f"{STORE}/volume-backups/app/data/"), str(backups))
-    wait_for("the staged files to go", lambda: not [*plane.data.rglob("*.age"), *plane.data.glob("blobs/*/*")], 60)
+    wait_for("the staged files to go", lambda: not [*(plane.data / "volume-backups").rglob("*.age"), *plane.data.glob("blobs/*/*")], 60)
     for row, backup in backups.items():
         plane.must("volumes", "restore", backup["id"], "--yes")
         equal(cluster.inside("app", "files", "cat", "/data/row"), f"{row}\n", "the restored row")
@@ -103,11 +103,9 @@ def test_blob_store_in_s3_serves_what_was_migrated_and_uploaded_and_is_backed_up
     wait_for("the deletion of the backups", lambda: not stored("volume-backups"), 60, pause=0.3)
 
     archive, restored = world.folder / "backup.tar.gz", world.folder / "restored"
-    run(0, "backup", *shared, "--to", archive)
-    run(0, "restore", archive, "--data-dir", restored)
+    run(0, "backup", *shared, "--to", archive, "--key-file", plane.data / "master.key")
+    run(0, "restore", archive, "--data-dir", restored, "--key-file", plane.data / "master.key")
     check({it.read_bytes() for it in restored.glob("blobs/sha256/*")} == {small, large}, "the restored layers")
-    listed = subprocess.run(["tar", "-tzf", archive], capture_output=True, text=True, check=True).stdout
-    check(f"blobs/sha256/{sha256(large)}\n" in listed, listed)
 
     plane.api("POST", "/api/v1/images/prune", {"older_than_seconds": 0})
     equal(stored("blobs/sha256"), [], "the objects after pruning")

@@ -75,6 +75,11 @@ def fetch(host, path):
     return body
 
 
+def credentials(first_login):
+    """The password and the enrolment token in the output of `muster admin first-login`."""
+    return re.search(r"admin / (\S+)", first_login)[1], re.search("mst_[0-9a-f]+", first_login)[0]
+
+
 def serves_console_and_configures_an_agent(world, host, muster, log, data):
     """Uses only the installed CLI (`muster`) and what the server printed (`log`). Returns a function that runs the CLI."""
     def printed(pattern):
@@ -89,10 +94,12 @@ def serves_console_and_configures_an_agent(world, host, muster, log, data):
     for asset in assets:
         check(fetch(host, asset), f"{asset} is empty")
 
-    cli("login", URL, "--password-stdin", "--fingerprint", printed(r"\b([0-9a-f]{64})\b"), text=printed(r"admin / (\S+)"))
+    password, token = credentials(cli(*printed("muster (admin first-login .*)").split()))
+    check(password not in log() and token not in log(), "the log has a credential")
+    cli("login", URL, "--password-stdin", "--fingerprint", printed(r"\b([0-9a-f]{64})\b"), text=password)
     ca = world.folder / "ca.pem"
     ca.write_text(host.run("cat", f"{data}/ca.pem")[1])
-    flags = ["-url", f"wss://{host.ip}:4320/v1/opamp", "-token", printed(r"(mst_[0-9a-f]+)"), "-ca", ca, "-name", "web"]
+    flags = ["-url", f"wss://{host.ip}:4320/v1/opamp", "-token", token, "-ca", ca, "-name", "web"]
     world.start("agent", host.lab.client(BIN / "goagent", *flags))
     host.path("/run/lab/agent.json").write_text('{"level": "debug"}')
     cli("configs", "apply", "web", "--file", "/run/lab/agent.json")
@@ -278,7 +285,7 @@ def test_install_sh_from_a_release_url_then_again_and_upgrade(world):
     rebuilt = stand_in(world.folder / "rebuilt", FOREIGN, f"{made.version} (rebuilt)")
     for foreign in ([rebuilt], []):
         folder = dist(world.folder / "next", binary(), *foreign, DIST_FORMATS="tarball", DIST_SIGNING_KEY=str(made.key_file))
-        check("admin /" not in install(host, f"--release-url=file://{folder}"), "an upgrade prints no password")
+        check("first-login" not in install(host, f"--release-url=file://{folder}"), "an upgrade offers no password")
         offers(host, *foreign or [None])
     equal(host.path("/etc/default/muster").read_text(), settings, "settings after upgrades")
     check("web" in cli("configs", "list"), "an upgrade keeps the data")
@@ -301,11 +308,11 @@ def test_install_sh_keeps_an_existing_unit_and_reports_a_failed_start(world):
     squatter = world.start("squatter", host.command("busybox", "httpd", "-f", "-p", "5050", "-h", "/run/lab/none"))
     wait_for("port 5050 to be taken", lambda: ":5050" in host.run("ss", "-ltn")[1])
     says(install(host, fails=True), "the server exited", "in use")
-    # Otherwise systemd's own retry could be the first start, whose password install.sh would not see.
+    # Otherwise systemd's own retry could be the first start, whose output install.sh would not see.
     host.run("systemctl", "stop", "muster")
     squatter.stop()
     wait_for("port 5050 to be free", lambda: ":5050" not in host.run("ss", "-ltn")[1])
-    says(install(host), "admin / ")
+    says(install(host), "muster admin first-login")
     equal(file.read_text(), unit, "the unit")
     offers(host, made.foreign)
 
@@ -362,8 +369,11 @@ def test_install_sh_installs_nothing_that_it_should_not(world):
 
     publish("10.0.0")
     host.run("mount", "--bind", "/dev/null", shutil.which("minisign"))
-    refuses("minisign not found", "--release-key", other_key)
-    says(install(host, *source), "NOT verified, because minisign is not installed", "verified the checksum")
+    refuses("is not signed by the key", "--release-key", other_key)
+    says(install(host, *source), "verified the signature", "verified the checksum")
+    host.run("mount", "--bind", "/dev/null", shutil.which("openssl"))
+    refuses("install minisign or OpenSSL 3", "--release-key", other_key)
+    says(install(host, *source), "that this script was released with")
     equal(installed(), "10.0.0", "the installed version")
 
 

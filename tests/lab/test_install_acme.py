@@ -10,7 +10,7 @@ import wire
 from grounds import lab
 from pebble import Authority
 from plane import Plane, join_with, public_key_pin
-from test_install import DPKG, RELEASE_URL, install, machine, overlay_usr, package, packages, says, serve
+from test_install import DPKG, RELEASE_URL, credentials, install, machine, overlay_usr, package, packages, says, serve
 from world import BIN, ROOT, check, equal, full_only, starts_first, wait_for
 
 NAME = "muster.test"
@@ -62,7 +62,7 @@ def log_in(host, output):
     def cli(*argv, **options):
         return host.run("muster", *argv, env={"MUSTER_CONFIG_DIR": "/run/cli", "no_proxy": "*"}, seconds=180, **options)[1]
 
-    pin, password = re.search(r"CA +([0-9a-f]{64})", output)[1], re.search(r"admin / (\S+)", output)[1]
+    pin, password = re.search(r"CA +([0-9a-f]{64})", output)[1], credentials(cli("admin", "first-login"))[0]
     cli("login", API, "--password-stdin", "--fingerprint", pin, text=password)
     return cli
 
@@ -85,7 +85,7 @@ def test_install_with_acme_leads_to_a_trusted_login_and_uninstall_leaves_only_th
     serial(world, host.lab, ca, host.ip)
     # Chromium takes pebble's intermediate in place of a root in the system's store, and nothing else.
     settings = [f"MUSTER_FINGERPRINT={public_key_pin(ca.issuer('intermediates').encode())}", "BROWSER_TIMEOUT_MS=60000"]
-    password = re.search(r"admin / (\S+)", first)[1]
+    password, token = credentials(host.run("muster", "admin", "first-login")[1])
     node = ["env", *settings, f"PASSWORD={password}", "node", "--input-type=module", "-e", SIGN_IN, CONSOLE]
     browser = subprocess.run(with_lab_dns(world, host.lab, *node), cwd=ROOT / "console", capture_output=True, text=True, timeout=180)
     equal(browser.returncode, 0, f"the browser's sign-in, which printed {browser.stderr}")
@@ -95,7 +95,7 @@ def test_install_with_acme_leads_to_a_trusted_login_and_uninstall_leaves_only_th
     join_own_machine(host, cli)
     host.run("docker", "volume", "create", "precious")
     host.run("tar", "-cf", "/run/collector.tar.gz", "-I", "gzip -1", "--transform=s/.*/otelcol-contrib/", "/bin/true")
-    script = f"export OPAMP_TOKEN={re.search('mst_[0-9a-f]+', first)[0]} no_proxy='*'; sh muster-join.sh --supervisor"
+    script = f"export OPAMP_TOKEN={token} no_proxy='*'; sh muster-join.sh --supervisor"
     join_with(host, f"{script} --server wss://{NAME}:4320/v1/opamp --collector=file:///run/collector.tar.gz")
     cli("backup", "--to", "/run/backup.tar.gz")
     says(cli("admin", "reset-login"), "with its data in /var/lib/muster", "password  ")
@@ -126,7 +126,7 @@ def test_install_acme_later_keeps_every_client_shares_port_80_with_the_ingress_a
     says(first, "your browser will warn", f"--acme --public-url {API}")
     cli = log_in(host, first)
     join_own_machine(host, cli)
-    flags = ["-url", f"wss://{NAME}:4320/v1/opamp", "-token", re.search("mst_[0-9a-f]+", first)[0], "-name", "web"]
+    flags = ["-url", f"wss://{NAME}:4320/v1/opamp", "-token", credentials(cli("admin", "first-login"))[1], "-name", "web"]
     agent = world.start("agent", with_lab_dns(world, host.lab, BIN / "goagent", *flags, "-ca", host.path("/var/lib/muster/ca.pem")))
     cli("ingress", "set", "--acme-directory", ca.directory, "--acme-ca", ca.root)
     ca.point("shop.test", host.ip)
@@ -184,7 +184,7 @@ def test_install_acme_says_why_an_order_fails_and_a_second_install_finds_the_dat
     wait_for("port 80 to be free again", lambda: ":80 " not in host.run("ss", "-ltn")[1], pause=0.3)
 
     cli("uninstall", "server", "--yes")
-    check("admin /" not in install(host, *options), "the second install keeps the login")
+    check("first-login" not in install(host, *options), "the second install keeps the login")
     equal((serial(world, host.lab, ca, host.ip, 443), ca.orders()), (old, 1), "the certificate and the number of orders")
     cli("whoami")
     cli("backup", "--to", "/run/backup.tar.gz")
@@ -196,7 +196,7 @@ def test_install_offers_acme_on_a_terminal(world):
     serve(world, host, packages.get())
     command = f"sh /run/install.sh --release-url {RELEASE_URL} --public-url {API}"
     output = host.run("script", "-qec", command, "/dev/null", text="n\n", env={"no_proxy": "*"}, seconds=400)[1]
-    says(output, "Get one, and accept the terms", "your browser will warn")
+    says(output, "Get one, and accept the terms", "admin / ", "your browser will warn")
     check("\nMUSTER_ACME=" not in host.path("/etc/default/muster").read_text(), "the answer is respected")
 
 
@@ -206,7 +206,7 @@ def test_install_from_the_deb_then_uninstall_keeps_the_packages_files(world):
     overlay_usr(host)
     host.run(*DPKG, "--install", package("*.deb"))
     host.run("systemctl", "enable", "--now", "muster")
-    wait_for("the server", lambda: "admin / " in host.log("muster"), pause=0.3)
+    wait_for("the server", lambda: "first-login" in host.log("muster"), pause=0.3)
     says(host.run("muster", "uninstall", "server", "--yes")[1], "/usr/bin/muster, which belongs to a package")
     equal((host.unit_pid("muster"), host.run("dpkg", "--verify", "muster")[1]), (None, ""), "the server, and changes to the package")
 

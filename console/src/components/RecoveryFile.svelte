@@ -1,4 +1,4 @@
-<!-- What brings back a lost server: its own off-site backup, the recovery file and the backup key. -->
+<!-- What brings back a lost server: its own backups, the recovery file and the backup key. -->
 <script lang="ts">
   import { download } from '../lib/export';
   import { oneLine } from '../lib/text';
@@ -14,20 +14,14 @@
   interface Props {
     /** Null for a user who may not read it. */
     server: ServerBackup | null;
-    keyNeedsExport: boolean;
     ondone: () => void;
   }
-  const { server, keyNeedsExport, ondone }: Props = $props();
+  const { server, ondone }: Props = $props();
   const FILE_NAME = 'muster-recovery.txt';
   let exporting = $state(false);
   let downloading = $state(false);
   let key = $state<string | null>(null);
   let file = $state<string | null>(null);
-
-  function whyNot(): string | null {
-    if (!server) return 'Requires an admin without a scope.';
-    return server.target ? null : 'Add an off-site bucket first.';
-  }
 
   async function exportKey(): Promise<void> {
     key = await volumes.exportKey();
@@ -42,13 +36,13 @@
 </script>
 
 <div class="recovery">
-  <p>With this file and the bucket, <code>muster recover</code> brings back a lost server.</p>
-  {#if server?.target}
-    <p>Last backup of this server to {server.target}: <Age time={server.taken_at} />{server.pending ? '; one is running' : ''}.</p>
+  <p>With this file and one of the server's backups, <code>muster recover</code> brings back a lost server.</p>
+  {#if server}
+    {#if server.target}<p>Last backup of this server to {server.target}: <Age time={server.taken_at} />{server.pending ? '; one is running' : ''}.</p>{/if}
+    {#each server.copies ?? [] as { host, taken_at, complete } (host)}
+      <p>On <bdi>{host ?? 'its own disk'}</bdi>: <Age time={taken_at} />{complete ? '' : '; no room for all images and packages'}.</p>
+    {/each}
     {#if server.error}<Notice title="The server's last backup failed"><bdi><Prose text={oneLine(server.error, 400)} /></bdi></Notice>{/if}
-    {#if !server.recovery_file_saved}<Notice tone="warn" title="Nobody has saved the current recovery file" />{/if}
-  {:else if keyNeedsExport}
-    <Notice tone="warn" title="Nobody has saved the backup key"><p>If this server is lost, no backup can be read without it.</p></Notice>
   {/if}
   {#if file}
     <Notice tone="info" title="Keep {FILE_NAME} away from this server">
@@ -65,7 +59,7 @@
   {/if}
 </div>
 <div class="fields">
-  <ActButton why={whyNot()} onclick={() => (downloading = true)}>Download recovery file</ActButton>
+  <ActButton why={server ? null : 'Requires an admin without a scope.'} onclick={() => (downloading = true)}>Download recovery file</ActButton>
   {#if server}<ActButton onclick={() => (exporting = true)}>Export backup key</ActButton>{/if}
 </div>
 

@@ -6,12 +6,12 @@ import { volumes } from '../lib/volumes';
 import RecoveryFile from './RecoveryFile.svelte';
 
 vi.mock('../lib/export');
-const server = { target: 'offsite', taken_at: null, pending: false, error: null, recovery_file_saved: false };
+const server = { target: null, taken_at: null, copies: [{ host: 'web-1', taken_at: '2027-01-01T00:00:00Z', complete: true }], pending: false, error: null, recovery_file_saved: false };
 
-test('an admin downloads the file after a confirmation', async () => {
+test('an admin downloads the file after a confirmation, also without a bucket', async () => {
   vi.spyOn(volumes, 'recoveryFile').mockResolvedValue('the key');
-  const { container, getByRole, getByText, findByText } = render(RecoveryFile, { server, keyNeedsExport: true, ondone: vi.fn() });
-  getByText('Nobody has saved the current recovery file');
+  const { container, getByRole, getByText, findByText } = render(RecoveryFile, { server, ondone: vi.fn() });
+  getByText('web-1');
   await fireEvent.click(getByRole('button', { name: 'Download recovery file' }));
   await fireEvent.submit(getByRole('button', { name: 'Download', hidden: true }).closest('form')!);
   await findByText('Keep muster-recovery.txt away from this server');
@@ -19,7 +19,7 @@ test('an admin downloads the file after a confirmation', async () => {
   expect(container.textContent).not.toContain('the key');
 });
 
-test.each([[null, /admin/], [{ ...server, target: null }, /bucket/]])('the button says why it is off: %j', (server, description) => {
-  const { getByRole } = render(RecoveryFile, { server, keyNeedsExport: false, ondone: vi.fn() });
-  expect(getByRole('button', { name: 'Download recovery file', description })).toHaveProperty('disabled', true);
+test('the button says that it needs an admin', () => {
+  const { getByRole } = render(RecoveryFile, { server: null, ondone: vi.fn() });
+  expect(getByRole('button', { name: 'Download recovery file', description: /admin/ })).toHaveProperty('disabled', true);
 });

@@ -66,6 +66,7 @@ const DONE: Record<string, string> = {
   'image.push': 'pushed', 'image.delete': 'deleted', 'image.prune': 'pruned', 'volume.delete': 'deleted',
   'trash.restore': 'restored', 'trash.purge': 'purged', 'trash.expire': 'purged the expired',
   'backup.start': 'started a backup of', 'backup.delete': 'deleted', 'backup.expire': 'expired', 'backup-key.export': 'exported', 'backup-key.import': 'imported',
+  'setup.dismiss': 'dismissed', 'setup.undismiss': 'reopened',
   'backup-schedule.declare': 'applied x-muster.backup to', 'restore-test.start': 'started a restore test of',
   'backup-schedule.set': 'scheduled backups of', 'backup-schedule.delete': 'removed the backup schedule of', 'backup-target.set': 'set', 'backup-target.scan': 'scanned', 'backup-target.delete': 'removed',
   'move.start': 'started a move of', 'move.switch': 'switched the host of', 'move.return': 'began to move back', 'move.cancel': 'cancelled the move of', 'move.end': 'recorded the end of the move of',
@@ -104,7 +105,7 @@ const OBJECTS: Record<string, string> = {
 };
 const KINDS: Record<string, string> = {
   'agent-binary': 'agent binary', 'backup-key': 'backup key', 'package-key': 'package key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
-  assignment: 'rollout', config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token', 'config-secret': 'secret', 'ingress-certificate': 'certificate',
+  setup: 'set-up item', assignment: 'rollout', config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token', 'config-secret': 'secret', 'ingress-certificate': 'certificate',
   'alert-channel': 'alert channel', 'alert-rule': 'alert rule', 'approval-rule': 'approval rule', 'client-ca': 'client CA', 'ci-rule': 'CI rule', 'dns-provider': 'DNS provider',
   'sso-provider': 'identity provider', 'sso-group': 'group', 'password-login': 'password login', 'app-telemetry': 'app telemetry',
 };

@@ -37,6 +37,7 @@ export const RULE_TOPICS: Record<Schema['AlertRuleName'], string> = {
   backup_lagging: 'guide/point-in-time#if-the-log-cannot-be-stored',
   restore_test_failed: 'guide/backups#restore-tests', host_offline: 'guide/failover#when-a-host-goes-offline', disk_filling: 'reference/deployments#image-cleanup',
   host_degraded: 'guide/troubleshooting#a-host-has-a-problem', git_sync_failed: 'guide/deploy#when-a-commit-does-not-deploy', change_held: 'guide/safe-change#holds', channel_failing: 'guide/alerts#delivery',
+  setup_incomplete: 'guide/install#finish-the-set-up',
   server_disk_filling: 'guide/troubleshooting#the-server-does-not-start-or-is-not-ready', server_degraded: 'guide/troubleshooting#the-server-does-not-start-or-is-not-ready',
 };
 

@@ -54,7 +54,7 @@
     <Section title="Volumes"><VolumeTable rows={all} {targets} {ondone} /></Section>
     <div class="two">
       <div><Section title="Buckets" aside="the targets that store backups"><BackupTargets {targets} {ondone} /></Section></div>
-      <div class="rail"><Section title="Recovery file"><RecoveryFile {server} keyNeedsExport={list.key_needs_export ?? false} {ondone} /></Section></div>
+      <div class="rail"><Section title="Recovery file"><RecoveryFile {server} {ondone} /></Section></div>
     </div>
     {#if restores.length > 0}<Section title="Recent restores"><RestoreTable restores={restores.slice(0, 5)} /></Section>{/if}
     {#if tests.length > 0}<Section title="Recent restore tests"><RestoreTestTable tests={tests.slice(0, 5)} /></Section>{/if}

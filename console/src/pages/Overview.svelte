@@ -33,6 +33,7 @@
   const loadFirstRun = () => import('../components/FirstRun.svelte');
   const loadDemo = () => import('../components/DemoFleet.svelte');
   const loadChecklist = () => import('../components/Checklist.svelte');
+  const loadSetup = () => import('../components/SetupList.svelte');
   const loadCapacity = () => import('../components/Capacity.svelte');
   const loadTraffic = () => import('../components/TrafficCharts.svelte');
   const loadThroughput = () => import('../components/ThroughputCharts.svelte');
@@ -72,6 +73,11 @@
 
   const amount = (state: string): number => seen?.config[state.replaceAll(' ', '_') as keyof typeof seen.config] ?? 0;
   const problems = $derived(status.value?.items.filter(({ condition }) => needsAttention({ conditions: [condition] })) ?? []);
+  const isServerAdmin = $derived(!session.scope && !session.whyNot('admin'));
+  const isSetup = ({ condition }: Schema['StatusItem']): boolean => condition.rule === 'setup_incomplete';
+  /** An admin has the set-up items in a list of their own. */
+  const others = $derived(problems.filter((item) => !isServerAdmin || !isSetup(item)));
+  const notices = $derived(status.value?.notices?.filter((item) => !isSetup(item)) ?? []);
   const figures = $derived([
     { label: 'Agents connected', href: '/agents', amount: seen?.agents.connected ?? 0, of: agents },
     { label: 'Hosts online', href: '/hosts', amount: hosts.filter(({ state }) => state === 'online').length, of: hosts.length },
@@ -126,9 +132,10 @@
     {#if hasChecklist}<LazyPage load={loadChecklist} props={{ dismissible: true }} />
     {:else if isEmpty && !session.scope}<LazyPage load={loadFirstRun} props={{ oncollector: () => checklist.follow(null), onhost: () => router.go('/hosts/add') }} />{/if}
     {#if hasDemo}<LazyPage load={loadDemo} props={{}} />{/if}
-    {#if problems.length > 0 || status.error || status.value?.notices?.length}
-      <AttentionList items={status.value?.items ?? null} notices={status.value?.notices ?? []} failed={status.error !== null} />
+    {#if others.length > 0 || status.error || (problems.length === 0 && notices.length > 0)}
+      <AttentionList items={status.value ? others : null} {notices} failed={status.error !== null} />
     {/if}
+    {#if isServerAdmin && (!isEmpty || problems.length > 0)}<LazyPage load={loadSetup} props={{}} />{/if}
     {#if !hasDemo && figures.length > 0}<div class="panel picture">{@render traffic()}</div>{/if}
     {#if seen.rollouts.length > 0}<Section title="Active rollouts">{#each seen.rollouts as assignment (assignment.id)}<RolloutLine {assignment} />{/each}</Section>{/if}
     {#if hasDemo}<Section title="Totals and traffic" folded lazy>{@render traffic()}</Section>{/if}

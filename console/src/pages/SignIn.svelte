@@ -83,7 +83,8 @@
   {:else}
     <section>
       <h2>{passwords ? 'First sign-in or lost password?' : 'Locked out?'}</h2>
-      <p class="muted">{passwords ? 'The server prints the admin password once, on first start. To reset it' : 'To sign in with a password again'}, run this on the server with its data directory:</p>
+      {#if passwords}<p class="muted">The first start prints the admin password to a terminal. Without one, <code>muster admin first-login</code> shows it.</p>{/if}
+      <p class="muted">{passwords ? 'To reset it' : 'To sign in with a password again'}, run this on the server with its data directory:</p>
       <p class="command"><code>{RESET}</code><CopyButton text={RESET} what="command" /></p>
     </section>
   {/if}

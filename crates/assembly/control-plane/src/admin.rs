@@ -1,5 +1,6 @@
 //! Local admin commands, which may run alongside a running server.
 
+pub mod first_login;
 pub(crate) mod migrate;
 
 use std::path::Path;
@@ -45,8 +46,8 @@ pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -
     if storage.database_url.is_none() && !storage.database().exists() {
         return Err(ResetError::NoDatabase(storage.database()));
     }
-    let (storage, version) = (storage.clone(), version.to_owned());
-    let store = blocking(move || storage.open_for_admin(&version)).await?.map_err(SetupError::from)?;
+    let (opened, version) = (storage.clone(), version.to_owned());
+    let store = blocking(move || opened.open_for_admin(&version)).await?.map_err(SetupError::from)?;
     let name = user.unwrap_or(ADMIN);
     let user = store.user_by_name(name).await?.ok_or_else(|| ResetError::NoUser(name.to_owned()))?;
     if !user.is_local() {
@@ -64,6 +65,9 @@ pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -
     let entry = AuditEntry::system(now, "user.reset-login", format!("user/{name}"));
     store.change_user(name, change, Expected::Any, entry.clone()).await?;
     store.remove_totp(user.id, AuditEntry { action: "user.disable-totp", ..entry }).await?;
+    if name == ADMIN {
+        first_login::remove(&storage.data_dir);
+    }
     tokio::task::spawn_blocking(move || store.close()).await.ok();
     Ok(password)
 }

@@ -1,12 +1,13 @@
 //! Backups: one file with the database, the CA certificate, the file blobs and a manifest of their checksums. It is a
-//! compressed tar, so standard tools can inspect it. The master key is excluded, so that a leaked backup does not
-//! expose its secrets.
+//! compressed tar, encrypted with the master key, which it does not contain.
 
 mod create;
+mod encryption;
 pub mod pre_upgrade;
 mod restore;
 
 pub use create::{BackupSummary, backup};
+pub use encryption::decrypt;
 pub(crate) use restore::STAGING;
 pub use restore::{Restored, restore};
 use serde::{Deserialize, Serialize};
@@ -125,6 +126,11 @@ pub(crate) fn offsite_settings(config: &crate::Config) -> hosting_data::recovery
             .filter_map(|(name, value)| Some((format!("MUSTER_{name}"), value?)))
             .collect(),
     }
+}
+
+/// The key file that was named, or else the one in the data directory.
+fn key_path(key_file: Option<&std::path::Path>, data_dir: &std::path::Path) -> std::path::PathBuf {
+    key_file.map_or_else(|| data_dir.join("master.key"), std::path::Path::to_owned)
 }
 
 /// Returns a function that wraps an I/O error with the action and path.

@@ -163,6 +163,7 @@ async fn initialize(
 ) -> Result<Prepared, SetupError> {
     clock::start(&store).await?;
     server_base::retention::initialize(&store).await?;
+    crate::status::setup_list::begin(&store).await?;
     let sealer = match key {
         Some(key) => Sealer::new(&key),
         None => sealer(config, &store).await?,

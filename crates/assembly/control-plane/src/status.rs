@@ -1,5 +1,7 @@
 //! The conditions of the server itself.
 
+pub(crate) mod setup_list;
+
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, ObjectKind, Subject};
 use store::StoreError;
@@ -47,7 +49,9 @@ async fn evaluate(context: Context) -> Result<Vec<Subject>, StoreError> {
         failing_tasks: context.base.supervisor.failing(),
         unchecked_rules: context.base.status.failing_rules(),
     };
-    Ok(vec![Subject::new("server", Owner::Server, "/settings/server", conditions(&facts))])
+    let mut subjects = setup_list::subjects(&context).await?;
+    subjects.push(Subject::new("server", Owner::Server, "/settings/server", conditions(&facts)));
+    Ok(subjects)
 }
 
 fn conditions(facts: &Facts) -> Vec<Condition> {

@@ -205,7 +205,7 @@ pub(crate) enum Command {
     Backup(operations::BackupArgs),
     /// Restore a server's backup into a new data directory or an empty PostgreSQL database
     Restore(operations::RestoreArgs),
-    /// Bring back a lost server and its projects from the off-site bucket
+    /// Bring back a lost server and its projects from the bucket or a host's copy
     Recover(Box<crate::command::recover::RecoverArgs>),
     /// Diagnose a server on this machine
     Doctor(operations::DoctorArgs),
@@ -361,6 +361,12 @@ pub(crate) struct AdminArgs {
 /// Subcommands of `muster admin`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminVerb {
+    /// Print the admin password and the enrolment token of a server that first started without a terminal
+    FirstLogin {
+        /// Server data directory; if the default does not exist, that of the installed server
+        #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
+        data_dir: PathBuf,
+    },
     /// Reset a user's password, print it and end the user's sessions
     ///
     /// Also removes the user's second factor and switches password login on.

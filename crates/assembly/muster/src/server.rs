@@ -1,5 +1,6 @@
 //! `muster server`: validates the flags, builds the server, prints its addresses and serves until a signal.
 
+use std::io::IsTerminal;
 use std::num::NonZero;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::runtime::stop_signal;
+use control_plane::admin::first_login;
 use control_plane::{Addresses, App, BuildError, Config, ConfigError, Listeners, RawConfig, ServeError};
 use tokio::sync::Notify;
 
@@ -17,6 +19,7 @@ use crate::{logging, ready_file};
 
 /// Worker threads for the console, API and background tasks. Agent connections use separate threads.
 const WORKERS: usize = 2;
+const LOST_PASSWORD: &str = "If you lost the initial password, reset it:";
 const REJOIN_RETRY: Duration = Duration::from_secs(2);
 
 /// Runs the server.
@@ -145,25 +148,52 @@ impl BoundServer {
         if let Some(file) = self.app.ca_file() {
             lines.push(format!("CA file   {}", std::path::absolute(&file).unwrap_or(file).display()));
         }
-        lines.extend(self.setup_instructions(&public.opamp, data_dir));
+        lines.extend(self.login_instructions(&public.opamp, data_dir)?);
         output::line(&lines.join("\n"))
     }
 
-    /// Returns setup instructions with the credentials created at first start, which are shown only once.
-    fn setup_instructions(&self, opamp: &str, data_dir: &Path) -> Vec<String> {
+    /// The credentials of the first start are valid until someone changes them, so they never go into a log.
+    fn login_instructions(&self, opamp: &str, data_dir: &Path) -> Result<Vec<String>, Failure> {
+        let credentials = self.credentials(opamp);
+        let file = first_login::path(data_dir);
+        if !credentials.is_empty() {
+            if !may_be_logged() {
+                return Ok([
+                    vec![String::new(), "First start. These are shown once:".to_owned()],
+                    credentials,
+                ]
+                .concat());
+            }
+            first_login::write(data_dir, &credentials.join("\n")).map_err(|error| {
+                Failure::new(Kind::Failed, format!("cannot write {}: {error}", file.display()))
+            })?;
+        } else if !self.app.first_start().is_login_lost {
+            first_login::remove(data_dir);
+            return Ok(Vec::new());
+        }
+        let data_dir = data_dir.display();
+        let (advice, command) = if file.exists() {
+            (
+                "To show the admin password and an enrolment token, run:",
+                format!("first-login --data-dir {data_dir}"),
+            )
+        } else if self.app.config().database_url.is_some() {
+            (LOST_PASSWORD, "reset-login --database-url URL".to_owned())
+        } else {
+            (LOST_PASSWORD, format!("reset-login --data-dir {data_dir}"))
+        };
+        Ok(vec![
+            String::new(),
+            format!("Nobody has logged in yet. {advice}"),
+            format!("  muster admin {command}"),
+        ])
+    }
+
+    /// What this start has created, and how to use it.
+    fn credentials(&self, opamp: &str) -> Vec<String> {
         let first_start = self.app.first_start();
         let mut lines = Vec::new();
-        if first_start.is_login_lost {
-            lines.push(String::new());
-            lines.push("Nobody has logged in yet. If you lost the initial password, reset it:".to_owned());
-            lines.push(match self.app.config().database_url {
-                Some(_) => "  muster admin reset-login --database-url URL".to_owned(),
-                None => format!("  muster admin reset-login --data-dir {}", data_dir.display()),
-            });
-        }
         if let Some(password) = &first_start.admin_password {
-            lines.push(String::new());
-            lines.push("First start. These are shown once:".to_owned());
             lines.push(format!("login     admin / {password}"));
         }
         if let Some(token) = &first_start.enrolment_token {
@@ -280,6 +310,13 @@ async fn rebuild(config: &Config, listeners: Listeners) -> Result<(App, Listener
     };
     let listeners = kept.map_or_else(|| Listeners::open(&same_ports, threads), Ok);
     Ok((app, listeners.map_err(|error| Failure::of(&error))?))
+}
+
+/// A container's engine also logs what goes to its terminal.
+fn may_be_logged() -> bool {
+    let has_marker = ["/.dockerenv", "/run/.containerenv"].iter().any(|path| Path::new(path).exists());
+    let is_in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+    !std::io::stdout().is_terminal() || has_marker || is_in_pod || std::process::id() == 1
 }
 
 fn collector_snippet(opamp: &str, token: &str, ca_file: Option<&std::path::Path>) -> Vec<String> {

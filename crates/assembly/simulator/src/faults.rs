@@ -175,8 +175,8 @@ async fn restore(world: &mut World, age: &str, outage: Duration) {
         [copy_snapshot(world, age), world.server.new_path(), world.server.new_path()];
     world.server.data_dir.clone_from(&target);
     let copy = move || {
-        archive::backup(&Storage::local(&source), &file, "0.0.0-sim").unwrap();
-        archive::restore(&file, &Storage::local(&target), None).unwrap();
+        archive::backup(&Storage::local(&source), &file, None, "0.0.0-sim").unwrap();
+        archive::restore(&file, &Storage::local(&target), Some(&source.join("master.key"))).unwrap();
         std::fs::copy(source.join("master.key"), target.join("master.key")).unwrap();
     };
     tokio::task::spawn_blocking(copy).await.unwrap();

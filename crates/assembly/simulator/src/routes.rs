@@ -34,6 +34,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("/configs/diff", NO_EFFECT),
     ("/variables/parse", NO_EFFECT),
     ("/views", NO_EFFECT),
+    ("/setup", NO_EFFECT),
     ("/projects/{project}/app-files", NO_EFFECT),
     ("/projects/{project}/additions", "it has the effect of PUT /sources/{name}, or none"),
     ("DELETE /agents/{uid}", "it has the effect of POST /agents/forget"),

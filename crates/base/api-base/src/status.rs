@@ -67,3 +67,36 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<StatusItem>,
 }
+
+/// Something that only the user can supply.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SetupItem {
+    /// `bucket`, `recovery-file` or `alert-channel`.
+    pub name: String,
+    /// Whether it has been supplied.
+    pub done: bool,
+    /// Whether an admin has chosen to do without it.
+    pub dismissed: bool,
+    /// What is at risk without it.
+    pub message: String,
+    /// The command that supplies it or shows how to.
+    pub next_step: String,
+    /// The path of its page in the console.
+    pub path: String,
+}
+
+/// Response of `GET /setup`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SetupList {
+    /// Those that cannot matter yet are left out.
+    pub items: Vec<SetupItem>,
+    /// Whether the server has run for a day, after which an open item is a warning in the status.
+    pub overdue: bool,
+}
+
+/// Body of `PUT /setup/{name}`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SetupChange {
+    /// Whether to do without the item.
+    pub dismissed: bool,
+}

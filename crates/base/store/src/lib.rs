@@ -18,6 +18,7 @@ pub mod clock;
 pub mod error;
 pub mod history;
 pub mod idempotency;
+mod in_use;
 mod migrate;
 mod open;
 pub mod options;

@@ -4,7 +4,6 @@
 mod subscription;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use host_proto::message::{
     Direction, EndReason, ErrorCode, ErrorMessage, Intervals, LogLine, LogsEnded, LogsQuery, LogsResult,
     LogsSubscribe, ToAgent, ToServer,
 };
+use host_proto::records::RecordsRequest;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -42,7 +42,7 @@ pub(crate) struct LogsDeps {
 pub(crate) struct Logs {
     deps: LogsDeps,
     archive: LogArchive,
-    records: PathBuf,
+    options: Arc<Options>,
     tasks: JoinSet<()>,
     queries: HashMap<QueryId, AbortHandle>,
     subscriptions: HashMap<SubscriptionId, SubscriptionHandle>,
@@ -55,11 +55,10 @@ struct SubscriptionHandle {
 
 impl Logs {
     pub(crate) fn new(deps: LogsDeps, options: &Options) -> Self {
-        let (archive, records) = (LogArchive::new(options.log_archive()), options.records());
         Self {
             deps,
-            archive,
-            records,
+            archive: LogArchive::new(options.log_archive()),
+            options: Arc::new(options.clone()),
             tasks: JoinSet::new(),
             queries: HashMap::new(),
             subscriptions: HashMap::new(),
@@ -108,8 +107,15 @@ impl Logs {
             ToAgent::VolumeCheck(check) => {
                 self.tasks.spawn(crate::volume_check::answer(self.deps.clone(), frame.id, check));
             }
+            ToAgent::RecordsRequest(RecordsRequest { request_id, server_backups: Some(backups), .. }) => {
+                let (link, options) = (self.deps.link.clone(), self.options.clone());
+                self.tasks.spawn(async move {
+                    let result = crate::records::server_backups::answer(&options, request_id, &backups).await;
+                    link.respond(frame.id, ToServer::RecordsResult(result));
+                });
+            }
             ToAgent::RecordsRequest(request) => {
-                let (link, directory) = (self.deps.link.clone(), self.records.clone());
+                let (link, directory) = (self.deps.link.clone(), self.options.records());
                 self.tasks.spawn_blocking(move || {
                     link.respond(
                         frame.id,

@@ -1,5 +1,7 @@
 //! Keeps the server's records, each in a file.
 
+pub(crate) mod server_backups;
+
 use std::path::Path;
 use std::{fs, io};
 
@@ -44,6 +46,7 @@ mod tests {
                 write: Some(KeptRecord { name: name.into(), content: "sealed".into() }),
                 delete: delete.iter().map(ToString::to_string).collect(),
                 read: Some(name.into()),
+                server_backups: None,
             };
             answer(&dir.path().join("records"), &request)
         };

@@ -111,7 +111,7 @@ impl Records {
             request_id: request.request_id,
             names: self.0.keys().cloned().collect(),
             content: request.read.and_then(|name| self.0.get(&name).cloned()),
-            error: None,
+            ..RecordsResult::default()
         }
     }
 }

@@ -1,8 +1,11 @@
 //! Records that a host keeps for the server, which imports them if its database has fallen behind. They are sealed, so
 //! the host can neither read nor forge them.
 
+pub mod server_backups;
+
 use serde::{Deserialize, Serialize};
 
+use self::server_backups::{ServerBackups, ServerBackupsKept};
 use crate::limits::{MAX_ITEMS, MAX_SHORT_TEXT_CHARS, MAX_TEXT_CHARS};
 use crate::trim::{Trim, sanitize_line};
 
@@ -29,6 +32,9 @@ pub struct RecordsRequest {
     pub write: Option<KeptRecord>,
     pub delete: Vec<String>,
     pub read: Option<String>,
+    /// Asks for this alone, and needs [`server_backups::FEATURE`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_backups: Option<Box<ServerBackups>>,
 }
 
 /// Response to `RecordsRequest`.
@@ -41,6 +47,8 @@ pub struct RecordsResult {
     pub names: Vec<String>,
     /// The record that was to be read.
     pub content: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_backups: Option<ServerBackupsKept>,
     pub error: Option<String>,
 }
 

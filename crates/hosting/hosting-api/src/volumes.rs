@@ -535,9 +535,12 @@ pub struct ServerBackup {
     /// The installation that it was restored or recovered from.
     #[serde(default)]
     pub predecessor: Option<String>,
-    /// When the latest backup there was taken, RFC 3339.
+    /// When the latest backup there was taken, RFC 3339. Without a target, that of the one on the server's disk.
     #[schema(required)]
     pub taken_at: Option<String>,
+    /// The latest backup on the server's disk, and on each host that has confirmed a copy.
+    #[serde(default)]
+    pub copies: Vec<ServerBackupCopy>,
     /// Whether a backup has been asked for, and has not ended.
     pub pending: bool,
     /// Why the last attempt failed.
@@ -545,6 +548,18 @@ pub struct ServerBackup {
     pub error: Option<String>,
     /// Whether someone has fetched the recovery file since the target was last set.
     pub recovery_file_saved: bool,
+}
+
+/// A backup of the server on a disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ServerBackupCopy {
+    /// The host's name, or null for the server's own disk.
+    #[schema(required)]
+    pub host: Option<String>,
+    /// When the backup was taken, RFC 3339.
+    pub taken_at: String,
+    /// Whether the disk also had room for all images, packages and older backups.
+    pub complete: bool,
 }
 
 impl std::fmt::Debug for KeyFile {

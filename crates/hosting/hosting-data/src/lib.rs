@@ -41,7 +41,7 @@ pub fn api() -> OpenApiRouter<Context> {
 
 /// The routes that host agents call for the data of backups and moves.
 pub fn backup_endpoint() -> axum::Router<Context> {
-    volumes::backup_endpoint().merge(moves::endpoint())
+    volumes::backup_endpoint().merge(moves::endpoint()).merge(recovery::endpoint())
 }
 
 /// The hosting state of one server process, to which it dereferences, plus that of the data features. Clones share it.

@@ -2,20 +2,22 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use age::stream::StreamWriter;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::TryStreamExt;
 use server_base::blobs::backend::Backend;
 use server_base::blobs::files::key;
 use server_base::clock;
+use server_base::secrets::MasterKey;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 use tokio::runtime::Runtime;
 
-use super::{ArchiveError, Entry, FORMAT, MANIFEST, Manifest, file_error};
+use super::{ArchiveError, Entry, FORMAT, MANIFEST, Manifest, encryption, file_error, key_path};
 use crate::config::{CA_FILE, DATABASE, Storage};
 use crate::setup::KEY_ID;
 
@@ -25,12 +27,17 @@ pub struct BackupSummary {
     pub counts: Counts,
     /// Archive size in bytes.
     pub bytes: u64,
-    /// The id of the key that its secrets are sealed with; `None` if it has no secrets.
-    pub key_id: Option<String>,
+    /// The id of the key that it is encrypted with.
+    pub key_id: String,
 }
 
 /// Writes a backup of an installation to a new file with mode 0600, which appears only when complete. Blocks.
-pub fn backup(storage: &Storage, destination: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
+pub fn backup(
+    storage: &Storage,
+    destination: &Path,
+    key_file: Option<&Path>,
+    build: &str,
+) -> Result<BackupSummary, ArchiveError> {
     storage.check_marker()?;
     if storage.database_url.is_none() && !storage.database().exists() {
         return Err(ArchiveError::NoDatabase(storage.database()));
@@ -38,17 +45,18 @@ pub fn backup(storage: &Storage, destination: &Path, build: &str) -> Result<Back
     if destination.exists() {
         return Err(ArchiveError::Exists(destination.to_owned()));
     }
-    let (copy_path, partial_path) = (with_suffix(destination, ".copy"), with_suffix(destination, ".part"));
+    let scratch = scratch_directory(storage, destination).map_err(file_error("write", destination))?;
+    let (copy_path, partial_path) = (scratch.path().join(DATABASE), with_suffix(destination, ".part"));
+    let key_file = key_path(key_file, &storage.data_dir);
     let attempt = || {
         let _ = fs::remove_file(&copy_path);
-        write_archive(storage, &copy_path, &partial_path, build)
+        write_archive(storage, &copy_path, &partial_path, &key_file, build)
     };
     // Garbage collection may delete a blob after the database was copied. A newer copy does not refer to it.
     let summary = attempt().or_else(|error| match &error {
         ArchiveError::File { source, .. } if source.kind() == io::ErrorKind::NotFound => attempt(),
         _ => Err(error),
     });
-    let _ = fs::remove_file(&copy_path);
     let summary = summary.and_then(|summary| {
         // Unlike a rename, a link never replaces a file that was created concurrently.
         fs::hard_link(&partial_path, destination).map_err(file_error("make", destination))?;
@@ -56,6 +64,27 @@ pub fn backup(storage: &Storage, destination: &Path, build: &str) -> Result<Back
     });
     let _ = fs::remove_file(&partial_path);
     summary
+}
+
+/// For the unencrypted copy of the database. The destination may be a share, so the server's disk is better if it has room.
+fn scratch_directory(storage: &Storage, destination: &Path) -> io::Result<tempfile::TempDir> {
+    let create = |parent: &Path| {
+        tempfile::Builder::new()
+            .prefix(".muster-backup-")
+            .permissions(fs::Permissions::from_mode(0o700))
+            .tempdir_in(parent)
+    };
+    let has_room = || {
+        let disk = nix::sys::statvfs::statvfs(&storage.data_dir).ok()?;
+        let free = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
+        Some(free >= 2 * u128::from(storage.database().metadata().ok()?.len()))
+    };
+    if has_room() == Some(true)
+        && let Ok(directory) = create(&storage.data_dir)
+    {
+        return Ok(directory);
+    }
+    create(std::path::absolute(destination)?.parent().unwrap_or(destination))
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -68,6 +97,7 @@ fn write_archive(
     storage: &Storage,
     copy_path: &Path,
     partial_path: &Path,
+    key_file: &Path,
     build: &str,
 ) -> Result<BackupSummary, ArchiveError> {
     let (runtime, blobs) =
@@ -98,13 +128,18 @@ fn write_archive(
         key_id: copy.setting(KEY_ID)?,
         files,
     };
-    let mut archive =
-        begin(partial_path, &manifest, &local_files).map_err(file_error("write", partial_path))?;
+    // With another key, the backup would not open with the one that the restored server needs.
+    let master_key = match &manifest.key_id {
+        Some(id) => MasterKey::load(key_file, id)?,
+        None => MasterKey::load_existing(key_file)?,
+    };
+    let mut archive = begin(partial_path, &master_key, &manifest, &local_files)
+        .map_err(file_error("write", partial_path))?;
     for entry in &manifest.files[local_files.len()..] {
         append_blob(&runtime, &blobs, entry, &mut archive, manifest.made_at, partial_path)?;
     }
     let bytes = finish(archive).map_err(file_error("write", partial_path))?;
-    Ok(BackupSummary { counts: copy.counts()?, bytes, key_id: manifest.key_id })
+    Ok(BackupSummary { counts: copy.counts()?, bytes, key_id: master_key.id().to_owned() })
 }
 
 fn manifest_entry(name: &str, path: &Path) -> io::Result<Entry> {
@@ -122,7 +157,7 @@ fn manifest_entry(name: &str, path: &Path) -> io::Result<Entry> {
     Ok(Entry { name: name.to_owned(), size, sha256: hex::encode(digest.finalize()) })
 }
 
-type Archive = tar::Builder<GzEncoder<BufWriter<File>>>;
+type Archive = tar::Builder<GzEncoder<StreamWriter<BufWriter<File>>>>;
 
 fn blob_error(blobs: &Backend, name: &str, mut error: io::Error) -> ArchiveError {
     if error.kind() == io::ErrorKind::NotFound {
@@ -167,10 +202,16 @@ fn append_blob(
 }
 
 /// Starts the archive with the manifest and the local files.
-fn begin(partial_path: &Path, manifest: &Manifest, sources: &[(&str, PathBuf)]) -> io::Result<Archive> {
+fn begin(
+    partial_path: &Path,
+    master_key: &MasterKey,
+    manifest: &Manifest,
+    sources: &[(&str, PathBuf)],
+) -> io::Result<Archive> {
     let _ = fs::remove_file(partial_path);
     let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(partial_path)?;
-    let mut archive = tar::Builder::new(GzEncoder::new(BufWriter::new(file), Compression::fast()));
+    let encrypted = encryption::encrypt(BufWriter::new(file), master_key)?;
+    let mut archive = tar::Builder::new(GzEncoder::new(encrypted, Compression::fast()));
     let text = serde_json::to_vec_pretty(manifest)?;
     archive.append_data(&mut header(text.len() as u64, manifest.made_at), MANIFEST, &text[..])?;
     for ((name, path), entry) in sources.iter().zip(&manifest.files) {
@@ -182,7 +223,7 @@ fn begin(partial_path: &Path, manifest: &Manifest, sources: &[(&str, PathBuf)]) 
 
 /// Ends the archive and returns its size.
 fn finish(archive: Archive) -> io::Result<u64> {
-    let mut out = archive.into_inner()?.finish()?;
+    let mut out = archive.into_inner()?.finish()?.finish()?;
     out.flush()?;
     let file = out.into_inner().map_err(io::IntoInnerError::into_error)?;
     file.sync_all()?;

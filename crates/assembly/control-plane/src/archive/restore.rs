@@ -3,7 +3,7 @@
 //! directory, which may be a mount point, and its files move up on success.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,9 @@ use server_base::secrets::MasterKey;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 
-use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST_BYTES, Manifest, file_error};
+use super::{
+    ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST_BYTES, Manifest, decrypt, file_error, key_path,
+};
 use crate::admin::migrate::{copy_files, has_own_blob_store, migrate_database, require_empty};
 use crate::config::{DATABASE, Storage};
 
@@ -39,7 +41,7 @@ pub struct Restored {
 }
 
 /// Restores a backup into a missing or empty directory, and from there into an empty PostgreSQL database and a blob
-/// store, if `storage` has them. If a key file is given, it must match the backup. Blocks.
+/// store, if `storage` has them. The key is in `key_file`, or else already in that directory. Blocks.
 pub fn restore(archive: &Path, storage: &Storage, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
     let data_dir = &storage.data_dir;
     if entries(data_dir).iter().any(|path| !path.ends_with(STAGING)) {
@@ -93,7 +95,7 @@ fn extract(archive: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<R
     }
     let staging = data_dir.join(STAGING);
     let _ = fs::remove_dir_all(&staging);
-    let restored = unpack(archive, &staging, key_file)?;
+    let restored = unpack(archive, data_dir, key_file)?;
     let mut files = entries(&staging);
     // The database comes last, so that no server starts on a partial restore.
     files.sort_by_key(|path| path.ends_with(DATABASE));
@@ -107,9 +109,9 @@ fn extract(archive: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<R
     Ok(restored)
 }
 
-fn unpack(path: &Path, staging: &Path, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
-    let file = File::open(path).map_err(file_error("read", path))?;
-    let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(file)));
+fn unpack(path: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
+    let staging = &data_dir.join(STAGING);
+    let mut archive = tar::Archive::new(GzDecoder::new(decrypt(path, &key_path(key_file, data_dir))?));
     let corrupt = |reason: String| ArchiveError::Corrupt { path: path.to_owned(), reason };
     let mut entries = archive.entries().map_err(|error| corrupt(error.to_string()))?;
     let unpack_error = |error: std::io::Error| corrupt(format!("cannot unpack it ({error})"));

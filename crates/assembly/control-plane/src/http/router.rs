@@ -25,6 +25,7 @@ pub fn openapi_document() -> OpenApi {
     let resources = server_base::api().into_openapi().merge_from(fleet::api().into_openapi());
     let resources = resources.merge_from(crate::sources::router().into_openapi());
     let resources = resources.merge_from(crate::holds::router().into_openapi());
+    let resources = resources.merge_from(crate::status::setup_list::router().into_openapi());
     let resources = resources.merge_from(hosting_data::api().into_openapi());
     describe(resources.merge_from(hosting::api().into_openapi()))
 }
@@ -46,6 +47,7 @@ fn api(context: &Context) -> (Router<Context>, OpenApi) {
         .merge(hosting.unwrap_or_default())
         .merge(crate::sources::router().with_state(context.sources.clone()))
         .merge(crate::holds::router())
+        .merge(crate::status::setup_list::router())
         .layer(middleware::from_fn(with_timeout))
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .split_for_parts();

@@ -18,7 +18,7 @@ use testkit::until_async;
 use crate::fixture::{TestServer, full_report, settings, validated_config, wait_for_agent};
 
 pub(crate) fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
-    tokio::task::block_in_place(|| archive::backup(&Storage::local(data_dir), to, build))
+    tokio::task::block_in_place(|| archive::backup(&Storage::local(data_dir), to, None, build))
 }
 
 pub(crate) fn restore(file: &Path, data_dir: &Path, key: Option<&Path>) -> Result<Restored, ArchiveError> {
@@ -93,14 +93,52 @@ async fn missing_or_wrong_key_fails_before_writing() {
     let other = dir.path().join("other");
     init_data_dir(&other).await;
     let wrong = restore(&file, &new, Some(&other.join("master.key"))).unwrap_err().to_string();
-    assert!(wrong.contains(&summary.key_id.unwrap()) && wrong.contains("encrypted with key"), "{wrong}");
+    assert!(wrong.contains(&summary.key_id) && wrong.contains("encrypted with key"), "{wrong}");
     let missing = restore(&file, &new, Some(&other.join("nothing"))).unwrap_err().to_string();
     assert!(missing.contains("is missing"), "{missing}");
     assert!(!new.exists());
-    restore(&file, &new, None).unwrap();
+    let unnamed = restore(&file, &new, None).unwrap_err().to_string();
+    assert!(unnamed.contains("--key-file") && !new.exists(), "{unnamed}");
+    restore(&file, &new, Some(&data.join("master.key"))).unwrap();
     // A server that starts without the key fails, and does not generate a new one.
     let error = App::build(validated_config(settings(&new))).await.unwrap_err().to_string();
     assert!(error.contains("master.key is missing"), "{error}");
+}
+
+/// The compressed tar in a backup, which is all that a backup of an earlier release is.
+fn unencrypted(file: &Path, data_dir: &Path) -> Vec<u8> {
+    let mut content = Vec::new();
+    archive::decrypt(file, &data_dir.join("master.key")).unwrap().read_to_end(&mut content).unwrap();
+    content
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_shows_no_inline_secret_without_the_key_and_an_unencrypted_one_still_restores() {
+    const SECRET: &str = "sk_live_Zq8Xw4inline";
+    let dir = tempfile::tempdir().unwrap();
+    let [data, file, old, new] = ["data", "backup", "old", "new"].map(|name| dir.path().join(name));
+    let server = TestServer::start(&data).await;
+    let files = serde_json::json!([{ "name": "a.yaml", "body": format!("api_key: {SECRET}") }]);
+    let config = serde_json::json!({ "name": "web", "files": files });
+    crate::fleet::first_admin(&server).await.call_ok("POST", "/configs", config).await;
+    server.stop().await;
+    backup(&data, &file, "1").unwrap();
+    let shows_secret = |content: &[u8]| {
+        let mut unpacked = content.to_vec();
+        let _ = GzDecoder::new(content).read_to_end(&mut unpacked);
+        String::from_utf8_lossy(&unpacked).contains(SECRET)
+    };
+    let (encrypted, plain) = (fs::read(&file).unwrap(), unencrypted(&file, &data));
+    assert!(!shows_secret(&encrypted) && shows_secret(&plain));
+
+    let key = data.join("master.key");
+    for length in [20, 100, 400, encrypted.len() / 2, encrypted.len() - 1] {
+        fs::write(&old, &encrypted[..length]).unwrap();
+        let error = restore(&old, &new, Some(&key)).unwrap_err();
+        assert!(matches!(error, ArchiveError::Corrupt { .. }) && !new.exists(), "{length}: {error}");
+    }
+    fs::write(&old, plain).unwrap();
+    assert_eq!(restore(&old, &new, None).unwrap().counts.configs, 1);
 }
 
 /// Copies an archive, applying `change` to each entry.
@@ -129,7 +167,8 @@ async fn corrupt_or_tampered_archive_leaves_nothing_behind() {
     let (data, file, new) = (dir.path().join("data"), dir.path().join("b.tar.gz"), dir.path().join("new"));
     init_data_dir(&data).await;
     backup(&data, &file, "1").unwrap();
-    let bytes = fs::read(&file).unwrap();
+    let bytes = unencrypted(&file, &data);
+    fs::write(&file, &bytes).unwrap();
     let bad = dir.path().join("bad.tar.gz");
     let assert_rejected = |case: &str, expected: &str| {
         let text = restore(&bad, &new, None).unwrap_err().to_string();
@@ -215,7 +254,7 @@ async fn restored_agents_are_known_and_reconnect() {
     tokio::task::spawn_blocking(move || backup(&from, &to, "1")).await.unwrap().unwrap();
     drop(agent);
     server.stop().await;
-    restore(&file, &new, None).unwrap();
+    restore(&file, &new, Some(&data.join("master.key"))).unwrap();
     fs::copy(data.join("master.key"), new.join("master.key")).unwrap();
     let server = TestServer::start(&new).await;
     let admin = server.log_in(&password).await;

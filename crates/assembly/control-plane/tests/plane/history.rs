@@ -45,8 +45,8 @@ pub(crate) async fn restore(
     server.stop().await;
     let [data, file, new] = ["data", "backup", "new"].map(|name| dir.join(name));
     let copy = move || {
-        archive::backup(&Storage::local(&data), &file, "1").unwrap();
-        archive::restore(&file, &Storage::local(&new), None).unwrap();
+        archive::backup(&Storage::local(&data), &file, None, "1").unwrap();
+        archive::restore(&file, &Storage::local(&new), Some(&data.join("master.key"))).unwrap();
         fs::copy(data.join("master.key"), new.join("master.key")).unwrap();
     };
     tokio::task::spawn_blocking(copy).await.unwrap();

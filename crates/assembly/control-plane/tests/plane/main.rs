@@ -27,6 +27,7 @@ mod ownership;
 mod proxies;
 mod restore;
 mod routes;
+mod server_backups;
 mod setup;
 mod simulation;
 mod source_decisions;

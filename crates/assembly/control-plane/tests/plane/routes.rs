@@ -362,6 +362,8 @@ fn alerts() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
         ("POST", "/assignments/{id}/retry", Operator, json!({})),
         ("GET", "/status", Viewer, Value::Null),
+        ("GET", "/setup", Admin, Value::Null),
+        ("PUT", "/setup/{name}", Admin, json!({ "dismissed": true })),
         ("GET", "/holds", Viewer, Value::Null),
         ("POST", "/holds/{id}/release", Operator, json!({ "effects": [] })),
         ("POST", "/holds/{id}/discard", Operator, json!({ "effects": [] })),

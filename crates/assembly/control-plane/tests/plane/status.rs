@@ -15,17 +15,64 @@ use crate::fleet::first_admin;
 use crate::git_sources::{Repository, assert_outcome, set_source, sync};
 use crate::hosting::hosts::{Api, deploy_ok};
 
+const SETUP_ITEMS: [&str; 3] = ["alert-channel", "bucket", "recovery-file"];
+
 #[tokio::test]
 async fn a_working_installation_is_healthy() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let (api, operator) = (Api::admin(&server).await, first_admin(&server).await);
+    for item in SETUP_ITEMS {
+        operator.call_ok("PUT", &format!("/setup/{item}"), json!({ "dismissed": true })).await;
+    }
     let healthy = json!({ "health": "healthy", "items": [] });
     assert_eq!(operator.call_ok("GET", "/status", Value::Null).await, healthy);
     let _host = api.live_host("h1").await;
     deploy_ok(&api, "services: {web: {image: 'web:1'}}").await;
     operator.poll_until("a healthy status", "/status", |status| *status == healthy).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn after_the_first_day_the_status_is_not_clean_until_each_setup_item_is_done_or_dismissed() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = TestServer::start(dir.path()).await;
+    let mut admin = first_admin(&server).await;
+    let until_listed = async |admin: &Operator, list: &str, expected: &[&str]| {
+        let subjects = |status: &Value| {
+            Value::from_iter(
+                status[list].as_array().into_iter().flatten().map(|item| item["subject"].clone()),
+            )
+        };
+        admin.poll_until(list, "/status", |status| subjects(status) == json!(expected)).await
+    };
+    until_listed(&admin, "notices", &["recovery-file"]).await;
+    let config = json!({ "name": "web", "files": [{ "name": "a.yaml", "body": "a: 1" }] });
+    admin.call_ok("POST", "/configs", config).await;
+    assert_eq!(until_listed(&admin, "notices", &SETUP_ITEMS).await["health"], "healthy");
+
+    let yesterday = server_base::clock::now().before(std::time::Duration::from_hours(24));
+    server.store.put_setting("setup_began_at", yesterday.0.to_string()).await.unwrap();
+    assert_eq!(until_listed(&admin, "items", &SETUP_ITEMS).await["health"], "warning");
+    views_agree(&server, &admin, Rule::SetupIncomplete, "bucket", &[]).await;
+    assert_eq!(admin.call("PUT", "/setup/buckets", json!({ "dismissed": true })).await.0, 404);
+    admin.call_ok("PUT", "/setup/bucket", json!({ "dismissed": true })).await;
+    admin.call_ok("POST", "/backup-key/recovery-file", Value::Null).await;
+
+    let first_start = server.first_start.clone();
+    server.stop().await;
+    server = TestServer::start(dir.path()).await;
+    server.first_start = first_start;
+    admin = first_admin(&server).await;
+    until_listed(&admin, "items", &["alert-channel"]).await;
+    let channel =
+        json!({ "name": "ops", "kind": "slack", "destination": { "url": format!("{}/chat", server.url()) } });
+    admin.call_ok("POST", "/alert-channels", channel).await;
+    assert_eq!(until_listed(&admin, "items", &[]).await["health"], "healthy");
+    admin.call_ok("PUT", "/setup/bucket", json!({ "dismissed": false })).await;
+    until_listed(&admin, "items", &["bucket"]).await;
     server.stop().await;
 }
 

@@ -20,6 +20,9 @@ pub(crate) struct BackupArgs {
     /// Output file; must not exist
     #[arg(long, value_name = "FILE")]
     pub(crate) to: PathBuf,
+    /// The server's key file, with which the backup is encrypted [default: master.key in the data directory]
+    #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
+    pub(crate) key_file: Option<PathBuf>,
 }
 
 /// `muster restore`.
@@ -33,7 +36,7 @@ pub(crate) struct RestoreArgs {
     pub(crate) data_dir: PathBuf,
     #[command(flatten)]
     pub(crate) storage: StorageArgs,
-    /// Verify that the backup's secrets are encrypted with this key
+    /// The server's key file, which decrypts the backup [default: master.key in the data directory]
     #[arg(long, env = "MUSTER_KEY_FILE", value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
 }

@@ -15,10 +15,21 @@ use crate::cli::{AdminArgs, AdminVerb, ResetLogin};
 /// `muster admin`.
 pub(crate) fn admin(args: AdminArgs) -> Result<(), Failure> {
     match args.verb {
+        AdminVerb::FirstLogin { data_dir } => first_login(&data_dir),
         AdminVerb::ResetLogin(args) => reset_login(args),
         AdminVerb::GenerateKey { file } => generate_key(&file),
         AdminVerb::MigrateDatabase(args) => migrate_database(&args),
     }
+}
+
+fn first_login(data_dir: &Path) -> Result<(), Failure> {
+    let path = admin::first_login::path(data_dir);
+    let text = std::fs::read_to_string(&path).map_err(|error| {
+        cli_base::input::read_failure(&path.display().to_string(), &error).hint(
+            "The server deletes it after the first login. For a new password, run: muster admin reset-login",
+        )
+    })?;
+    output::line(text.trim_end())
 }
 
 fn reset_login(ResetLogin { data_dir, user, database }: ResetLogin) -> Result<(), Failure> {

@@ -36,31 +36,15 @@ fn describe_counts(counts: &Counts) -> String {
 
 /// `muster backup`.
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
-    let backup_info =
-        archive::backup(&args.storage.check(&args.data_dir)?, &args.to, env!("CARGO_PKG_VERSION"))
+    let storage = args.storage.check(&args.data_dir)?;
+    let archive::BackupSummary { counts, bytes, key_id } =
+        archive::backup(&storage, &args.to, args.key_file.as_deref(), env!("CARGO_PKG_VERSION"))
             .map_err(to_failure)?;
-    let mut lines = vec![format!(
-        "{}: {}, {} bytes",
+    output::line(&format!(
+        "{}: {}, {bytes} bytes\nIt is encrypted with key {key_id}. The key file is NOT included: keep a copy of it elsewhere.",
         args.to.display(),
-        describe_counts(&backup_info.counts),
-        backup_info.bytes
-    )];
-    lines.push(
-        "The backup is not encrypted: anyone who has it can read configurations and Compose files, \
-         including inline secrets,"
-            .into(),
-    );
-    lines.push("and agent reports. Protect it like the server's disk.".into());
-    if let Some(key) = backup_info.key_id {
-        lines.push(format!(
-            "Only project secrets and configs, registry passwords and the server's own secrets are \
-             encrypted, with key {key}."
-        ));
-        lines.push(
-            "The key file is NOT included, and they are lost without it: back it up separately.".into(),
-        );
-    }
-    output::line(&lines.join("\n"))
+        describe_counts(&counts)
+    ))
 }
 
 /// `muster restore`.
@@ -94,14 +78,14 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
                 output::sanitize(&key)
             ));
         }
-        (Some(key), None) => {
+        (Some(key), None) if !args.data_dir.join("master.key").exists() => {
             let key = output::sanitize(&key);
             lines.push(format!(
                 "Put the key file (key {key}) at {directory}/master.key, or pass it with --key-file."
             ));
             lines.push(format!("Then start it with: {start}"));
         }
-        (None, _) => lines.push(format!("Start it with: {start}")),
+        _ => lines.push(format!("Start it with: {start}")),
     }
     lines.push(
         "Hosts and agents keep what they run. Git sources, image updates, cron jobs, failover, retention and \

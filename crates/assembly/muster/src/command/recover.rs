@@ -1,4 +1,4 @@
-//! `muster recover`: rebuilds a lost server from its off-site backup, starts it if it is installed, and prints the commands
+//! `muster recover`: rebuilds a lost server from its backup, starts it if it is installed, and prints the commands
 //! that replace its hosts.
 
 mod drill;
@@ -15,13 +15,16 @@ use clap::Args;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::{self, read_failure};
 use cli_base::output::{self, bytes, sanitize};
-use control_plane::recovery::{Found, FoundVolume, NotChosen, Purpose, RecoveryFile, Wanted};
+use control_plane::recovery::{Found, FoundVolume, Location, NotChosen, Purpose, RecoveryFile, Wanted};
 use hosting_api::volumes::SetBackupTarget;
 
 use crate::installed::{DEFAULT_DATA_DIR, SERVER, Unit};
 
 /// The settings of `muster.service`.
 const SETTINGS: &str = "/etc/default/muster";
+/// The host agent's data directory.
+const HOST_DATA_DIR: &str = "/var/lib/5050";
+const COPY_HINT: &str = "Copy it from a host: scp -r root@HOST:/var/lib/5050/server-backups .";
 const PUBLIC_URL: &str = "MUSTER_PUBLIC_URL";
 
 /// `muster recover`.
@@ -29,13 +32,16 @@ const PUBLIC_URL: &str = "MUSTER_PUBLIC_URL";
 pub(crate) struct RecoverArgs {
     /// The recovery file, or an exported backup key
     file: PathBuf,
+    /// Use a copy of server-backups from a host or the server [default: the file's bucket; without one, the copy beside the file or on this machine]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["location", "endpoint", "endpoint_ca", "region", "access_key_id"])]
+    from: Option<PathBuf>,
     /// Download and check everything that a recovery needs, and write nothing
     #[arg(long)]
     dry_run: bool,
     /// Test a full recovery beside the real server: at another URL, without writes to buckets, alerts or cron jobs
     #[arg(long, conflicts_with = "dry_run")]
     drill: bool,
-    /// Recover this installation, if the bucket has the backups of several
+    /// Recover this installation, if there are backups of several
     #[arg(long, value_name = "ID")]
     installation: Option<String>,
     /// An empty or new directory [default: that of the installed server, or else ./muster-data; for a drill, ./muster-drill]
@@ -80,13 +86,14 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     // A drill leaves the installed service alone: that may be the real server.
     let default_dir = if args.drill { Some(drill::DATA_DIR.into()) } else { unit_dir.clone() };
     let data_dir = args.data_dir.clone().or(default_dir).unwrap_or_else(|| DEFAULT_DATA_DIR.into());
-    let (target, runtime) = (target(args, &file)?, crate::server::runtime()?);
+    let location = location(args, &file, unit_dir.as_deref().unwrap_or(&data_dir))?;
+    let runtime = crate::server::runtime()?;
     let wanted = Wanted {
         backup: args.backup.as_deref().unwrap_or_default(),
         installation: args.installation.as_deref(),
     };
     let mut found =
-        runtime.block_on(Found::new(&file, target, wanted)).map_err(|reason| not_chosen(&reason))?;
+        runtime.block_on(Found::new(&file, location, wanted)).map_err(|reason| not_chosen(&reason))?;
     output::line(&overview(&found))?;
     if args.dry_run {
         let mut problems = runtime.block_on(found.verify());
@@ -159,6 +166,25 @@ fn warn_of_foreign_addresses(settings: &BTreeMap<String, String>) {
     }
 }
 
+fn location(args: &RecoverArgs, file: &RecoveryFile, data_dir: &Path) -> Result<Location, Failure> {
+    if let Some(directory) = &args.from {
+        let message = format!("--from: cannot find backups of a server in {}", directory.display());
+        return Location::find_in(directory).ok_or_else(|| Failure::usage(message).hint(COPY_HINT));
+    }
+    if file.target.is_some() || args.location.is_some() {
+        return target(args, file).map(Location::Bucket);
+    }
+    let beside_file = args.file.parent().unwrap_or(Path::new("."));
+    // The server's own disk has the newest.
+    [beside_file, data_dir, Path::new(HOST_DATA_DIR)].into_iter().find_map(Location::find_in).ok_or_else(
+        || {
+            let message = "the file has no bucket, and no backup was found on this machine; pass --from, or \
+             --location and --access-key-id";
+            Failure::usage(message).hint(COPY_HINT)
+        },
+    )
+}
+
 fn target(args: &RecoverArgs, file: &RecoveryFile) -> Result<SetBackupTarget, Failure> {
     if file.target.is_none() && (args.location.is_none() || args.access_key_id.is_none()) {
         return Err(Failure::usage("the file has a key but no bucket; pass --location and --access-key-id"));
@@ -209,7 +235,13 @@ fn overview(found: &Found) -> String {
     let predecessor =
         found.predecessor.as_ref().map(|id| format!(" (recovered from {id})")).unwrap_or_default();
     let installation = sanitize(&format!("{}{predecessor}", found.installation));
-    format!("{} has, of installation {installation}:\n\n{table}\n", found.location())
+    let omitted = match found.omitted_blobs {
+        0 => String::new(),
+        count => format!(
+            "\nThis copy lacks {count} of the files of images and packages. Build or upload those again.\n"
+        ),
+    };
+    format!("{} has, of installation {installation}:\n\n{table}\n{omitted}", found.location())
 }
 
 fn quote(word: &str) -> String {

@@ -1,9 +1,11 @@
-//! Output that only the first start prints.
+//! The credentials of the first start.
+
+use std::os::unix::fs::PermissionsExt;
 
 use crate::process::{Sandbox, exists, text};
 
 #[test]
-fn first_start_prints_credentials_once_with_agent_instructions() {
+fn first_start_keeps_its_credentials_out_of_the_log_and_in_a_private_file_until_they_are_used() {
     let sandbox = Sandbox::new();
     let server = sandbox.server(&[]);
     let ready = server.ready.clone();
@@ -12,7 +14,13 @@ fn first_start_prints_credentials_once_with_agent_instructions() {
     assert!(ca_file.is_absolute() && exists(&ca_file));
     assert_eq!(ready.pid, server.child.id());
     assert!(ready.opamp.starts_with("https://127.0.0.1:") && ready.opamp.ends_with("/v1/opamp"));
-    let (_, out) = server.stop();
+    let (log, banner) = server.stop();
+    for secret in [&password, &token] {
+        assert!(!log.contains(secret) && !banner.contains(secret), "{log}{banner}");
+    }
+    let first_login = sandbox.path("data/first-login");
+    assert_eq!(first_login.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let out = text(&sandbox.run(&["admin", "first-login", "--data-dir", "data"]).stdout);
     assert!(out.contains(&password) && out.contains(&format!("Authorization: Bearer {token}")), "{out}");
     assert!(
         out.contains(&format!("ca_file: {}", ca_file.display())) && out.contains("endpoint: wss://"),
@@ -22,7 +30,7 @@ fn first_start_prints_credentials_once_with_agent_instructions() {
     let server = sandbox.server(&[]);
     assert!(server.ready.admin_password.is_none() && server.ready.enrolment_token.is_none());
     let mut login = sandbox.command(&["login", &server.ready.console, "--password-stdin", "--fingerprint"]);
-    let fingerprint = out.lines().find_map(|line| line.strip_prefix("CA        ")).unwrap();
+    let fingerprint = banner.lines().find_map(|line| line.strip_prefix("CA        ")).unwrap();
     let file = sandbox.path("password");
     std::fs::write(&file, password).unwrap();
     let login = login.arg(fingerprint.split(' ').next().unwrap()).stdin(std::fs::File::open(file).unwrap());
@@ -30,12 +38,12 @@ fn first_start_prints_credentials_once_with_agent_instructions() {
     assert!(output.status.success(), "{}", text(&output.stderr));
     let (_, out) = server.stop();
     assert!(out.contains("console   https://127.0.0.1:") && !out.contains("mst_"), "{out}");
-    let hint = "Nobody has logged in yet. If you lost the initial password, reset it:\n  muster admin \
-         reset-login --data-dir data\n";
-    assert!(out.contains(hint), "{out}");
+    let hint = "  muster admin first-login --data-dir data\n";
+    assert!(out.contains(hint) && banner.contains(hint), "{out}{banner}");
 
     let (_, out) = sandbox.server(&[]).stop();
     assert!(out.contains("console   https://127.0.0.1:") && !out.contains("login"), "{out}");
+    assert!(!exists(&first_login));
 }
 
 #[test]
@@ -46,6 +54,7 @@ fn reset_login_prints_a_new_password_also_while_the_server_runs() {
     assert!(output.status.success(), "{}", text(&output.stderr));
     let out = text(&output.stdout);
     let password = out.lines().find_map(|line| line.strip_prefix("password  ")).unwrap();
+    assert!(!exists(&sandbox.path("data/first-login")));
     assert_ne!(Some(password), server.ready.admin_password.as_deref());
     let mut login = sandbox.command(&["login", &server.ready.console, "--password-stdin"]);
     let file = sandbox.path("password");

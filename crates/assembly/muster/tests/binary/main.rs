@@ -20,6 +20,8 @@ mod flags;
 mod host_protocol;
 mod hosting;
 mod init;
+#[cfg(target_os = "linux")]
+mod install_scripts;
 mod operations;
 mod operator;
 mod pasted_input;

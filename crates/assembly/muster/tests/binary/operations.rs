@@ -9,11 +9,13 @@ fn a_pre_upgrade_backup_replaces_the_database_in_place() {
     let sandbox = Sandbox::new();
     let first = sandbox.server(&["--insecure-http"]);
     assert!(sandbox.run(&["backup", "--data-dir", "data", "--to", "b.tar.gz"]).status.success());
-    let mut tar = std::process::Command::new("tar");
     assert!(
-        tar.args(["xzf", "b.tar.gz", "muster.db"]).current_dir(sandbox.path("")).status().unwrap().success()
+        sandbox
+            .run(&["restore", "b.tar.gz", "--data-dir", "copy", "--key-file", "data/master.key"])
+            .status
+            .success()
     );
-    let restore = |directory| sandbox.run(&["restore", "muster.db", "--data-dir", directory]);
+    let restore = |directory| sandbox.run(&["restore", "copy/muster.db", "--data-dir", directory]);
     assert!(!restore("data").status.success(), "the server runs");
     assert!(text(&restore("new").stderr).contains("pass its own directory"));
     first.kill();
@@ -45,6 +47,28 @@ fn backup_of_a_running_server_restores_into_a_new_directory() {
     let server = sandbox.server(&["--insecure-http", "--key-file", "lost/master.key"]);
     assert!(server.ready.admin_password.is_none());
     assert!(server.log().contains("data restored at"), "{}", server.log());
+    server.stop();
+}
+
+#[test]
+fn recover_needs_only_the_recovery_file_and_a_copy_of_the_servers_backups() {
+    let sandbox = Sandbox::new();
+    let server = sandbox.server(&["--insecure-http"]);
+    assert!(sandbox.log_in(&server, &[]).status.success());
+    let saved = sandbox.run(&["backups", "recovery-file"]);
+    assert!(saved.status.success() && text(&saved.stderr).contains("the server's disk"), "{saved:?}");
+    std::fs::write(sandbox.path("recovery.txt"), saved.stdout).unwrap();
+    server.stop();
+    std::fs::rename(sandbox.path("data"), sandbox.path("lost")).unwrap();
+    let recover =
+        |args: &[&str]| sandbox.run(&[&["recover", "recovery.txt", "--data-dir", "data"], args].concat());
+    assert_eq!(recover(&["--from", "nowhere"]).status.code(), Some(2));
+    assert!(recover(&["--from", "lost", "--dry-run"]).status.success());
+    std::fs::rename(sandbox.path("lost/server-backups"), sandbox.path("server-backups")).unwrap();
+    let recovered = recover(&[]);
+    assert!(recovered.status.success(), "{recovered:?}");
+    let server = sandbox.server(&["--insecure-http"]);
+    assert!(server.ready.admin_password.is_none() && server.log().contains("data restored at"));
     server.stop();
 }
 

@@ -209,9 +209,10 @@ fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
     let (url, password) = (create_database(&postgres, "muster"), sqlite_installation(&sandbox));
     let shared = format!("--database-url {url} --blob-store store");
     succeeds(&sandbox, "backup --data-dir old --to first");
-    succeeds(&sandbox, &format!("restore first --data-dir new {shared}"));
+    let key = "--key-file old/master.key";
+    succeeds(&sandbox, &format!("restore first --data-dir new {shared} {key}"));
     assert!(!sandbox.path("new/muster.db").exists() && blobs(&sandbox, "new").is_empty());
-    fails(&sandbox, &format!("restore first --data-dir again {shared}"), "empty");
+    fails(&sandbox, &format!("restore first --data-dir again {shared} {key}"), "empty");
     assert!(!sandbox.path("again").exists());
     assert_serves(&sandbox, &format!("--data-dir new {shared}"), &password);
     assert!(sql(&url, "SELECT value FROM setting WHERE name = 'history_loss'").contains("restored"));
@@ -227,9 +228,10 @@ fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
     fails(&sandbox, &format!("{doctor} --database-url {url}"), "lacks 1 of 1 files");
     fails(&sandbox, doctor, "is used with PostgreSQL");
 
-    fails(&sandbox, &format!("backup --data-dir new --database-url {url} --to second"), "--blob-store");
-    succeeds(&sandbox, &format!("backup {shared} --to second"));
-    succeeds(&sandbox, "restore second --data-dir back");
+    fails(&sandbox, &format!("backup --data-dir new --database-url {url} --to second {key}"), "--blob-store");
+    fails(&sandbox, &format!("backup {shared} --to second"), "--key-file");
+    succeeds(&sandbox, &format!("backup {shared} --to second {key}"));
+    succeeds(&sandbox, &format!("restore second --data-dir back {key}"));
     assert_eq!(blobs(&sandbox, "back"), [CONTENT]);
     assert_serves(&sandbox, "--data-dir back", &password);
 

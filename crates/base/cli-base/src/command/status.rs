@@ -1,6 +1,6 @@
 //! `muster status`: what is wrong across both products, each with its cause and a command.
 
-use api_base::status::{Condition, Status, StatusItem};
+use api_base::status::{Condition, SetupChange, Status, StatusItem};
 use model::condition::Health;
 
 use crate::args::Global;
@@ -13,8 +13,15 @@ use crate::runtime::runtime;
 
 /// Prints the conditions that are not true, and fails if any needs attention.
 pub fn status(args: &StatusArgs, global: &Global) -> Result<(), Failure> {
-    let status =
-        runtime()?.block_on(async { Ok::<_, Failure>(client(&args.connection, global)?.status().await?) })?;
+    let status = runtime()?.block_on(async {
+        let client = client(&args.connection, global)?;
+        for (names, dismissed) in [(&args.dismiss, true), (&args.undismiss, false)] {
+            for name in names {
+                client.change_setup_item(name, SetupChange { dismissed }).await?;
+            }
+        }
+        Ok::<_, Failure>(client.status().await?)
+    })?;
     let names =
         || status.items.iter().map(|item| sanitize(&format!("{}/{}", item.kind, item.subject))).collect();
     output::value(args.output.format, &status, || describe(&status), names)?;

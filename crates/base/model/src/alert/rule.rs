@@ -42,6 +42,7 @@ stored_states! {
         SourceSilent = "source_silent",
         SourceFlooding = "source_flooding",
         ScrapeTargetDown = "scrape_target_down",
+        SetupIncomplete = "setup_incomplete",
     }
 }
 
@@ -127,6 +128,8 @@ impl Rule {
                 "The server's disk is nearly full"),
             Self::ServerDegraded => (Server, "Running", Warning, 1, 5,
                 "A background task of the server keeps failing, or a check cannot run"),
+            Self::SetupIncomplete => (Server, "SetUp", Warning, 60, 1,
+                "After its first day, the server lacks a bucket, a saved recovery file or an alert channel"),
         };
         Definition { kind, condition, severity, delay_minutes, resolve_minutes, description }
     }

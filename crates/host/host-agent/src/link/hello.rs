@@ -76,6 +76,7 @@ impl Machine {
                 host_proto::task::schema::FEATURE,
                 host_proto::task::sync::FEATURE,
                 host_proto::records::FEATURE,
+                host_proto::records::server_backups::FEATURE,
             ]
             .into_iter()
             .chain(is_current.then_some(host_proto::desired::SERVICE_ADDRESSES))

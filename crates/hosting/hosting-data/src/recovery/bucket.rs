@@ -1,20 +1,24 @@
-//! The server's backups at the off-site target, under `muster.server/KEY/INSTALLATION/`. A backup, `TIME.db.zst.age`, is
-//! the database after an [`Index`] in a skippable frame. Images and packages are stored once, as `blobs/SHA256.age`.
+//! The server's backups at the off-site target or in a directory, under `muster.server/KEY/INSTALLATION/`. A backup,
+//! `TIME.db.zst.age`, is the database after an [`Index`] in a skippable frame. Images and packages are stored once, as
+//! `blobs/SHA256.age`.
 //!
 //! A server deletes only in its own installation's directory.
 
 use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use age::x25519::Identity;
+use futures_util::StreamExt;
 use host_proto::id::{DataSetId, HostId};
+use host_proto::records::server_backups::DIRECTORY;
 use hosting_api::volumes::SetBackupTarget;
 use model::WallTime;
 use serde::{Deserialize, Serialize};
 use server_base::blobs::s3::{Chunks, Object, describe};
 use sha2::{Digest, Sha256};
-use tokio_util::io::{StreamReader, SyncIoBridge};
+use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 use crate::volumes::installation::Installation;
 use crate::volumes::{target, transfer};
@@ -92,28 +96,89 @@ pub(super) fn blob_name(sha256: &str) -> String {
     format!("blobs/{sha256}.age")
 }
 
-/// A target, with the keys of its objects.
+/// Where a server's backups are.
+#[derive(Debug, Clone)]
+pub enum Location {
+    Bucket(SetBackupTarget),
+    /// `server-backups` of the server or a host, or a copy of it.
+    Directory(PathBuf),
+}
+
+impl From<SetBackupTarget> for Location {
+    fn from(target: SetBackupTarget) -> Self {
+        Self::Bucket(target)
+    }
+}
+
+impl Location {
+    /// The backups in a directory, or in its `server-backups`.
+    pub fn find_in(directory: &Path) -> Option<Self> {
+        let candidates = [directory.to_owned(), directory.join(DIRECTORY)];
+        candidates.into_iter().find(|path| path.join(ROOT).is_dir()).map(Self::Directory)
+    }
+}
+
+impl std::fmt::Display for Location {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Bucket(target) => f.write_str(&target.location),
+            Self::Directory(path) => write!(f, "{}", path.display()),
+        }
+    }
+}
+
+/// The sizes of the files below a directory, by `prefix` and their relative path. Blocks.
+fn list_files(directory: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>> {
+    let mut files = BTreeMap::new();
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let key = format!("{prefix}{}", entry.file_name().to_string_lossy());
+        let metadata = entry.metadata()?;
+        if metadata.is_dir() {
+            files.extend(list_files(&entry.path(), &format!("{key}/"))?);
+        } else {
+            files.insert(key, metadata.len());
+        }
+    }
+    Ok(files)
+}
+
+pub(super) async fn read_file(path: &Path) -> io::Result<Chunks> {
+    Ok(ReaderStream::with_capacity(tokio::fs::File::open(path).await?, 256 << 10).boxed())
+}
+
+/// A location, with the keys of its objects.
 pub(super) struct Bucket {
-    pub(super) target: SetBackupTarget,
+    pub(super) location: Location,
     /// The first one encrypts.
     pub(super) identities: Vec<Identity>,
 }
 
 impl Bucket {
     pub(super) fn object(&self, key: &str) -> Result<Object, String> {
-        target::object(&self.target, key)
+        match &self.location {
+            Location::Bucket(target) => target::object(target, key),
+            Location::Directory(_) => Err(format!("{} is not a bucket", self.location)),
+        }
     }
 
     /// Sizes by key, relative to `directory`.
     pub(super) async fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, String> {
-        let listed = self.object(directory)?.list_except(crate::volumes::continuous::folder::ROOT).await;
-        Ok(listed
-            .map_err(|error| format!("cannot list {}: {error}", self.target.location))?
-            .into_iter()
-            .collect())
+        let listed = if let Location::Directory(root) = &self.location {
+            let path = root.join(directory);
+            server_base::tasks::blocking(move || list_files(&path, "")).await.map_err(describe)?
+        } else {
+            let objects = self.object(directory)?.list_except(crate::volumes::continuous::folder::ROOT).await;
+            objects.map(BTreeMap::from_iter)
+        };
+        listed.map_err(|error| format!("cannot list {}: {error}", self.location))
     }
 
-    /// Encrypts `prefix` and `content` through a file in `scratch`, uploads that and reads it back.
+    /// Encrypts `prefix` and `content`. For a bucket, they pass through a file in `scratch`, and are read back.
     pub(super) async fn put(
         &self,
         key: &str,
@@ -122,6 +187,15 @@ impl Bucket {
         scratch: &Path,
     ) -> Result<(), String> {
         let recipient = self.identities.first().ok_or("there is no key")?.to_public();
+        if let Location::Directory(root) = &self.location {
+            let path = root.join(key);
+            let written = tokio::task::spawn_blocking(move || {
+                let directory = path.parent().unwrap_or(&path);
+                transfer::encrypt(&prefix, content, &recipient, directory)?.0.persist(&path)?;
+                File::open(directory)?.sync_all()
+            });
+            return written.await.map_err(describe)?.map_err(describe);
+        }
         let scratch = scratch.to_owned();
         let encrypted =
             tokio::task::spawn_blocking(move || transfer::encrypt(&prefix, content, &recipient, &scratch));
@@ -145,15 +219,17 @@ impl Bucket {
         consume: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
         let identities = self.identities.clone();
-        let object = self.object(key)?;
         let read = async {
-            let chunks = object.read(None).await?;
+            let chunks = match &self.location {
+                Location::Bucket(_) => self.object(key).map_err(io::Error::other)?.read(None).await?,
+                Location::Directory(root) => read_file(&root.join(key)).await?,
+            };
             tokio::task::spawn_blocking(move || {
                 consume(&mut transfer::decrypt(SyncIoBridge::new(StreamReader::new(chunks)), &identities)?)
             })
             .await?
         };
-        let location = &self.target.location;
+        let location = &self.location;
         read.await.map_err(|error: io::Error| match error.kind() {
             io::ErrorKind::NotFound => format!("{location}/{key} is missing"),
             io::ErrorKind::StorageFull => format!("the disk has no room for {location}/{key}"),

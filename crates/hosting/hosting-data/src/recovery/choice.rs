@@ -122,7 +122,7 @@ fn not_found(
     all: &[ServerBackup<'_>],
     wanted: Wanted<'_>,
 ) -> NotChosen {
-    let location = bucket.target.location.clone();
+    let location = bucket.location.to_string();
     if all.is_empty() && objects.keys().any(|key| key.starts_with(ROOT)) {
         return NotChosen::OtherKey { location };
     }

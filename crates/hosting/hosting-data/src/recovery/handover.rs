@@ -40,12 +40,15 @@ async fn take_over(context: &Context) -> Result<(), ApiError> {
     let store = &context.store;
     let data_dir = &context.recovery.server.data_dir;
     let Some(mut handover) = Handover::read(data_dir) else { return Ok(()) };
-    let Some(target) = handover.target.take() else { return Ok(()) };
+    if handover.is_taken_over() {
+        return Ok(());
+    }
+    handover.is_pending = false;
     let hosts = store.hosts().await?;
     let awaited: BTreeMap<_, _> =
         hosts.iter().map(|host| (host.id.clone(), host.instance_id.clone())).collect();
     store.change_recovery_progress(move |progress| progress.awaited.clone_from(&awaited)).await?;
-    if let Some(name) = offsite_name(context).await? {
+    if let Some((target, name)) = handover.target.take().zip(offsite_name(context).await?) {
         store.put_record(TargetRecord::new(context, name, target)?, Vec::new(), None, clock::now()).await?;
     }
     inherit_backups(context).await?;

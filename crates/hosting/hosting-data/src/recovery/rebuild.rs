@@ -1,5 +1,5 @@
-//! `muster recover`: reads the bucket, and rebuilds a data directory from it. The database comes last, so no server starts
-//! on a partial directory, and a repeated run keeps the blobs that it has. Nothing is written to the bucket.
+//! `muster recover`: reads the bucket or a copy on a disk, and rebuilds a data directory from it. The database comes last,
+//! so no server starts on a partial directory, and a repeated run keeps the blobs that it has. The backups are only read.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use host_proto::id::HostId;
+use host_proto::records::server_backups;
 use hosting_api::volumes::SetBackupTarget;
 use hosting_model::service::{StorageKind, bind};
 use model::WallTime;
@@ -20,7 +21,7 @@ use server_base::clock;
 use store::{DatabaseCopy, StoreError};
 
 use super::RecoveryFile;
-use super::bucket::{Bucket, Index, IndexedVolume, SUFFIX, blob_name, key_directory};
+use super::bucket::{Bucket, Index, IndexedVolume, Location, SUFFIX, blob_name, key_directory};
 use super::choice::{self, Chosen, NotChosen, Wanted};
 use crate::space::format_bytes;
 use crate::volumes::backup::key_segment;
@@ -36,7 +37,7 @@ const STAGED_DATABASE: &str = "recovered.db";
 /// A file has this name until it is complete.
 const PARTIAL: &str = ".partial";
 /// What a data directory may have before a recovery.
-const HARMLESS: [&str; 3] = ["lost+found", "agents", PARTIAL];
+const HARMLESS: [&str; 4] = ["lost+found", "agents", server_backups::DIRECTORY, PARTIAL];
 
 /// What a recovered server is for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,9 +63,16 @@ pub(super) struct Handover {
     pub(super) tokens: BTreeMap<HostId, String>,
     /// The settings that opened the bucket, until the server has taken them over.
     pub(super) target: Option<SetBackupTarget>,
+    /// Whether the server has yet to start. A file with a `target` need not say so.
+    #[serde(default)]
+    pub(super) is_pending: bool,
 }
 
 impl Handover {
+    pub(super) const fn is_taken_over(&self) -> bool {
+        !self.is_pending && self.target.is_none()
+    }
+
     pub(super) fn read(data_dir: &Path) -> Option<Self> {
         serde_json::from_slice(&fs::read(data_dir.join(HANDOVER)).ok()?).ok()
     }
@@ -99,6 +107,8 @@ pub struct Found {
     /// The value of `--backup` that selects it.
     pub name: String,
     pub volumes: Vec<FoundVolume>,
+    /// How many parts of images and packages a copy on a disk had no room for.
+    pub omitted_blobs: usize,
 }
 
 impl std::fmt::Debug for Found {
@@ -224,20 +234,30 @@ impl Found {
     /// Finds the latest of the `wanted` backups, and reads its database once to check it.
     pub async fn new(
         file: &RecoveryFile,
-        target: SetBackupTarget,
+        location: impl Into<Location>,
         wanted: Wanted<'_>,
     ) -> Result<Self, NotChosen> {
-        let target =
-            target::checked(target).map_err(|error| NotChosen::Unreadable(error.detail().to_owned()))?;
-        let bucket = Bucket { target, identities: file.identities() };
+        let (location, advice) = match location.into() {
+            Location::Bucket(target) => (
+                target::checked(target)
+                    .map_err(|error| NotChosen::Unreadable(error.detail().to_owned()))?
+                    .into(),
+                "; if its address or key has changed, pass --endpoint or --access-key-id",
+            ),
+            directory @ Location::Directory(_) => (directory, ""),
+        };
+        let bucket = Bucket { location, identities: file.identities() };
         let key_directory = key_directory(&file.identity);
-        let objects = bucket.list("").await.map_err(|error| {
-            NotChosen::Unreadable(format!(
-                "{error}; if its address or key has changed, pass --endpoint or --access-key-id"
-            ))
-        })?;
-        let Chosen { backup, index, installation, passed_over } =
+        let objects = bucket.list("").await.map_err(|error| NotChosen::Unreadable(error + advice))?;
+        let Chosen { backup, mut index, installation, passed_over } =
             choice::choose(&bucket, &objects, &key_directory, wanted).await?;
+        let needed_blobs = index.blobs.len();
+        // A bucket has room for all, so one that it lacks is damage.
+        if matches!(bucket.location, Location::Directory(_)) {
+            index.blobs.retain(|sha256, _| {
+                objects.contains_key(&format!("{}/{}", backup.directory, blob_name(sha256)))
+            });
+        }
         let mut volumes = Vec::new();
         for volume in &index.volumes {
             let ends = ends_of_line(&bucket, &installation, volume, list_backups(volume, &objects)).await;
@@ -252,6 +272,7 @@ impl Found {
         // A key has whole seconds.
         let seen_until = newest.unwrap_or_default().after(Duration::from_secs(1));
         Ok(Self {
+            omitted_blobs: needed_blobs - index.blobs.len(),
             bucket,
             index,
             key_directory,
@@ -264,8 +285,8 @@ impl Found {
         })
     }
 
-    pub fn location(&self) -> &str {
-        &self.bucket.target.location
+    pub const fn location(&self) -> &Location {
+        &self.bucket.location
     }
 
     pub fn age(&self) -> Duration {
@@ -300,7 +321,7 @@ impl Found {
         if let Some(backup) = &volume.backup {
             return Some(backup.key.clone());
         }
-        let path = volume.recorded.as_ref()?.strip_prefix(self.location())?;
+        let path = volume.recorded.as_ref()?.strip_prefix(&self.location().to_string())?;
         path.strip_prefix('/').map(str::to_owned)
     }
 
@@ -396,7 +417,7 @@ impl Found {
         }
         let Some(recovered) = &earlier.predecessor else { return true };
         // The server of that run may have sent a backup of its own since.
-        let has_started = earlier.target.is_none();
+        let has_started = earlier.is_taken_over();
         *recovered == self.installation || (has_started && Some(recovered) == self.predecessor.as_ref())
     }
 
@@ -432,10 +453,20 @@ impl Found {
             let secret = server_base::random::bytes::<32>()?;
             tokens.insert(host.id.clone(), format!("mst_join_{}", hex::encode(secret)));
         }
-        let target = Some(self.bucket.target.clone());
+        let target = match self.location() {
+            Location::Bucket(target) => Some(target.clone()),
+            Location::Directory(_) => None,
+        };
         let predecessor = Some(self.installation.clone());
-        Handover { key_directory: self.key_directory.clone(), predecessor, purpose, tokens, target }
-            .write(data_dir)?;
+        Handover {
+            key_directory: self.key_directory.clone(),
+            predecessor,
+            purpose,
+            tokens,
+            target,
+            is_pending: true,
+        }
+        .write(data_dir)?;
         // Only the owner of a mount point can do this. The server checks the mode again.
         let _ = fs::set_permissions(data_dir, fs::Permissions::from_mode(0o700));
         for name in [STAGED_DATABASE, DATABASE] {

@@ -15,7 +15,7 @@ use server_base::routes;
 use server_base::{clock, lock};
 use utoipa_axum::router::OpenApiRouter;
 
-use super::{RecoveryFile, load, save, sender};
+use super::{RecoveryFile, daily, preparation, save, sender};
 use crate::Context;
 use crate::volumes::records::{BackupRecord, BackupState};
 use crate::volumes::target::{FILE_SAVED, offsite};
@@ -27,28 +27,35 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(show)).routes(routes!(recovery_file)).routes(routes!(import_key))
 }
 
-/// Shows the state of the server's own off-site backup. Requires the admin role.
+/// Shows the state of the server's own backups. Requires the admin role.
 #[utoipa::path(get, path = "/server-backup", operation_id = "show_server_backup", tag = "services",
     responses((status = OK, description = "Its state.", body = ServerBackup)))]
 async fn show(State(context): State<Context>, caller: Caller) -> Result<Json<ServerBackup>, ApiError> {
     caller.require(Role::Admin)?;
-    let Some(target) = offsite(&context).await? else { return Ok(Json(ServerBackup::default())) };
-    let attempts = lock(&context.recovery.attempts).clone();
+    // Read first: once an attempt has ended, its result is stored.
+    let attempts = [&context.recovery.attempts, &context.recovery.daily].map(|it| lock(it).clone());
     let own = installation::current(&context).await?;
+    let copies = daily::list(&context, &own).await?;
+    let target = offsite(&context).await?;
+    let taken_at = match &target {
+        Some(target) => sender::series(&context, &own, target).await?.taken_at.map(clock::rfc3339),
+        None => copies.first().map(|copy| copy.taken_at.clone()),
+    };
     Ok(Json(ServerBackup {
-        taken_at: sender::series(&context, &own, &target).await?.taken_at.map(clock::rfc3339),
+        taken_at,
+        copies,
         predecessor: own.predecessor().map(str::to_owned),
         installation: Some(own.id),
-        target: Some(target.name),
-        pending: attempts.asked > attempts.answered,
-        error: attempts.error,
-        recovery_file_saved: load(&context, FILE_SAVED).await?,
+        target: target.map(|target| target.name),
+        pending: attempts.iter().any(|attempts| attempts.asked > attempts.answered),
+        error: attempts.into_iter().find_map(|attempts| attempts.error),
+        recovery_file_saved: preparation(&context).await?.is_file_saved,
     }))
 }
 
 /// Returns the recovery file, and starts a backup of the server. Requires the admin role.
 #[utoipa::path(post, path = "/backup-key/recovery-file", operation_id = "export_recovery_file", tag = "services",
-    responses((status = OK, description = "The file, with the backup key and the bucket's secret key.", body = KeyFile)))]
+    responses((status = OK, description = "The file, with the backup key and, if there is a bucket, its secret key.", body = KeyFile)))]
 async fn recovery_file(State(context): State<Context>, caller: Caller) -> Result<Json<KeyFile>, ApiError> {
     caller.require(Role::Admin)?;
     if context.history.is_drill() {
@@ -56,17 +63,17 @@ async fn recovery_file(State(context): State<Context>, caller: Caller) -> Result
             "this server is a drill, and is not backed up; save the real server's file",
         ));
     }
-    let missing =
-        || ApiError::conflict("there is no off-site target; add one with muster backups targets set");
-    let target =
-        offsite(&context).await?.ok_or_else(missing)?.settings(&context).map_err(ApiError::conflict)?;
+    let target = offsite(&context).await?.map(|target| target.settings(&context));
+    let target = target.transpose().map_err(ApiError::conflict)?;
     let mut imported = identities(&context).await?;
-    let file = RecoveryFile { identity: imported.remove(0), imported, target: Some(target) };
+    let file = RecoveryFile { identity: imported.remove(0), imported, target };
     context.store.record_action(caller.entry("backup-key.export", "backup-key/recovery-file")).await?;
     save(&context, KEY_EXPORTED, &true).await?;
     save(&context, FILE_SAVED, &true).await?;
     lock(&context.recovery.attempts).asked += 1;
     context.backups.offsite_changed.notify_one();
+    lock(&context.recovery.daily).asked += 1;
+    context.recovery.daily_asked.notify_one();
     Ok(Json(KeyFile { text: file.text() }))
 }
 

@@ -2,34 +2,26 @@
 //! for other servers that write there.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use host_proto::desired::VolumeKind;
-use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_store::backups::Filter;
 use model::{RunningTime, WallTime};
-use scheduler::restore::services_using;
-use scheduler::storage::directories::with_directories;
 use serde::{Deserialize, Serialize};
 use server_base::blobs::files;
 use server_base::blobs::s3::describe;
 use server_base::http::problem::ApiError;
 use server_base::tasks::workflow::{Runner, Wake, Workflow};
 use server_base::{clock, lock};
-use store::{AuditOrder, AuditQuery, DatabaseCopy, StoreError};
-use tokio_util::io::ReaderStream;
+use store::StoreError;
 
-use super::bucket::{Bucket, Index, IndexedHost, IndexedVolume, ROOT, SUFFIX, blob_name, key_directory};
+use super::bucket::{Bucket, ROOT, SUFFIX, blob_name, key_directory};
+use super::snapshot::{Snapshot, last_change};
 use super::succession::ServerBackup;
 use super::{load, save};
 use crate::Context;
 use crate::volumes::installation::{self, Installation, SERIES};
-use crate::volumes::lines;
-use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord};
+use crate::volumes::records::RestoreRecord;
 use crate::volumes::target::{TargetRecord, offsite};
 use crate::volumes::writers::{Listing, WRITERS, Writers};
 
@@ -166,8 +158,7 @@ impl<'a> Sender<'a> {
         let context = self.context;
         let own = installation::current(context).await.map_err(|error| error.detail().to_owned())?;
         let series = series(context, &own, target).await.map_err(describe)?;
-        let newest = context.store.audit(AuditQuery::default(), AuditOrder::NewestBefore(i64::MAX), 1).await;
-        let last_change = newest.map_err(describe)?.first().map_or(0, |entry| entry.id);
+        let last_change = last_change(context).await?;
         let is_asked = attempts.asked > attempts.answered;
         // An idle server does not load its projects for this.
         let is_still_busy = series.was_busy && is_busy(context).await.map_err(describe)?;
@@ -242,7 +233,7 @@ async fn back_up(
     series.was_busy = is_busy(context).await.map_err(describe)?;
     let identity = crate::volumes::identity(context).await.map_err(|error| error.detail().to_owned())?;
     let directory = format!("{}/{}", key_directory(&identity), series.name);
-    let bucket = Bucket { target: target.settings(context)?, identities: vec![identity] };
+    let bucket = Bucket { location: target.settings(context)?.into(), identities: vec![identity] };
     let scratch = context.recovery.server.data_dir.join(".offsite");
     let _ = tokio::fs::remove_dir_all(&scratch).await;
     let sent = send(context, &bucket, &directory, &mut series, survey, &scratch).await;
@@ -275,40 +266,24 @@ async fn send(
     // The name is stored first, or an upload that a crash interrupts would look like a clone's.
     let named_at = survey.writers.next_name(taken_at);
     save(context, WRITERS, &survey.writers).await.map_err(describe)?;
-    let copy = scratch.join("muster.db");
-    let packed = scratch.join("muster.db.zst");
-    tokio::fs::create_dir_all(scratch).await.map_err(describe)?;
-    context.store.backup_without_charts(&copy).await.map_err(describe)?;
-    let mut index = index(context, survey, taken_at).await?;
-    let output = File::create(&packed).map_err(describe)?;
-    let compress = tokio::task::spawn_blocking(move || {
-        zstd::stream::copy_encode(File::open(&copy)?, output, 3)?;
-        let blobs =
-            DatabaseCopy::open(&copy).and_then(|database| database.file_blobs()).map_err(io::Error::other)?;
-        io::Result::Ok((copy.metadata()?.len(), blobs))
-    });
-    let (database_bytes, blobs) = compress.await.map_err(describe)?.map_err(describe)?;
-    index.database_bytes = database_bytes;
+    let mut snapshot =
+        Snapshot::take(context, survey.own, survey.writers.began_at, taken_at, scratch).await?;
     series.rests_until = started_at.after(INTERVAL.min(clock::now().since(started_at) * REST_FACTOR));
-    for sha256 in &blobs {
+    for sha256 in &snapshot.blobs {
         let backend = context.blobs.backend();
         let key = files::key(sha256);
         let name = blob_name(sha256);
         let unreadable = |error| format!("cannot read {key} in the blob store: {error}");
-        index.blobs.insert(sha256.clone(), backend.size(&key).await.map_err(unreadable)?);
+        snapshot.index.blobs.insert(sha256.clone(), backend.size(&key).await.map_err(unreadable)?);
         if !stored.contains_key(&name) {
             let content = backend.read(&key).await.map_err(unreadable)?;
             bucket.put(&format!("{directory}/{name}"), Vec::new(), content, scratch).await?;
         }
     }
     let name = format!("{}{SUFFIX}", ServerBackup::name_for(named_at));
-    let content =
-        ReaderStream::with_capacity(tokio::fs::File::open(packed).await.map_err(describe)?, 256 << 10);
-    bucket
-        .put(&format!("{directory}/{name}"), index.frame().map_err(describe)?, content.boxed(), scratch)
-        .await?;
+    snapshot.put(bucket, &format!("{directory}/{name}"), scratch).await?;
     series.taken_at = Some(taken_at);
-    let used = blobs.iter().map(|sha256| blob_name(sha256)).collect();
+    let used = snapshot.blobs.iter().map(|sha256| blob_name(sha256)).collect();
     Ok(expired(&mut series.unused, stored.into_keys().collect(), &name, &used))
 }
 
@@ -340,84 +315,6 @@ fn expired(
         unused.insert(blob, since);
     }
     expired
-}
-
-async fn index(context: &Context, survey: Survey, taken_at: WallTime) -> Result<Index, String> {
-    let server = &context.recovery.server;
-    let master_key = tokio::fs::read(&server.key_file).await;
-    let master_key =
-        master_key.map_err(|error| format!("cannot read {}: {error}", server.key_file.display()))?;
-    let mut settings = server.settings.clone();
-    settings.insert("MUSTER_PUBLIC_URL".to_owned(), context.info.public_url.clone());
-    let mut hosts = Vec::new();
-    for host in context.store.hosts().await.map_err(describe)? {
-        let host_access = host.facts.docker.as_ref().is_some_and(|docker| docker.host_access == Some(true));
-        hosts.push(IndexedHost { id: host.id, name: host.name, host_access });
-    }
-    Ok(Index {
-        taken_at,
-        installation: Some(survey.own),
-        began_at: Some(survey.writers.began_at),
-        version: context.info.version.clone(),
-        master_key: hex::encode(master_key),
-        settings,
-        ca_pem: context.info.ca_pem.clone(),
-        database_bytes: 0,
-        blobs: BTreeMap::new(),
-        volumes: volumes(context, &hosts).await.map_err(describe)?,
-        hosts,
-    })
-}
-
-/// The volumes and directories that services write to.
-async fn volumes(context: &Context, hosts: &[IndexedHost]) -> Result<Vec<IndexedVolume>, StoreError> {
-    let mut backups: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
-    backups.retain(|backup| backup.state == BackupState::Succeeded && !backup.temporary);
-    backups.retain(|backup| backup.location.starts_with("s3://"));
-    let mut indexed = Vec::new();
-    for snapshot in
-        context.store.project_snapshots().await?.iter().filter(|snapshot| !snapshot.project.is_copy())
-    {
-        let project = &snapshot.project.name;
-        for volume in with_directories(snapshot).volumes {
-            if !is_indexed(snapshot, &volume) {
-                continue;
-            }
-            let data_set = Some(volume.data_set());
-            let name = volume.spec.name.base.clone();
-            let host = hosts.iter().find(|host| host.id == volume.host_id);
-            let own = backups.iter().filter(|backup| backup.project == *project && backup.volume == name);
-            let latest = lines::latest(own, data_set.as_ref());
-            // The server's own backup has its files.
-            if latest.is_none() && scheduler::restore::is_sent_again(snapshot, &name) {
-                continue;
-            }
-            // A recovery starts its services without it.
-            if latest.is_none() && !super::lost_volumes::holds_data(snapshot, &volume) {
-                continue;
-            }
-            indexed.push(IndexedVolume {
-                project: project.clone(),
-                name,
-                data_set,
-                host: host.map(|host| host.name.clone()).unwrap_or_default(),
-                latest: latest.map(|backup| backup.location.clone()),
-                restored_at: latest.and_then(|backup| backup.restored_at),
-            });
-        }
-    }
-    Ok(indexed)
-}
-
-fn is_indexed(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> bool {
-    if volume.pending_deletion || matches!(volume.spec.kind(), VolumeKind::Memory | VolumeKind::Remote) {
-        return false;
-    }
-    // Its directories are listed instead.
-    if volume.storage().holds_bind_mounts() {
-        return false;
-    }
-    !services_using(snapshot, &volume.spec.name).is_empty()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Makes this machine a host of the control plane at @URL@: fetches its agent, checks it, joins, and starts it.
 # Usage: sh muster-join.sh JOIN-TOKEN [options of "muster agent join"]
-#        sh muster-join.sh --supervisor [--collector=VERSION|URL] [options of "muster supervisor install"]
+#        sh muster-join.sh --supervisor [--collector=VERSION|URL[#sha256=HASH]] [options of "muster supervisor install"]
 set -eu
 
 url='@URL@'
@@ -19,9 +19,9 @@ hash_of() {
 }
 
 # OpenSSL uses the processor's SHA instructions, which many builds of sha256sum do not.
-is_agent() {
+has_hash() {
   sum=$(openssl sha256 -r 2>/dev/null < "$1") || sum=$(sha256sum < "$1")
-  [ "${sum%% *}" = "$hash" ]
+  [ "${sum%% *}" = "$2" ]
 }
 
 arch=$(uname -m)
@@ -47,12 +47,12 @@ if [ -n "$authority" ]; then
   printf '%s\n' "$authority" > "$ca"
   fetch="$fetch --cacert $ca"
 fi
-if [ -x "$into/muster" ] && is_agent "$into/muster"; then
+if [ -x "$into/muster" ] && has_hash "$into/muster" "$hash"; then
   echo "muster-join: the agent is already installed"
 else
   echo "muster-join: downloading the agent for $arch"
   $fetch "$url/api/agent/v1/binary/$arch" -o "$new"
-  is_agent "$new" || { echo 'muster-join: checksum mismatch in the downloaded agent' >&2; exit 65; }
+  has_hash "$new" "$hash" || { echo 'muster-join: checksum mismatch in the downloaded agent' >&2; exit 65; }
   chmod 755 "$new"
   case $("$new" --version </dev/null) in
     'muster '*) ;;
@@ -66,21 +66,42 @@ else
   mv -f "$new" "$into/muster"
 fi
 
+no_collector() {
+  echo "muster-join: $2; the supervisor was not installed" >&2
+  exit "$1"
+}
+
+# Prints the SHA-256 that is published beside an archive. Upstream has a file for each archive, or one list for a release.
+published_hash() {
+  get='curl -fsL --retry 5 --proto =https --url'
+  { $get "$1.sha256" | awk '{ print $1 }' | grep -Eix -m 1 '[0-9a-f]{64}'; } ||
+    $get "${1%/*}/opentelemetry-collector-releases_otelcol-contrib_checksums.txt" | awk -v file="${1##*/}" '$2 == file { print $1; exit }'
+}
+
 # Installs otelcol-contrib from a release archive. Upstream's .deb and .rpm would start a second, unmanaged Collector.
 install_collector() {
-  case $1 in
-    *://*) from=$1 ;;
+  from=${1%%'#sha256='*} expected=
+  [ "$from" = "$1" ] || expected=${1#*'#sha256='}
+  case $from in
+    *://*) ;;
     *)
-      file=otelcol-contrib_$1_linux_$(echo "$arch" | sed 's/x86_64/amd64/;s/aarch64/arm64/').tar.gz
-      from=https://github.com/open-telemetry/opentelemetry-collector-releases/releases/download/v$1/$file
+      file=otelcol-contrib_${from}_linux_$(echo "$arch" | sed 's/x86_64/amd64/;s/aarch64/arm64/').tar.gz
+      from=https://github.com/open-telemetry/opentelemetry-collector-releases/releases/download/v$from/$file
       ;;
   esac
+  case $expected:$from in
+    :https://*) expected=$(published_hash "$from") ;;
+  esac
+  case $expected:$from in
+    :file://*) ;; # A local file is no download.
+    :*) no_collector 65 "found no checksum over HTTPS for the Collector; check its version or URL, or append #sha256=HASH to it" ;;
+  esac
   echo "muster-join: downloading the Collector"
-  if ! { curl -fsSL --retry 5 --proto-redir =https --url "$from" -o "$new.tar.gz" &&
-    tar -xzOf "$new.tar.gz" otelcol-contrib > "$new" && chmod 755 "$new" && "$new" --version </dev/null; }; then
-    echo "muster-join: could not get a working otelcol-contrib from $from; the supervisor was not installed" >&2
-    exit 69
-  fi
+  curl -fsSL --retry 5 --proto-redir =https --url "$from" -o "$new.tar.gz" || no_collector 69 "cannot download the Collector"
+  [ -z "$expected" ] || has_hash "$new.tar.gz" "$(echo "$expected" | tr A-F a-f)" ||
+    no_collector 65 "checksum mismatch in the downloaded Collector"
+  { tar -xzOf "$new.tar.gz" otelcol-contrib > "$new" && chmod 755 "$new" && "$new" --version </dev/null; } ||
+    no_collector 69 "the archive has no otelcol-contrib that runs on this machine"
   mv -f "$new" "$into/otelcol-contrib"
 }
 

@@ -26,6 +26,8 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET POST", "/session/totp", Open),
     ("POST", "/session/totp/confirm", Open),
     ("POST", "/session/totp/disable", Open),
+    ("GET", "/setup", Unscoped),
+    ("PUT", "/setup/{name}", Unscoped),
     ("GET", "/sign-in", Open),
     ("POST", "/sign-in/ci", Open),
     ("GET POST", "/sign-in/ci-rules", Unscoped),

@@ -256,7 +256,7 @@ async fn a_restored_server_serves_its_packages_and_repeats_an_interrupted_offer(
     report(&mut agent, &before, Status::Downloading).await;
     assert_eq!(backup(&data, &archive, "1").unwrap().counts.configs, 0);
     server.test_server.stop().await;
-    restore(&archive, &restored, None).unwrap();
+    restore(&archive, &restored, Some(&data.join("master.key"))).unwrap();
     let test_server =
         TestServer::start_with(RawConfig { key_file: Some(data.join("master.key")), ..settings(&restored) })
             .await;

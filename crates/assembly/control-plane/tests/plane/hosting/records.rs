@@ -72,7 +72,7 @@ impl Site {
         site.deploy("shop", files(&app(1, "h1"))).await;
         site.until_recorded().await;
         let [data, file] = ["data", "backup"].map(|it| site.dir.path().join(it));
-        tokio::task::spawn_blocking(move || archive::backup(&storage(data), &file, "1"))
+        tokio::task::spawn_blocking(move || archive::backup(&storage(data), &file, None, "1"))
             .await
             .unwrap()
             .unwrap();
@@ -102,8 +102,11 @@ impl Site {
         let first_start = self.server.first_start.clone();
         self.server.stop().await;
         let [data, file, new] = ["data", "backup", "new"].map(|it| self.dir.path().join(it));
-        let target = storage(new.clone());
-        tokio::task::spawn_blocking(move || archive::restore(&file, &target, None)).await.unwrap().unwrap();
+        let (target, key) = (storage(new.clone()), data.join("master.key"));
+        tokio::task::spawn_blocking(move || archive::restore(&file, &target, Some(&key)))
+            .await
+            .unwrap()
+            .unwrap();
         std::fs::copy(data.join("master.key"), new.join("master.key")).unwrap();
         let mut server = TestServer::start(&new).await;
         server.first_start = first_start;

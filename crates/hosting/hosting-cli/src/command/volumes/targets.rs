@@ -81,7 +81,9 @@ async fn set(client: &Client, args: TargetsSet) -> Result<(), Failure> {
             "Backups that name no target, and the server's own, now go here. Keep this file away from the server: \
              muster backups recovery-file > muster-recovery.txt"
         }
-        false => "Backups are encrypted. Keep the key away from this server: muster backups export-key",
+        false => {
+            "Backups are encrypted. The recovery file opens them: muster backups recovery-file > muster-recovery.txt"
+        }
     });
     output::line(&format!(
         "backup-target/{} set: {} is writable",
@@ -95,7 +97,7 @@ pub(super) async fn recovery_file(client: &Client) -> Result<(), Failure> {
     let file = client.recovery_file().await?;
     output::line(&Vec::from_iter(file.text.lines().map(sanitize)).join("\n"))?;
     output::note("Backing up the server...");
-    let ServerBackup { error, target, .. } = loop {
+    let ServerBackup { error, target, copies, .. } = loop {
         match client.server_backup().await? {
             backup if backup.pending => tokio::time::sleep(Duration::from_millis(300)).await,
             backup => break backup,
@@ -106,10 +108,12 @@ pub(super) async fn recovery_file(client: &Client) -> Result<(), Failure> {
             Failure::new(Kind::Partial, format!("the server's backup failed: {}", sanitize(&error)));
         return Err(failure.hint("Keep the file. The server tries again; see muster status."));
     }
-    output::note(&format!(
-        "It is verified at {}. To try the file: muster recover FILE --dry-run",
-        or_dash(target.as_deref())
-    ));
+    let on_disks = copies.into_iter().map(|copy| match copy.host {
+        Some(host) => format!("host {host}"),
+        None => "the server's disk".to_owned(),
+    });
+    let places = sanitize(&Vec::from_iter(target.into_iter().chain(on_disks)).join(", "));
+    output::note(&format!("Backups are at: {places}. To try the file: muster recover FILE --dry-run"));
     Ok(())
 }
 
