@@ -54,7 +54,7 @@ class Shop:
         wait_for("some writes", lambda: self.written() >= 5, 120, pause=0.3)
         before, container = self.written(), self.cluster.one("shop", "db")[1]
         code, out, err = self.back_up()
-        check(code == 0 and "export-key" in err, f"the first backup: {out}{err}")
+        check(code == 0, f"the first backup: {out}{err}")
         passed = self.plane.must("volumes", "test-restore", "shop/db", seconds=240)
         check("passed: " in passed and " 0 " not in passed, passed)
         check(self.volume()["last_restored_at"], "the volume does not show the test")

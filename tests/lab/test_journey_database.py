@@ -236,8 +236,8 @@ def one_line_backs_it_up_and_the_restore_test_passes_without_a_failed_order(shop
     starts, shop.backed_up, failures = shop.starts(), shop.customers.orders(), len(shop.customers.errors)
     shop.stack["services"]["db"]["x-muster"] = {"backup": "daily"}
     shop.deploy()
-    said = shop.muster("volumes", "backup", "shop/data")
-    check("export-key" in said, said)
+    shop.muster("volumes", "backup", "shop/data")
+    check("recovery-file" in (said := shop.plane.tool("status")[1]), said)
     said = shop.muster("volumes", "test-restore", "shop/data")
     passed = re.search(r"(bak_\w+) passed: read (\d+) rows", said)
     check(passed and int(passed[2]) > USERS, said)

@@ -24,9 +24,6 @@ use super::{or_dash, plans, trash};
 use crate::args::volumes::{BackupModeArgs, VolumesArgs, VolumesSchedule, VolumesVerb};
 use crate::client;
 
-const EXPORT_KEY: &str = "Nobody has exported the backup key. If this server is lost, no backup can be read without it. \
-    As an admin, run: muster backups export-key > backup-key.txt";
-
 /// Lists, backs up and restores volumes.
 pub fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
@@ -137,9 +134,8 @@ async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<
         false => {
             let header = ["volume", "id", "host", "state", "health", "schedule", "backed up", "restored"];
             let table = output::table(&header, list.items.iter().map(row));
-            let mut problems: Vec<_> =
+            let problems: Vec<_> =
                 list.items.iter().flat_map(|it| conditions::lines(&it.conditions)).collect();
-            problems.extend(list.key_needs_export.then(|| EXPORT_KEY.to_owned()));
             if problems.is_empty() { table } else { format!("{table}\n\n{}", problems.join("\n")) }
         }
     };

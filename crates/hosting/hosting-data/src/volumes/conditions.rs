@@ -45,7 +45,6 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
 
     let mut subjects = Vec::new();
     let mut on_server = Vec::new();
-    let mut has_backups = false;
     for snapshot in context.store.project_snapshots().await? {
         // The recovery sleeps, and this is the one task that watches all inventories.
         if scheduler::storage::data_sets::host_without_bind_volume(&snapshot, &hosts).is_some() {
@@ -68,19 +67,10 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
                 on_server.push(schedule.clone());
             }
         }
-        has_backups |= protection.backups.iter().any(BackupRecord::is_restorable);
         subjects.extend(protection.conditions(&snapshot, &hosts).into_iter().map(|volume| volume.subject));
     }
-    subjects.extend(only_on_server(&on_server, offsite.as_deref()));
-    // With an off-site target, the recovery file has the key.
-    if has_backups && offsite.is_none() && context.store.setting(super::KEY_EXPORTED).await?.is_none() {
-        let message =
-            "Nobody has exported the backup key. If this server is lost, no volume backup can be read.";
-        let condition = Condition::unmet(Rule::BackupOverdue, "key_not_exported", message)
-            .next_step("muster backups export-key > backup-key.txt")
-            .notice();
-        subjects.push(Subject::new("backup key", Owner::Server, "/backups", vec![condition]));
-    }
+    // The lack of a bucket is on the set-up list.
+    subjects.extend(offsite.and_then(|target| only_on_server(&on_server, &target)));
     Ok(subjects)
 }
 
@@ -97,19 +87,17 @@ fn of_data_in_use(snapshot: &ProjectSnapshot, mut backups: Vec<BackupRecord>) ->
     backups
 }
 
-fn only_on_server(schedules: &[ScheduleRecord], offsite: Option<&str>) -> Option<Subject> {
+fn only_on_server(schedules: &[ScheduleRecord], target: &str) -> Option<Subject> {
     let (schedule, others) = schedules.split_first()?;
     let first = schedule.id();
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let message =
         format!("The backups of {first}{more} exist only on this server, and would be lost with it.");
-    let next_step = match offsite {
+    let next_step = if schedule.options.target.as_deref() == Some(SERVER_TARGET) {
         // One copy in the bucket would only grow old.
-        Some(target) if schedule.options.target.as_deref() == Some(SERVER_TARGET) => {
-            format!("muster backups schedule {first} '{}' --target {target}", schedule.timing())
-        }
-        Some(_) => format!("muster backups create {first}"),
-        None => "muster backups targets set --help".to_owned(),
+        format!("muster backups schedule {first} '{}' --target {target}", schedule.timing())
+    } else {
+        format!("muster backups create {first}")
     };
     let condition =
         Condition::unmet(Rule::BackupOverdue, "only_on_server", message).next_step(next_step).notice();

@@ -197,10 +197,10 @@ async fn one_line_dumps_a_database_and_tests_the_dump_and_a_failed_test_alerts()
     };
     assert_eq!(jobs.lock().unwrap().iter().filter_map(action).collect::<Vec<_>>(), ["dump", "load", "check"]);
 
-    until_notices(&operator, &["key_not_exported", "only_on_server"]).await;
+    until_notices(&operator, &["no_alert_channel", "no_bucket", "recovery_file_not_saved"]).await;
     assert_eq!(operator.call_ok("GET", "/volumes", Value::Null).await["key_needs_export"], true);
     operator.call_ok("POST", "/backup-key/export", Value::Null).await;
-    until_notices(&operator, &["only_on_server"]).await;
+    until_notices(&operator, &["no_alert_channel", "no_bucket"]).await;
 
     let test = async |check: &str| {
         let request = json!({ "project": "shop", "volume": "data", "check": check });

@@ -17,7 +17,7 @@ use hosting_api::volumes::{
     Backup, BackupLine, BackupMode, BackupOptions, HostVolume, NewBackup, NewRestore, Restore,
 };
 
-use super::{EXPORT_KEY, split};
+use super::split;
 use crate::args::volumes::{VolumesRestore, Wait};
 use crate::command::plans;
 
@@ -104,9 +104,6 @@ pub(super) async fn backup(
             ));
         }
     };
-    if client.volumes(Some(project)).await.is_ok_and(|it| it.key_needs_export) {
-        output::warning(EXPORT_KEY);
-    }
     output::value(format, &backup, || sanitize(&summary), || vec![id.clone()])
 }
 
