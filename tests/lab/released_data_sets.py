@@ -9,6 +9,7 @@ from world import check, wait_for
 
 Json = dict[str, Any]
 MARKERS = "/var/lib/5050/markers"
+BACKUP_NOTES = "/var/lib/docker/muster-backups"
 EXTERNAL = ("stamped", "swapped")
 SETS = """services:
   keeper:
@@ -65,9 +66,9 @@ def record_lines(ground: OneHost) -> dict[str, str]:
 
 
 def record_proofs(ground: OneHost) -> Json:
-    """What proves the data sets of `shop` and `sets` to their host: its markers, and each Docker volume's labels and stamps."""
+    """What proves the data sets of `shop`, `open` and `sets` to their host: its markers, and each Docker volume's labels and stamps."""
     host, proofs = ground.host, {}
-    for volume in (volumes(ground.plane, "shop")["data"], *volumes(ground.plane, "sets").values()):
+    for volume in (volumes(ground.plane, "shop")["data"], volumes(ground.plane, "open")["data"], *volumes(ground.plane, "sets").values()):
         (found,) = json.loads(host.run("docker", "volume", "inspect", volume["docker_name"])[1])
         stamps = [it for it in host.run("ls", f"{found['Mountpoint']}/..")[1].split() if it.startswith("muster.")]
         check(stamps or found["Labels"], f"nothing proves the data set of {found['Name']}")

@@ -13,15 +13,17 @@ import peers
 import projects
 import released_data
 import released_data_sets
+import released_previews
 import released_sources
 import released_stores
+import released_usage
 import surface
 from grounds import OneHost
 from plane import AGENT, Plane
 from world import Child, World, check, wait_for
 
 HOST_FILES = ("/etc/machine-id", "/etc/5050/agent.json", "/var/lib/5050/state.cache")
-ARCHIVED = ("plane-data", "backup.tar.gz", "cli", "client", "host", "logs", "edge", "supervisor", "repository", "config-tests", "expected.json")
+ARCHIVED = ("plane-data", "backup.tar.gz", "cli", "client", "host", "logs", "backup-notes", "edge", "supervisor", "repository", "config-tests", "expected.json")
 # Each list, and the fields of its items that a restart must not change.
 LISTS = {
     "agents": ("instance_uid", "name"),
@@ -86,9 +88,12 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     ground = OneHost(world)
     plane = ground.plane
     lines = released_data_sets.record_lines(ground)
+    released_usage.record(plane)
     sample = released_data.record_sample(plane)
     released_data.record_upload_and_log(ground)
     dumps, short_dumps = released_data.record_dumps(ground)
+    previews = released_previews.record(ground)
+    released_previews.record_open_database(ground)
     plane.deployed("shop", projects.shop(), projects.SHOP_FILES)
     agent = start_agent(plane)
     plane.api("POST", "/api/v1/configs", {"name": "web", "message": "first", "files": [{"name": "a.yaml", "body": "level: info\n"}]})
@@ -110,16 +115,19 @@ def record(world: World, fixtures: pathlib.Path) -> None:
         "dumps": dumps,
         "inventory": inventory(plane, LISTS | ROUTES),
         "lines": lines,
+        "previews": previews,
         "proofs": released_data_sets.record_proofs(ground),
         "revoked_token": revoked_token,
         "sample": sample,
         "short_dumps": short_dumps,
         "sources": sources,
+        "usage": released_usage.counts(plane),
         "volume_content": ground.inside("shop", "db", "cat", "/data/id"),
     }
     (world.folder / "expected.json").write_text(json.dumps(expected))
     agent.stop()
     ground.host.run("systemctl", "stop", AGENT)
+    ground.host.run("cp", "-r", released_data_sets.BACKUP_NOTES, world.folder / "backup-notes")
     plane.backup("backup")
     plane.stop()
     (world.folder / "host").mkdir()

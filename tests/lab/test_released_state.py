@@ -15,9 +15,12 @@ import high_availability
 import projects
 import released_data
 import released_data_sets as data_sets
+import released_expiry
+import released_previews as previews
 import released_recovery
 import released_sources as sources
 import released_stores as stores
+import released_usage
 import surface
 import wire
 from continuous import Shop
@@ -26,6 +29,7 @@ from muster import binary
 from plane import RECORDS, Plane
 from released_state import HOST_FILES, inventory, start_agent
 from test_recovery import Site
+from visitor import until_status
 from world import FULL, check, equal, wait_for
 
 # The oldest release had no blob store, volume backups, supervisor or PostgreSQL.
@@ -38,6 +42,8 @@ WITH_DATA = surface.RELEASES[3:]
 WITH_RECOVERY = surface.RELEASES[4:]
 # The first five had no data sets or manifests in dumps.
 WITH_DATA_SETS = surface.RELEASES[5:]
+# The first six had no previews, usage counts or backup notes.
+WITH_PREVIEWS = surface.RELEASES[6:]
 # The test of the backups opens the databases of all releases. Running their containers too takes minutes for each.
 WITH_CONTAINERS = surface.RELEASES if FULL else [surface.RELEASES[0], surface.RELEASES[-1]]
 
@@ -55,7 +61,12 @@ def for_releases(releases):
 
 def unpack(world, release, archive="state.tar.gz"):
     subprocess.run(["tar", "-xf", surface.FIXTURES / release / archive, "-C", world.folder], check=True)
-    return json.loads((world.folder / "expected.json").read_text())
+    expected = json.loads((world.folder / "expected.json").read_text())
+    if "previews" in expected:
+        database = world.folder / "plane-data/muster.db"
+        expected["renewal"] = released_expiry.renewal(database)
+        released_expiry.run(database, expected["renewal"])
+    return expected
 
 
 def install_host_files(world, host):
@@ -74,6 +85,12 @@ def install_proofs(host, proofs):
     host.run("touch", *(f"{data_sets.MARKERS}/{it}" for it in proofs["markers"]))
 
 
+def install_backup_notes(world, host, expected):
+    """Leaves out those of `sets/own`, as if its disk had returned to a snapshot."""
+    (world.folder / "backup-notes" / expected["data_sets"]["backups"][expected["lines"]["current"]]).unlink()
+    host.run("cp", "-r", world.folder / "backup-notes", data_sets.BACKUP_NOTES)
+
+
 def start_server(world, ground, expected, *flags):
     """Checks the stored objects through the saved context, then the password, the enrolment token and the client's state."""
     plane = Plane(world, ground, ["--agent-expiry", "0", *flags])
@@ -83,6 +100,9 @@ def start_server(world, ground, expected, *flags):
     wait_for("the stored objects", lambda: equal(inventory(plane, expected["inventory"]), expected["inventory"], "stored objects") or True, 60)
     if "data_sets" in expected:
         same_data_sets(plane, expected)
+    if "previews" in expected:
+        equal(previews.describe(plane), expected["previews"]["preview"], "the preview")
+        wait_for("the usage counts", lambda: equal(released_usage.counts(plane), expected["usage"], "the usage counts") or True, 60, pause=0.3)
     start_agent(plane)
     agent = plane.until("web", "to reconnect", lambda it: (it["state"], it["config"]["state"]) == ("connected", "in sync"), 60)
     same_identity(agent, expected)
@@ -138,16 +158,41 @@ def check_proofs(plane, host, expected):
     equal(found, [it for it in expected["proofs"]["markers"] if volume in it], "the volume's markers")
 
 
+def check_backup_notes(plane):
+    def probe():
+        ahead = [(it["project"], it["volume"]) for it in plane.api("GET", "/api/v1/backups")["items"] if it["line"] == "ahead"]
+        equal(ahead, [("sets", "own")], "the backups that the host does not know")
+        return True
+
+    wait_for("the missing note", probe, 120, pause=0.3)
+
+
+def check_access(plane, host, expected):
+    """Every client of the release still gets in, and the preview's data stays behind its login. Its forge is down."""
+    for url, login, wanted in (
+        ("forum.test", previews.LOGIN, 200), ("forum.test", "", 401),
+        ("pr-1.forum.test", expected["previews"]["login"], 200), ("pr-1.forum.test", "", 401),
+        ("staging.forum.test", "", 200), ("forum.test:8090", "", 200), ("open.test:5432", "", 200),
+    ):
+        until_status(host, url, wanted, login)
+    check("KEY" in plane.must("env", "list", previews.PRODUCTION, "--previews"), "the variables of previews")
+
+
+def check_preview_removal(plane, host):
+    plane.must("previews", "rm", previews.PREVIEW, "--yes")
+    wait_for("the preview's removal", lambda: previews.PREVIEW not in host.run("docker", "ps", "--all")[1], 120, pause=0.5)
+
+
 def check_volumes(plane, host, expected):
     """The host is a new machine, so the uploaded file and the volume's content can only come from the server."""
-    def read(service, path):
-        found = host.engine.containers(label=[f"muster.service_name={service}"], status=["running"])
+    def read(project, service, path):
+        found = host.engine.containers(label=[f"muster.project={project}", f"muster.service_name={service}"], status=["running"])
         return [host.run("docker", "exec", it["Id"], "cat", path)[1] for it in found]
 
     plane.must("services", "scale", "site/box=1", "--yes")
-    equal(read("box", "/page.txt"), [stores.PAGE], "the uploaded file")
+    equal(read("site", "box", "/page.txt"), [stores.PAGE], "the uploaded file")
     plane.must("volumes", "restore", "shop/data", "--yes")
-    equal(read("db", "/data/id"), [expected["volume_content"]], "the restored volume")
+    equal(read("shop", "db", "/data/id"), [expected["volume_content"]], "the restored volume")
 
 
 def check_sealed(plane, host):
@@ -251,9 +296,15 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
         renew_kept_log(world, host)
     if release in WITH_DATA_SETS:
         install_proofs(host, expected["proofs"])
+    if release in WITH_PREVIEWS:
+        install_backup_notes(world, host, expected)
+        previews.tag_open_image(host)
+
+    def replicas():
+        return {it["Id"] for it in host.engine.containers(label=["muster.kind=replica"], status=["running"])}
 
     def running():
-        found = host.engine.containers(label=["muster.kind=replica"], status=["running"])
+        found = host.engine.containers(label=["muster.kind=replica", "muster.project=shop"], status=["running"])
         return {container["Labels"]["muster.service_name"]: container["Id"] for container in found}
 
     def secret(container):
@@ -265,7 +316,9 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     if cache_starts_replicas(world):
         wait_for("the cached project", lambda: set(running()) == {"web", "worker", "db"}, pause=0.3)
         equal(secret(running()["db"]), projects.PASSWORD, "the secret from the cache")
-    before = running()
+        if release in WITH_PREVIEWS:
+            until_status(host, "open.test:5432", 200)
+    before = replicas()
 
     plane = start_server(world, ground, expected)
     plane.until_host(host.name, "online", 120)
@@ -273,12 +326,17 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     plane.must("services", "scale", "shop/worker=2", "--yes")
     workers = [it["Id"] for it in host.engine.containers(label=["muster.service_name=worker"])]
     equal([secret(worker) for worker in workers], [projects.PASSWORD] * 2, "the secret from the database")
-    check(set(before.values()) <= {*running().values(), *workers}, "the upgraded server replaces no container")
+    if release in WITH_PREVIEWS:
+        check_access(plane, host, expected)
+    check(before <= replicas(), "the upgraded server replaces no container")
     check_sealed(plane, host)
     released = set((surface.FIXTURES / release / "metrics.txt").read_text().splitlines())
     wait_for("the released metrics", lambda: equal(sorted(released - surface.metrics(plane)), [], "missing") or True, pause=0.5)
     if release in WITH_DATA_SETS:
         check_proofs(plane, host, expected)
+    if release in WITH_PREVIEWS:
+        check_backup_notes(plane)
+        check_preview_removal(plane, host)
     if release in WITH_STORES:
         check_volumes(plane, host, expected)
     if release in WITH_SOURCES:
@@ -315,6 +373,8 @@ def test_compat_released_postgresql_database_and_shared_blob_store(world, releas
     expected, ground = unpack(world, release), lab(world, 1, "none")
     postgres = high_availability.Postgres(world, wire.CLIENT, ground.client())
     stores.postgres_tool(ground, postgres, "psql", "--set", "ON_ERROR_STOP=1", "--single-transaction", "--file", world.folder / "postgres.sql")
+    if release in WITH_PREVIEWS:
+        stores.postgres_tool(ground, postgres, "psql", "--command", expected["renewal"])
     sqlite = (world.folder / "plane-data").rename(world.folder / "sqlite")
     (world.folder / "plane-data").mkdir(mode=0o700)
     (sqlite / "master.key").rename(world.folder / "plane-data/master.key")
@@ -345,6 +405,8 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
         [binary(), "restore", world.folder / "backup.tar.gz", "--data-dir", data, "--key-file", key], capture_output=True, text=True,
     )
     check(done.returncode == 0, done.stderr)
+    if release in WITH_PREVIEWS:
+        released_expiry.run(data / "muster.db", expected["renewal"])
     plane = start_server(world, lab(world, 1, "none"), without_backup_files(expected), "--key-file", key)
     plane.must("holds", "release", "history:server", "--yes")
     if release in WITH_STORES:
@@ -359,7 +421,8 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
 def test_compat_released_backup_files_name_their_data_sets(world, release):
     expected = unpack(world, release)
     with contextlib.closing(sqlite3.connect(world.folder / "plane-data/muster.db", isolation_level=None)) as database:
-        database.execute("DELETE FROM volume_backup")
+        # The masked dump of the previews is not a backup.
+        database.execute("DELETE FROM volume_backup WHERE project NOT LIKE '%.copy-%'")
     plane = start_server(world, lab(world, 1, "none"), expected)
     lines = {name: plane.api("GET", f"/api/v1/backups/{backup}")["line"] for name, backup in expected["lines"].items()}
     equal(lines, {"earlier": "other_data_set", "current": "current"}, "the lines of the backups")
