@@ -22,7 +22,8 @@ from labs import Lab
 from machines import Host
 
 HERE = pathlib.Path(__file__).resolve().parent
-CACHE = HERE.parents[1] / "interop" / ".cache" / "databases"
+# conda writes the real path into its programs, also if the cache is behind a symbolic link.
+CACHE = (HERE.parents[1] / "interop" / ".cache" / "databases").resolve()
 POSTGRES_TOOLS = "initdb pg_ctl psql pg_dump pg_dumpall pg_restore pg_isready pg_basebackup pg_receivewal pgbench"
 MYSQL_CONFIG = """[client]
 socket = /run/mysqld/mysqld.sock
