@@ -119,7 +119,11 @@ def test_migrations_are_noticed_whenever_their_release_fails(world):
 
 
 SQL_MIGRATIONS = ("sql 'ALTER TABLE notes ADD title text'", "sql 'INSERT INTO migrations VALUES (2)'")
-SQL_HISTORY = "sql 'CREATE TABLE migrations (version int)'"
+# The table `version` is like that of pg-boss, which notes its own activity there.
+SQL_HISTORY = (
+    "sql 'CREATE TABLE migrations (version int); CREATE TABLE version (version int, cron_on timestamp NULL); INSERT INTO version VALUES (20, NULL)'"
+)
+HEARTBEAT = "sql 'UPDATE version SET cron_on = now()'"
 MONGO_MIGRATION = "echo '{\"step\": 1}' | mongoimport --quiet -h $host -u shop -p $password -d shop -c migrations"
 # Shell code that creates the migration table, and code for each kind of migration.
 ENGINES = [
@@ -156,11 +160,12 @@ def only_migrations_change_the_schema(database, history, migrations, cluster):
     equal(exit_code, 0, output)
     client.fill(1)
     client.run(history)
-    deployment = fail(2, "write 2")
+    deployment = fail(2, f"write 2; {HEARTBEAT}" if history == SQL_HISTORY else "write 2")
     equal((deployment["state"], deployment["next_step"], client.count()), ("rolled back", None, 2), f"the end of {deployment}")
     for version, migration in enumerate(migrations, 3):
         deployment = fail(version, migration)
         check("the data of db was migrated" in f"{deployment['reason']} {deployment['next_step']}", f"after {migration}: {deployment}")
+        check("has changed in the table" in f"{deployment['reason']} {deployment['next_step']}", f"after {migration}: {deployment}")
 
 
 @full_only

@@ -188,11 +188,7 @@ fn update_config(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>
             "monitor" => draft.update.monitor_ms = value.duration_ms(problems),
             "failure_action" => match value.text(problems).as_deref() {
                 Some("rollback") | None => {}
-                Some("pause" | "continue") => {
-                    draft.update.keeps_failed = true;
-                    problems
-                        .warn(&value, "a deployment whose replicas fail before it is done rolls back anyway");
-                }
+                Some("pause" | "continue") => draft.update.keeps_failed = true,
                 Some(other) => {
                     let text = format!("invalid action {}; use rollback, pause or continue", quoted(other));
                     problems.error(&value, text);

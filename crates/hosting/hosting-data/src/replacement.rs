@@ -17,4 +17,4 @@ pub(crate) use machine::{
     Cancellation, Config, Disposal, Ending, Facts, History, InUse, Interruption, Judge, Method, NewVolumes,
     Progress, Stage, Waiting,
 };
-pub(crate) use runner::{Replacement, Side, StepError, commit, step, verdict};
+pub(crate) use runner::{Replacement, Side, StepError, commit, services, step, verdict};

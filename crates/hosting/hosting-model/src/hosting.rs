@@ -21,7 +21,7 @@ mod task;
 pub mod traffic;
 
 pub use adoption::Adoption;
-pub use data_steps::{DataStage, DataSteps, LinkedBackup, Reload};
+pub use data_steps::{DataStage, DataSteps, LinkedBackup, Reload, ReplacedData};
 pub use deployment::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, WATCH_PERIOD, Watch,
 };

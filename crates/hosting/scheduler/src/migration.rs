@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host_proto::id::ServiceId;
-use host_proto::task::schema::UNREADABLE;
+use host_proto::task::schema::{UNREADABLE, changed_tables, databases};
 use hosting_model::hosting::{
     DataStage, DataSteps, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Migration, Phase,
     ProjectSnapshot, Reading, Release, Replica, SchemaCheck, SchemaSource,
@@ -16,7 +16,7 @@ use model::RunningTime;
 
 use crate::step::{Change, running_deployment, runs_container_of};
 use crate::verdict::{Evidence, Fault, FaultKind, Verdict};
-use crate::watch::rollback::has_same_image;
+use crate::watch::rollback::{has_same_image, is_paused};
 use crate::watch::stores_data;
 
 /// A finished reading wakes the controller, so this only bounds the wait.
@@ -59,13 +59,20 @@ fn is_unread(check: &SchemaCheck) -> bool {
     check.source != SchemaSource::Login && check.after.is_pending()
 }
 
-/// Withholds the rollback that follows a failure in `changes`, if the deployment looks at its data first.
-pub fn defer_rollback(deployment: &Deployment, changes: &mut Vec<Change>) {
+/// Withholds the rollback that follows a failure in `changes`. The watch decides about it, once it has seen the data.
+pub fn defer_rollback(snapshot: &ProjectSnapshot, changes: &mut Vec<Change>) {
+    let Some(deployment) = running_deployment(snapshot) else { return };
+    let is_deferred = match deployment.data.stage {
+        DataStage::Done => true,
+        // The services that have switched stay in any case.
+        DataStage::Switched => is_paused(snapshot, deployment),
+        // No new release has reached a client.
+        _ => false,
+    };
     let is_failure = |change: &Change| matches!(change, Change::Item { outcome: ItemOutcome::Failed(_), .. });
-    if deployment.state == DeploymentState::Running
-        && looks_first(deployment)
-        && changes.iter().any(is_failure)
-    {
+    let is_rollback =
+        |change: &Change| matches!(change, Change::Deployment { state: DeploymentState::RollingBack, .. });
+    if is_deferred && changes.iter().any(is_failure) && changes.iter().any(is_rollback) {
         changes.retain(is_failure);
     }
 }
@@ -120,16 +127,16 @@ pub fn due_reading<'a>(
     (is_due && check.after.is_pending()).then_some(&mut check.after)
 }
 
-/// Whether a deployment has succeeded, and its schemas can be compared but have not been.
+/// Whether a deployment has taken effect, and its schemas can be compared but have not been.
 fn lacks_finding(snapshot: &ProjectSnapshot, deployment: &Deployment) -> bool {
-    deployment.state == DeploymentState::Done
+    deployment.took_effect()
         && deployment.data.stage == DataStage::Done
         && deployment.data.migration.is_none()
         && deployment.undecided_failure().is_none()
         && snapshot.deployment.is_none()
 }
 
-/// The data steps of a deployment that has succeeded, with their finding, once all schemas have been read.
+/// The data steps of a deployment that has taken effect, with their finding, once all schemas have been read.
 pub fn with_finding(snapshot: &ProjectSnapshot, deployment: &Deployment) -> Option<DataSteps> {
     if !lacks_finding(snapshot, deployment) || looks_first(deployment) {
         return None;
@@ -199,16 +206,17 @@ fn compare(check: &SchemaCheck, is_restarting: bool) -> Migration {
     };
     let mut finding = Migration::Unchanged;
     // The old code does not stumble over what is new, but it would miss a file that has been converted.
-    for (name, old) in before {
+    for (name, old) in databases(before) {
         let Some(new) = after.get(name) else {
             if check.source == SchemaSource::Server {
                 continue;
             }
-            return Migration::Changed { service, name: name.clone() };
+            return Migration::Changed { service, name: name.clone(), tables: Vec::new() };
         };
         if old != UNREADABLE && new != UNREADABLE {
             if old != new {
-                return Migration::Changed { service, name: name.clone() };
+                let tables = changed_tables(name, before, after);
+                return Migration::Changed { service, name: name.clone(), tables };
             }
         // Beside a database that can be read, the others are queues, indexes, or none of its user's business.
         } else if !has_readable(before) || old != UNREADABLE {
@@ -220,7 +228,7 @@ fn compare(check: &SchemaCheck, is_restarting: bool) -> Migration {
 }
 
 fn has_readable(schemas: &BTreeMap<String, String>) -> bool {
-    schemas.values().any(|fingerprint| fingerprint != UNREADABLE)
+    databases(schemas).any(|(_, fingerprint)| fingerprint != UNREADABLE)
 }
 
 /// Whether any schema was read, so that a job's effect on it can be seen.
@@ -237,15 +245,7 @@ pub(crate) fn blocker(snapshot: &ProjectSnapshot, deployment: &Deployment) -> Op
     if deployment.state != DeploymentState::Running {
         return Some(finding);
     }
-    let needs_old_code = |item: &&DeploymentItem| match releases(snapshot, deployment, item) {
-        [Some(from), to] if item.from.is_some() && !from.spec.one_shot => {
-            // The settings of one image can also belong to a schema, if a job migrates for them.
-            let has_job = |to: &Release| to.spec.jobs.values().any(|job| job.pre_deploy);
-            to.is_none_or(|to| !has_same_image(from, to) || has_job(to)) && !is_untouched(snapshot, item)
-        }
-        _ => false,
-    };
-    let mut restarted = deployment.items.iter().filter(needs_old_code);
+    let mut restarted = restarted_by_rollback(snapshot, deployment).into_iter();
     let is_blocked = match finding {
         Migration::Changed { .. } => restarted.next().is_some(),
         // Where only the look has failed, a release that never came up is far more likely broken than migrating.
@@ -254,6 +254,22 @@ pub(crate) fn blocker(snapshot: &ProjectSnapshot, deployment: &Deployment) -> Op
         }),
     };
     is_blocked.then_some(finding)
+}
+
+/// The items whose old code the rollback of a running deployment would start again.
+pub(crate) fn restarted_by_rollback<'a>(
+    snapshot: &ProjectSnapshot,
+    deployment: &'a Deployment,
+) -> Vec<&'a DeploymentItem> {
+    let needs_old_code = |item: &&DeploymentItem| match releases(snapshot, deployment, item) {
+        [Some(from), to] if item.from.is_some() && !from.spec.one_shot => {
+            // The settings of one image can also belong to a schema, if a job migrates for them.
+            let has_job = |to: &Release| to.spec.jobs.values().any(|job| job.pre_deploy);
+            to.is_none_or(|to| !has_same_image(from, to) || has_job(to)) && !is_untouched(snapshot, item)
+        }
+        _ => false,
+    };
+    deployment.items.iter().filter(needs_old_code).collect()
 }
 
 /// Whether a new container has run on files with a database that cannot be read.
@@ -280,6 +296,16 @@ fn is_untouched(snapshot: &ProjectSnapshot, item: &DeploymentItem) -> bool {
             && runs_container_of(snapshot, replica, from)
     };
     snapshot.replicas_of(&item.service_id).filter(is_old).count() >= snapshot.replica_count(from) as usize
+}
+
+/// Whether an item's new release has taken the place of any old replica.
+pub(crate) fn has_switched(
+    snapshot: &ProjectSnapshot,
+    deployment: &Deployment,
+    item: &DeploymentItem,
+) -> bool {
+    !is_untouched(snapshot, deployment.replaced_item(item).unwrap_or(item))
+        || has_served(snapshot, deployment, item)
 }
 
 /// Whether an item's previous release goes on serving when the deployment fails without a rollback.

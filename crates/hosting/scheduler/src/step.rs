@@ -284,7 +284,7 @@ fn push_once(changes: &mut Vec<Change>, change: Change) {
 }
 
 /// Whether a release is a one-shot service that may change a database's schema.
-fn may_migrate(release: &Release) -> bool {
+pub(crate) fn may_migrate(release: &Release) -> bool {
     let mut writable = release.spec.container.mounts.iter().filter(|mount| !mount.read_only);
     let writes_volume = writable.any(|mount| matches!(mount.source, MountSource::Volume { .. }));
     // One that only fills a volume, as with assets or a configuration, must write the earlier files again.

@@ -4,6 +4,7 @@
 mod first_requests;
 pub mod fronts;
 pub mod probes;
+mod sustained;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -26,8 +27,6 @@ const MAX_REPORTS: usize = 256;
 const MIN_ERRORS: u64 = 5;
 /// A window with at least this error rate is failing.
 const FAILING_RATE: f64 = 0.25;
-/// A domain fails after this many failing windows in a row.
-const FAILING_WINDOWS: usize = 2;
 /// After this long without a request, only probes say how a domain answers.
 const EVIDENCE_LIFETIME: Duration = Duration::from_mins(2);
 /// A release is blamed after this many windows that are worse than its predecessor. One burst can touch two.
@@ -36,6 +35,8 @@ const WORSE_WINDOWS: usize = 3;
 const TOLERANCE: f64 = 0.05;
 /// Where this many errors are to be expected, there are none only once in a hundred times.
 const UNSEEN_ERRORS: f64 = 4.6;
+/// The most that a baseline with hardly any errors excuses, however few requests it has.
+const MAX_UNSEEN_RATE: f64 = 0.1;
 
 /// The recent requests of a project, by service and domain. An older netd counts only by service, and those requests
 /// have the service's ID in place of a domain.
@@ -92,19 +93,13 @@ impl History {
         if now.since(windows.last()?.reported_at) > EVIDENCE_LIFETIME {
             return None;
         }
-        let streak = failing_streak(windows);
-        let requests = sum(streak);
-        (streak.len() >= FAILING_WINDOWS && requests.errors >= MIN_ERRORS).then_some(requests)
+        sustained::errors(windows)
     }
 
     /// Whether the latest visitors since `from` got answers.
     pub fn is_answering(&self, from: RunningTime) -> bool {
         let windows = self.since(from);
-        let requests = sum(windows);
-        // A request that its visitor gave up counts as a 4xx status.
-        requests.good() >= MIN_ERRORS
-            && requests.error_rate() < FAILING_RATE
-            && failing_streak(windows).is_empty()
+        has_answers(sum(windows)) && failing_streak(windows).is_empty()
     }
 
     /// Whether the first requests since `from` did clearly better than the latest.
@@ -128,7 +123,16 @@ impl History {
             windows = &reports[1..];
             length = Duration::from_secs(1);
         }
-        measure(windows, length)
+        Baseline { earlier: self.good_time_before(from), ..measure(windows, length) }
+    }
+
+    /// The requests up to `from`, since the last burst of errors.
+    fn good_time_before(&self, from: RunningTime) -> Requests {
+        let earlier = &self.windows[..self.windows.len() - self.since(from).len()];
+        let is_burst = |window: &Window| {
+            window.requests.errors >= MIN_ERRORS && window.requests.error_rate() >= TOLERANCE
+        };
+        sum(&earlier[earlier.iter().rposition(is_burst).map_or(0, |index| index + 1)..])
     }
 
     /// The requests that show a release to be clearly worse than the one `before`, if that goes on.
@@ -167,14 +171,20 @@ impl History {
 
 /// The highest error rate that is no worse than that of `baseline`, which is one way to count the requests `before`.
 fn error_rate_limit(before: &Baseline, baseline: Requests) -> f64 {
-    // Few requests prove little, but a quiet domain that answered without an error was not failing.
-    if before.answered && baseline.errors == 0 {
-        return (UNSEEN_ERRORS / baseline.total as f64).clamp(TOLERANCE, FAILING_RATE);
-    }
-    let old_rate = baseline.error_rate();
     // Where errors are common their rate wanders, so it must double, or the answers must halve.
-    let doubled = (2.0 * old_rate).min(f64::midpoint(old_rate, 1.0));
-    doubled.max(error_rate_bounds(baseline).end + TOLERANCE)
+    let doubled = |rate: f64| (2.0 * rate).min(f64::midpoint(rate, 1.0));
+    if !before.answered || baseline.errors >= MIN_ERRORS {
+        return doubled(baseline.error_rate()).max(error_rate_bounds(baseline).end + TOLERANCE);
+    }
+    // Few requests prove little, but a domain that answered with hardly an error was not failing.
+    let limit = |requests: Requests| {
+        let unseen = (UNSEEN_ERRORS + 2.0 * requests.errors as f64) / requests.total.max(1) as f64;
+        // One error may be that of a cold start.
+        let repeated = Requests { errors: requests.errors.saturating_sub(1), ..requests };
+        doubled(repeated.error_rate()).max(unseen.clamp(TOLERANCE, MAX_UNSEEN_RATE))
+    };
+    // The releases before one that served briefly can raise the standard, but their errors excuse nothing.
+    limit(baseline).min(limit(baseline.plus(before.earlier)))
 }
 
 /// The requests in windows of this `length`, and the time that they span.
@@ -194,6 +204,12 @@ fn sum(windows: &[Window]) -> Requests {
     windows.iter().map(|window| window.requests).sum()
 }
 
+/// Whether enough visitors got answers to outweigh a probe that fails.
+pub(crate) fn has_answers(requests: Requests) -> bool {
+    // A request that its visitor gave up counts as a 4xx status.
+    requests.good() >= MIN_ERRORS && requests.error_rate() < FAILING_RATE
+}
+
 /// Whether so many requests failed that an answered probe was luck.
 pub(crate) fn is_unreliable(requests: Requests) -> bool {
     requests.errors >= MIN_ERRORS && requests.error_rate() >= 2.0 * FAILING_RATE
@@ -203,22 +219,68 @@ pub(crate) fn is_unreliable(requests: Requests) -> bool {
 mod tests {
     use super::*;
 
+    const fn requests(errors: u64, total: u64) -> Requests {
+        Requests { total, errors, rejected: 0 }
+    }
+
+    /// Adds a window for each of `reports`.
+    fn serve(history: &mut History, now: &mut RunningTime, reports: &[Requests]) {
+        for report in reports {
+            *now = now.after(METRICS_INTERVAL);
+            history.record(*report, *now);
+        }
+    }
+
+    fn is_worse(before: Baseline, new: Requests) -> bool {
+        let mut history = History::default();
+        let mut now = RunningTime(0);
+        serve(&mut history, &mut now, &[new; 10]);
+        history.regression(&Baseline { answered: true, ..before }, RunningTime(0), now).is_some()
+    }
+
     #[test]
-    fn a_fifth_of_errors_is_worse_than_half_a_minute_without_any() {
-        let requests = Requests { total: 42, ..Requests::default() };
-        let before = Baseline { answered: true, requests, seconds: 30, ..Baseline::default() };
-        for (errors, is_worse) in [(16, true), (8, false)] {
+    fn a_fifth_of_errors_is_worse_than_a_few_requests_with_at_most_one() {
+        for old in [requests(0, 0), requests(0, 42), requests(1, 21), requests(1, 3)] {
+            let before = Baseline { requests: old, seconds: 30, ..Baseline::default() };
+            assert!(is_worse(before.clone(), requests(16, 80)), "{old:?}");
+            assert!(!is_worse(before, requests(8, 80)), "{old:?}");
+        }
+    }
+
+    #[test]
+    fn the_baseline_outlives_a_release_that_served_for_seconds() {
+        for (earlier, new, expected) in [
+            (requests(0, 150), requests(24, 300), true),
+            (requests(90, 150), requests(24, 300), false),
+            (requests(90, 150), requests(60, 300), true),
+        ] {
             let mut history = History::default();
             let mut now = RunningTime(0);
-            for _ in 0..10 {
-                now = now.after(METRICS_INTERVAL);
-                history.record(Requests { total: 80, errors, ..Requests::default() }, now);
-            }
-            assert_eq!(
-                history.regression(&before, RunningTime(0), now).is_some(),
-                is_worse,
-                "{errors} of 80"
-            );
+            serve(&mut history, &mut now, &[earlier; 10]);
+            assert_eq!(is_worse(history.baseline(now), new), expected, "{earlier:?} {new:?}");
+        }
+    }
+
+    #[test]
+    fn errors_that_go_on_are_a_failure_but_bursts_and_rare_ones_are_not() {
+        let good = requests(0, 150);
+        let burst = requests(60, 150);
+        let quiet: Vec<_> = (1..=25).map(|number| requests(u64::from(number % 5 == 0), 1)).collect();
+        let cases: [(&[Requests], bool); 8] = [
+            (&[requests(30, 150); 2], true),
+            (&[requests(6, 150); 3], true),
+            (&quiet, true),
+            (&[requests(1, 150); 20], false),
+            (&[good, good, burst], false),
+            (&[burst, good, burst, good, burst], false),
+            (&[burst, burst, burst, good], false),
+            (&[burst, requests(1, 150), requests(1, 150)], false),
+        ];
+        for (reports, is_failing) in cases {
+            let mut history = History::default();
+            let mut now = RunningTime(0);
+            serve(&mut history, &mut now, reports);
+            assert_eq!(history.failing(RunningTime(0), now).is_some(), is_failing, "{reports:?}");
         }
     }
 }

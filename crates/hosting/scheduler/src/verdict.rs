@@ -2,10 +2,12 @@
 //! restores, copies and conditions all ask for it, each with the [`Evidence`] that it has.
 //!
 //! A replica's `container` comes first. Then its `answers` and `ports` are compared with those of the release before,
-//! and last what its `visitors` get. [`limits`] says how long each may take.
+//! and last what its `visitors` get. Nothing is done before the `entrances` that lead to it answer, whatever they did
+//! before. [`limits`] says how long each may take.
 
 mod answers;
 mod container;
+mod entrances;
 pub mod limits;
 mod neighbours;
 mod ports;
@@ -15,11 +17,12 @@ mod visitors;
 use std::collections::BTreeSet;
 
 pub use container::created;
+pub use entrances::SiteVerdict;
 use host_proto::id::HostId;
 use hosting_model::hosting::traffic::Baselines;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica, Service};
 use model::RunningTime;
-pub(crate) use ports::used_ports;
+pub(crate) use ports::{published, used_ports};
 pub(crate) use report::failure_reason;
 
 use crate::traffic::ProjectTraffic;

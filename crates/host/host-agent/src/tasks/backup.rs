@@ -66,10 +66,10 @@ pub(super) async fn schema(task: &Task, source: &BackupLocation) -> Outcome {
     let read = async {
         let tree = file_tree(&*task.engine().await, source).await?;
         let spool = task.directory.clone();
-        let found = tokio::task::spawn_blocking(move || schema::fingerprints(&tree.root, &spool));
-        let fingerprints = found.await.map_err(|error| error.to_string())?;
-        for (name, fingerprint) in fingerprints.map_err(|error| format!("cannot read its files: {error}"))? {
-            task.log.line(&host_proto::task::schema::line(&name, &fingerprint));
+        let found = tokio::task::spawn_blocking(move || schema::lines(&tree.root, &spool));
+        let lines = found.await.map_err(|error| error.to_string())?;
+        for line in lines.map_err(|error| format!("cannot read its files: {error}"))? {
+            task.log.line(&line);
         }
         Ok(Outcome::default())
     };

@@ -143,7 +143,7 @@ fn update_config_sets_the_minimum_uptime_and_the_failure_action() {
     assert_eq!(warnings(rollback), Vec::<String>::new());
     let pause = "deploy: {update_config: {failure_action: pause}}";
     assert!(service(pause).spec.update.keeps_failed);
-    assert!(warnings(pause)[0].contains("before it is done"));
+    assert_eq!(warnings(pause), Vec::<String>::new());
     assert!(
         errors("deploy: {update_config: {failure_action: undo}}")[0].contains("rollback, pause or continue")
     );

@@ -232,11 +232,17 @@ fn compose_failure(count: usize) -> Failure {
     Failure::new(Kind::Content, format!("the Compose files have {errors}: nothing was changed"))
 }
 
-/// Fails if a service is down, so that deploying unchanged files does not report success.
+/// Fails if a service is down or runs a failed release, so that deploying unchanged files does not report success.
 async fn ensure_services_up(client: &Client, project: &str) -> Result<(), Failure> {
     let services = client.project(project).await?.services;
     let down = services.iter().filter(|it| matches!(it.state.as_str(), "failed" | "stranded"));
-    let down: Vec<String> = down.map(|it| format!("{} is {}", it.name, it.state)).collect();
+    let mut down: Vec<String> = down.map(|it| format!("{} is {}", it.name, it.state)).collect();
+    if down.is_empty() {
+        let failed = services
+            .iter()
+            .filter(|it| it.conditions.iter().any(|it| it.reason == "failed_after_deployment"));
+        down.extend(failed.map(|it| format!("the deployment of {} has failed", it.name)));
+    }
     if down.is_empty() {
         return Ok(());
     }

@@ -188,9 +188,7 @@ impl Services {
         self.ingress.advance_canaries(&mut step, snapshot, now).await?;
         self.ingress.hold_stops(&mut step, snapshot, now).await?;
         self.ingress.gate_step(&mut step, snapshot, &hosts, &self.topology.get(), now).await?;
-        if let Some(deployment) = &snapshot.deployment {
-            migration::defer_rollback(deployment, &mut step.changes);
-        }
+        migration::defer_rollback(snapshot, &mut step.changes);
         let writes = self.writes_for_step(&mut step, snapshot, &hosts, jobs, now).await?;
 
         let services: Vec<_> = snapshot.services.iter().map(|service| service.id.clone()).collect();
@@ -224,9 +222,11 @@ impl Services {
         let mut writes = self.allocate(snapshot, hosts, step.changes.clone(), now).await?;
         if writes.is_empty() && !step.changes.is_empty() {
             wait_for_addresses(step, snapshot, hosts, jobs, now);
+            migration::defer_rollback(snapshot, &mut step.changes);
             self.name_jobs(snapshot, &mut step.changes).await?;
             writes = self.allocate(snapshot, hosts, step.changes.clone(), now).await?;
         }
+        writes.extend(self.trash_replaced_data(snapshot, &step.changes).await?);
         // Only in a step of its own, because other writes may change the same volumes.
         if step.changes.is_empty() {
             let mut learned = scheduler::storage::data_sets::newly_proven(snapshot, hosts);

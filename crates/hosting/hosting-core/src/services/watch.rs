@@ -3,15 +3,18 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use hosting_model::hosting::traffic::Baselines;
 use hosting_model::hosting::{
-    Deployment, DeploymentItem, DeploymentState, Effect, ItemOutcome, ProjectSnapshot, Replica, Task,
+    Deployment, DeploymentItem, DeploymentState, Effect, ItemOutcome, ProjectSnapshot, Service, Task,
     TaskKind,
 };
-use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskFilter;
+use hosting_store::trash::Deletion;
+use hosting_store::{Consent, ProjectWrite};
 use model::RunningTime;
-use scheduler::verdict::{Evidence, Verdict};
-use scheduler::watch::rollback::{RollbackInputs, name_jobs};
+use scheduler::verdict::{Evidence, SiteVerdict};
+use scheduler::watch::domains::current_baselines;
+use scheduler::watch::rollback::{RollbackBlocker, RollbackInputs, name_jobs};
 use scheduler::watch::{Finding, OVERTIME, WatchInputs};
 use scheduler::{Change, HostView, migration};
 use store::StoreError;
@@ -77,11 +80,12 @@ impl Services {
                     (vec![Change::Item { service_id: item.service_id.clone(), outcome }], Vec::new())
                 }
                 Finding::Failed(item, cause) => {
-                    let blocker = self.rollback_blocker(&inputs, item).await?;
+                    let runs = self.pre_deploy_runs(snapshot).await?;
+                    let blocker = self.rollback_blocker(&inputs, item, &runs).await?;
                     let reverts_current = blocker.is_none() && deployment.state == DeploymentState::Done;
                     let confirmations =
                         if reverts_current { confirm_removals(deployment) } else { Vec::new() };
-                    (inputs.conclude(item, &cause, blocker.as_deref()), confirmations)
+                    (inputs.conclude(item, &cause, blocker.as_ref(), &runs), confirmations)
                 }
             };
             let snapshot = with_deployment();
@@ -96,19 +100,20 @@ impl Services {
         &self,
         inputs: &WatchInputs<'_>,
         failed: &DeploymentItem,
-    ) -> Result<Option<String>, StoreError> {
+        runs: &[Task],
+    ) -> Result<Option<RollbackBlocker>, StoreError> {
         let WatchInputs { snapshot, deployment, .. } = *inputs;
         let latest = self.store.deployments(Some(snapshot.project.id.clone()), i64::MAX, 1).await?;
         let previous_service = failed.replaces.as_ref().unwrap_or(&failed.service_id);
         let deployed: BTreeSet<_> = self.store.successful_releases(previous_service.clone()).await?;
         let past = RollbackInputs {
-            runs: &self.pre_deploy_runs(snapshot).await?,
+            runs,
             deployed: &deployed,
             is_latest: latest.first().is_some_and(|latest| latest.id == deployment.id),
             is_frozen: self.store.history_state().await?.frozen_since().is_some(),
         };
         if let Some(blocker) = inputs.rollback_blocker(failed, &past) {
-            return Ok(Some(blocker.to_string()));
+            return Ok(Some(blocker));
         }
         if deployment.state == DeploymentState::Running {
             return Ok(None);
@@ -116,29 +121,62 @@ impl Services {
         let snapshot = ProjectSnapshot { deployment: Some(deployment.clone()), ..snapshot.clone() };
         let plan = self.plan_revert(snapshot).await?;
         if let Some(refusal) = plan.refusals.first() {
-            return Ok(Some(format!("the rollback would be refused: {refusal}")));
+            return Ok(Some(RollbackBlocker::Refused(refusal.to_string())));
         }
-        Ok(plan.destructive.first().map(|risk| format!("a person must approve this: {risk}")))
+        Ok(plan.destructive.first().map(|risk| RollbackBlocker::Destructive(risk.to_string())))
     }
 
-    /// Whether a replica that has started again, after a move or a restore, serves its visitors.
-    pub async fn verdict_after_return(
+    /// How the site of `services` answers now, before their data is replaced.
+    pub fn baselines(
         &self,
         snapshot: &ProjectSnapshot,
-        replica: &Replica,
+        services: &[&Service],
         now: RunningTime,
-    ) -> Result<Verdict, StoreError> {
+    ) -> Baselines {
+        current_baselines(snapshot, &self.ingress.traffic_of(snapshot), services, now)
+    }
+
+    /// How it answers once they have started again, after a move or a restore.
+    pub async fn site_verdict(
+        &self,
+        snapshot: &ProjectSnapshot,
+        services: &[&Service],
+        before: &Baselines,
+        now: RunningTime,
+    ) -> Result<SiteVerdict, StoreError> {
         let ingress = self.ingress.snapshot().await?;
         let probing = self.ingress.probing(&ingress, snapshot);
-        // A site that lacks one of its services cannot be expected to answer.
-        let is_whole = snapshot
-            .services
-            .iter()
-            .all(|service| snapshot.desired(service).count > 0 || service.current.is_none());
-        let evidence = Evidence { probing: is_whole.then_some(&probing), ..Evidence::of(snapshot, now) };
-        let fronts =
-            || snapshot.service_of(replica).map_or(Verdict::Works, |service| evidence.fronts(service, None));
-        Ok(evidence.newcomer(replica).and_then(fronts))
+        let traffic = self.ingress.traffic_of(snapshot);
+        let evidence = Evidence {
+            probing: Some(&probing),
+            before: Some(before),
+            traffic: Some(&traffic),
+            ..Evidence::of(snapshot, now)
+        };
+        Ok(evidence.after_replacement(services))
+    }
+
+    /// The writes that trash the data which a deployment has replaced, if `changes` make it done.
+    pub(super) async fn trash_replaced_data(
+        &self,
+        snapshot: &ProjectSnapshot,
+        changes: &[Change],
+    ) -> Result<Vec<ProjectWrite>, StoreError> {
+        let is_done =
+            changes.iter().any(|it| matches!(it, Change::Deployment { state: DeploymentState::Done, .. }));
+        let Some(deployment) = snapshot.deployment.as_ref().filter(|_| is_done) else {
+            return Ok(Vec::new());
+        };
+        let Some(replaced) = &deployment.data.replaced else { return Ok(Vec::new()) };
+        // The hosts may use it again, in a history that the database has lost.
+        if self.store.history_state().await?.frozen_since().is_some() {
+            return Ok(Vec::new());
+        }
+        let unused = snapshot.volumes.iter().filter(|it| it.spec.name.is_replaced() && !it.pending_deletion);
+        let ids = unused.map(|volume| &volume.id).filter(|id| replaced.volumes.contains(id));
+        let deletion = Deletion::new(&deployment.created_by, replaced.reason.clone());
+        let writes = ids.clone().map(|id| ProjectWrite::TrashVolume(id.clone(), deletion.clone())).collect();
+        Ok(Consent::default().detach(ids.clone()).delete(ids).confirm(writes))
     }
 
     /// Names the jobs that have run for a deployment in the reason why it fails or is rolled back.

@@ -23,7 +23,7 @@ use store::{AuditEntry, StoreError};
 use super::reasons::WaitingFor;
 use super::records::{MoveRecord, MoveState, Pass, Slot};
 use crate::Context;
-use crate::replacement::Edit;
+use crate::replacement::{self, Edit};
 use crate::volumes::launch;
 
 /// The page size of most databases.
@@ -272,6 +272,8 @@ impl<'a> Change<'a> {
         }
         self.record.leg.down = stopped.difference(&working).cloned().collect();
         if self.record.return_reason.is_none() {
+            let services = replacement::services(snapshot, &working);
+            self.record.baselines = self.context.services.baselines(snapshot, &services, self.now);
             self.record.awaited = working;
         }
         let releases = replicas.iter().filter_map(|replica| snapshot.release_of(replica));

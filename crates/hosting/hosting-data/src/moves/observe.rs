@@ -8,11 +8,11 @@ use hosting_model::hosting::{Replica, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use scheduler::Presence;
 use scheduler::moves::{Group, evaluate_target};
-use scheduler::verdict::Verdict;
+use scheduler::verdict::{SiteVerdict, Verdict};
 use store::StoreError;
 
 use super::change::Change;
-use super::reasons::{Failure, WaitingFor};
+use super::reasons::{Failure, ReturnObstacle, WaitingFor};
 use super::records::{Cancellation, MoveState, Pass};
 use crate::replacement::{self, Facts, History, InUse, NewVolumes};
 use crate::space;
@@ -261,26 +261,46 @@ impl Change<'_> {
         if !self.has_all_originals() {
             cancellation = cancellation.and(Some(Cancellation::Requested));
         }
-        Ok(Facts { new_volumes, cancellation, ..Facts::of(self.verdict().await?) })
+        Ok(Facts { new_volumes, cancellation, ..self.verdict().await? })
     }
 
     /// Whether the services that worked on the old host work on the new one.
-    async fn verdict(&self) -> Result<Progress, StoreError> {
+    async fn verdict(&self) -> Result<Facts<Failure>, StoreError> {
+        let containers = self.containers();
+        if !matches!(containers, Progress::Verified) {
+            return Ok(Facts::of(containers));
+        }
+        let Self { context, record, edit, now, .. } = self;
+        let services = replacement::services(&edit.snapshot, &record.awaited);
+        let unanswered = |evidence| Failure::Unanswered { host: record.leg.to.name.clone(), evidence };
+        Ok(match context.services.site_verdict(&edit.snapshot, &services, &record.baselines, *now).await? {
+            SiteVerdict::Answers => Facts::of(Progress::Verified),
+            SiteVerdict::Pending => Facts::of(Progress::Pending),
+            SiteVerdict::Worse(evidence) => Facts::of(Progress::Failed(unanswered(evidence))),
+            SiteVerdict::Unanswered(evidence) => {
+                let obstacle = ReturnObstacle::NoBetter(record.leg.from.name.clone());
+                let failure = Failure::CannotReturn { cause: Box::new(unanswered(evidence)), obstacle };
+                Facts { obstacle: Some(failure), ..Facts::of(Progress::Pending) }
+            }
+        })
+    }
+
+    fn containers(&self) -> Progress {
         let mut progress = Progress::Verified;
         for replica in &self.new_replicas() {
             let service = self.name_of(replica).to_owned();
             if !self.record.awaited.contains(&service) {
                 continue;
             }
-            match replacement::verdict(self.context, &self.edit.snapshot, replica).await? {
+            match replacement::verdict(&self.edit.snapshot, replica) {
                 replacement::Progress::Verified => {}
                 replacement::Progress::Failed(report) => {
                     let host = self.record.leg.to.name.clone();
-                    return Ok(Progress::Failed(Failure::NotStarted { host, service, report }));
+                    return Progress::Failed(Failure::NotStarted { host, service, report });
                 }
                 _ => progress = Progress::Pending,
             }
         }
-        Ok(progress)
+        progress
     }
 }

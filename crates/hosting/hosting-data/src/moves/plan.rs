@@ -8,6 +8,7 @@ use hosting::context::scope::may_place;
 use hosting_api::moves::NewMove;
 use hosting_api::services::Plan;
 use hosting_core::services::views::HostViewQuery;
+use hosting_model::hosting::traffic::Baselines;
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::{HostAccess, StorageKind};
 use scheduler::desired::engine_volume_name;
@@ -153,6 +154,7 @@ impl PlannedMove {
             return_reason: None,
             replaced: Vec::new(),
             awaited: BTreeSet::new(),
+            baselines: Baselines::new(),
             size_bytes,
             cancellation: None,
             waiting_for: None,

@@ -58,6 +58,8 @@ pub(super) enum Failure {
     TargetRefused { host: String, refusal: Box<TargetRefusal> },
     #[error("{service} did not start on {host}: {report}")]
     NotStarted { host: String, service: String, report: String },
+    #[error("on {host}: {evidence}")]
+    Unanswered { host: String, evidence: String },
     #[error("{cause}")]
     CannotReturn { cause: Box<Self>, obstacle: ReturnObstacle },
 }
@@ -65,6 +67,8 @@ pub(super) enum Failure {
 /// Why services that have failed on the new host cannot move back.
 #[derive(Debug, Error)]
 pub(super) enum ReturnObstacle {
+    #[error("it was not known to answer on {0} either")]
+    NoBetter(String),
     #[error("the server's database has lost changes")]
     HistoryLost,
     #[error("host {0} is offline")]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use host_proto::id::{HostId, ReleaseId, ServiceId, TaskId, VolumeId};
 use hosting_api::moves::ServiceMove;
 use hosting_model::hosting::VolumePlacement;
+use hosting_model::hosting::traffic::Baselines;
 pub(super) use hosting_model::states::MoveState;
 use hosting_store::backups::{Record, Table};
 use hosting_store::tasks::TaskWrite;
@@ -25,10 +26,13 @@ pub(super) struct MoveRecord {
     pub(super) leg: Leg,
     /// Why the services are on their way back.
     pub(super) return_reason: Option<String>,
-    /// Replaced volumes, which go to the trash when the move ends.
+    /// Replaced volumes, which go to the trash once the services are known to work.
     pub(super) replaced: Vec<VolumeId>,
     /// The services that worked before the move, and must work after it.
     pub(super) awaited: BTreeSet<String>,
+    /// How their site answered before the move.
+    #[serde(default)]
+    pub(super) baselines: Baselines,
     pub(super) size_bytes: u64,
     pub(super) cancellation: Option<Cancellation>,
     pub(super) waiting_for: Option<String>,

@@ -139,6 +139,10 @@ impl Replacement for Change<'_> {
         if let Some(obstacle) = self.return_obstacle().await {
             return Err(StepError::Refused(Failure::CannotReturn { cause: Box::new(cause), obstacle }));
         }
+        // The way back copies whatever has broken the services, so their original data stays.
+        if !self.record.is_cancelled {
+            self.record.replaced.clear();
+        }
         let current = self.copies();
         let leg = &self.record.leg;
         self.record.leg = Leg::new(leg.to.clone(), leg.from.clone());

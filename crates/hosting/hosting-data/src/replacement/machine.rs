@@ -1,7 +1,7 @@
 //! Decides the next step of a replacement. Pure. It keeps three rules:
 //!
 //! - No client reaches a new volume before its data is complete.
-//! - Once a client may have written to a new volume, only a person gives that volume up.
+//! - Once a client may have written to a new volume, only a person deletes that volume.
 //! - After the database has lost history, nothing is deleted or overwritten.
 
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,8 @@ pub(crate) enum Judge {
     Deployment,
     /// The replacement, which reports a failure. The old data may be no better.
     Report,
+    /// The replacement, which puts the old data back because the site worked on it. The new volumes are kept.
+    Revert,
     /// The replacement, which takes the services back with all that they have written.
     MoveBack,
 }
@@ -293,6 +295,9 @@ impl Machine {
         if may_move_back && self.history == History::Intact {
             return vec![Action::MoveBack(failure)];
         }
+        if self.config.judge == Judge::Revert && self.history == History::Intact {
+            return self.revert(failure, Disposal::Keep);
+        }
         self.end(Ending::Stayed(failure))
     }
 
@@ -303,8 +308,12 @@ impl Machine {
     }
 
     fn end<F>(self, ending: Ending<F>) -> Vec<Action<F>> {
-        // After a failure, the old data is the way back, unless the services have taken all of it along.
-        let is_needed = !matches!(ending, Ending::Succeeded) && self.config.method != Method::Sync;
+        let is_needed = match ending {
+            Ending::Succeeded => false,
+            Ending::Stayed(_) => true,
+            // Services that could not move back have all that an earlier copy has.
+            Ending::Reverted(..) => self.config.method != Method::Sync,
+        };
         if is_needed || self.history != History::Intact {
             return vec![Action::End(ending)];
         }

@@ -1,10 +1,10 @@
 //! Takes one step of a replacement: observes, lets the machine decide, applies its actions, and stores them together.
 
-use hosting_model::hosting::{ProjectSnapshot, Replica, VolumePlacement};
+use hosting_model::hosting::{ProjectSnapshot, Replica, Service, VolumePlacement};
 use hosting_store::backups::Record;
 use hosting_store::trash::Deletion;
 use scheduler::restore::VolumeSwitch;
-use scheduler::verdict::{FaultKind, Verdict};
+use scheduler::verdict::{Evidence, Verdict};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{Expected, StoreError};
@@ -122,21 +122,24 @@ async fn apply<R: Replacement>(
     Ok(())
 }
 
-/// Whether a replica works on its new data. A failure has the evidence.
-pub(crate) async fn verdict(
-    context: &Context,
-    snapshot: &ProjectSnapshot,
-    replica: &Replica,
-) -> Result<Progress<String>, StoreError> {
+/// Whether a replica's container works on its new data. A failure has the evidence.
+pub(crate) fn verdict(snapshot: &ProjectSnapshot, replica: &Replica) -> Progress<String> {
     if snapshot.is_completed(replica) {
-        return Ok(Progress::Verified);
+        return Progress::Verified;
     }
-    Ok(match context.services.verdict_after_return(snapshot, replica, clock::now()).await? {
+    match Evidence::of(snapshot, clock::now()).newcomer(replica) {
+        Verdict::Works => Progress::Verified,
         Verdict::Unknown(_) => Progress::Pending,
-        Verdict::Broken(fault) if fault.kind == FaultKind::Container => Progress::Failed(fault.evidence),
-        // Nothing shows that it answered better before, and its domain's condition reports a wrong answer.
-        Verdict::Works | Verdict::Broken(_) => Progress::Verified,
-    })
+        Verdict::Broken(fault) => Progress::Failed(fault.evidence),
+    }
+}
+
+/// The services with these names.
+pub(crate) fn services<'a, 'n>(
+    snapshot: &'a ProjectSnapshot,
+    names: impl IntoIterator<Item = &'n String>,
+) -> Vec<&'a Service> {
+    names.into_iter().filter_map(|name| snapshot.service(name)).collect()
 }
 
 /// Stores a step. Fails with `StoreError::Changed` if the project has changed since it was read.

@@ -17,7 +17,8 @@ fn configurations() -> Vec<Config> {
         for (judge, old_data) in [
             (Judge::Report, Disposal::Keep),
             (Judge::Report, Disposal::Trash),
-            (Judge::Deployment, Disposal::Trash),
+            (Judge::Revert, Disposal::Keep),
+            (Judge::Deployment, Disposal::Keep),
         ] {
             all.push(Config { method, judge, old_data });
         }
@@ -88,5 +89,14 @@ fn a_move_whose_services_do_not_start_returns_with_their_writes() {
     let world = run(configurations()[0], &[(0, Fault::DoesNotStart)]);
     assert!(!world.has_succeeded());
     assert_eq!(world.live_host(), "hst_a");
-    assert_eq!(world.volumes_in_trash(), 2);
+    assert_eq!(world.volumes_in_trash(), 1, "only the copy on the other host");
+}
+
+#[test]
+fn a_restore_that_breaks_a_working_site_puts_the_old_data_back_and_deletes_nothing() {
+    for config in configurations().into_iter().filter(|config| config.judge == Judge::Revert) {
+        let world = run(config, &[(0, Fault::DoesNotStart)]);
+        assert!(!world.has_succeeded() && !world.live_rows().contains(&BACKUP), "{}", world.name);
+        assert_eq!(world.volumes_in_trash(), 0, "{}", world.name);
+    }
 }

@@ -177,6 +177,9 @@ pub(crate) struct RestoreRecord {
     pub(crate) was_interrupted: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) evacuation: Option<Evacuation>,
+    /// How the site of its services answered before the switch.
+    #[serde(default)]
+    pub(crate) baselines: hosting_model::hosting::traffic::Baselines,
 }
 
 /// The services that leave a dead host at a restore's switch, including those that have nothing to restore.

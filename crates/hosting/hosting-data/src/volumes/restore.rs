@@ -249,6 +249,7 @@ fn record(
         is_swapping: false,
         was_interrupted: false,
         evacuation: None,
+        baselines: hosting_model::hosting::traffic::Baselines::new(),
     })
 }
 

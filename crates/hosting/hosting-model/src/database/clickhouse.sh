@@ -141,7 +141,9 @@ check() {
 schema() {
   version=$(query 'SELECT version()') || exit
   fingerprint 'the version of its files' "$version"
-  columns=$(query "SELECT database, table, name, type FROM system.columns WHERE $own ORDER BY database, table, name") || exit
-  history=$(for_tables 'SELECT count() FROM' '' "match(lower(name), '${migration_tables:?}') AND NOT match(lower(name), '${lock_tables:?}')" | sort) || exit
-  fingerprint 'its schema' "$columns$history"
+  columns=$(query "SELECT concat(database, '.', table), name, type FROM system.columns WHERE $own") || exit
+  # The quotes leave the string that `for_tables` builds, to put each table's name before its count.
+  history=$(for_tables "SELECT unhex(''', hex(concat(database, '.', name)), '''), count() FROM" '' \
+    "match(lower(name), '${migration_tables:?}') AND NOT match(lower(name), '${busy_tables:?}')") || exit
+  fingerprint_tables 'its schema' "$(printf '%s\n' "$columns" "$history")"
 }

@@ -129,10 +129,19 @@ $third"
 admits_restored() { admits; }
 
 # Prints the fingerprint of the text $2 under the name $1. `schema` prints one for all that a migration or an upgrade
-# changes, and ordinary use does not. The names of migration tables match $migration_tables, and not $lock_tables.
+# changes, and ordinary use does not. The names of migration tables match $migration_tables, and not $busy_tables.
 fingerprint() {
   sum=$(printf %s "$2" | md5sum) || exit
   printf 'schema %.16s %s\n' "$sum" "$1"
+}
+
+# The same for lines that begin with a table and a tab. A checksum of each table follows, to say where a change is.
+fingerprint_tables() {
+  lines=$(printf '%s\n' "$2" | LC_ALL=C sed -E "s/${times:?}//g" | LC_ALL=C sort) || exit
+  fingerprint "$1" "$lines"
+  printf '%s\n' "$lines" | LC_ALL=C awk -F '\t' 'BEGIN { for (i = 1; i < 256; i++) code[sprintf("%c", i)] = i }
+    NF > 1 { for (i = length($0); i > 0; i--) sums[$1] = (sums[$1] * 31 + code[substr($0, i, 1)]) % 2147483647 }
+    END { for (table in sums) printf "table %d %s\n", sums[table], table }' | LC_ALL=C sort -k 3
 }
 
 # Sums up one row count per line.

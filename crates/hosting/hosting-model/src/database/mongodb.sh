@@ -142,9 +142,11 @@ schema() {
     if (/^(admin|config|local)\$/.test(entry.name)) continue;
     var database = db.getSiblingDB(entry.name);
     for (var name of database.getCollectionNames().sort()) {
-      if (!/${migration_tables:?}|^changelog\$/i.test(name) || /${lock_tables:?}/i.test(name)) continue;
-      result += entry.name + name + JSON.stringify(database.getCollection(name).find().sort({_id: 1}).toArray());
+      if (!/${migration_tables:?}|^changelog\$/i.test(name) || /${busy_tables:?}/i.test(name)) continue;
+      var documents = JSON.stringify(database.getCollection(name).find().sort({_id: 1}).toArray());
+      documents = JSON.stringify(JSON.parse(documents), function (key, value) { return /${busy_columns:?}/i.test(key) ? undefined : value; });
+      result += entry.name + '.' + name + '\t' + documents + '\nresult:';
     }
   }") || exit
-  fingerprint 'the history of its migrations' "$history"
+  fingerprint_tables 'the history of its migrations' "$history"
 }

@@ -290,10 +290,15 @@ schema() {
     columns=$(sql -e "SELECT table_name, column_name, column_type, is_nullable FROM information_schema.columns
       WHERE HEX(table_schema) = '$hex' ORDER BY 1, 2; SELECT table_name, constraint_name, constraint_type
       FROM information_schema.table_constraints WHERE HEX(table_schema) = '$hex' ORDER BY 1, 2" </dev/null) || exit
-    history=$(sql -e "SELECT CONCAT('SET lock_wait_timeout = 5; SELECT * FROM \`', REPLACE(table_schema, '\`', '\`\`'), '\`.\`',
-      REPLACE(table_name, '\`', '\`\`'), '\`;') FROM $own_tables AND HEX(table_schema) = '$hex'
-      AND LOWER(table_name) REGEXP '${migration_tables:?}' AND LOWER(table_name) NOT REGEXP '${lock_tables:?}'" </dev/null |
-      sql | tr -d '\000' | sort) || exit
-    fingerprint "the schema of $name" "$columns$history"
+    # One statement for each column. Of one that changes by itself, only the number of rows counts.
+    history=$(sql -e "SELECT CONCAT('SET lock_wait_timeout = 5; SELECT ', QUOTE(table_name), ', ',
+      IF(LOWER(data_type) REGEXP 'date|time' OR LOWER(column_name) REGEXP '${busy_columns:?}', 'COUNT(*)',
+        CONCAT('REPLACE(CAST(\`', REPLACE(column_name, '\`', '\`\`'), '\` AS BINARY), CHAR(10), CHAR(32))')),
+      ' FROM \`', REPLACE(table_schema, '\`', '\`\`'), '\`.\`', REPLACE(table_name, '\`', '\`\`'), '\`;')
+      FROM information_schema.columns WHERE HEX(table_schema) = '$hex'
+      AND LOWER(table_name) REGEXP '${migration_tables:?}' AND LOWER(table_name) NOT REGEXP '${busy_tables:?}'
+      AND HEX(table_name) IN (SELECT HEX(table_name) FROM $own_tables AND HEX(table_schema) = '$hex')" </dev/null |
+      sql | tr -d '\000') || exit
+    fingerprint_tables "the schema of $name" "$(printf '%s\n' "$columns" "$history")"
   done
 }

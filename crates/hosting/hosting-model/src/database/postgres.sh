@@ -349,18 +349,20 @@ schema() {
   databases=$(list_databases 'NOT datistemplate') || exit
   printf '%s\n' "$databases" | while IFS= read -r PGDATABASE; do
     text=$(
-      sql -v pattern="${migration_tables:?}" -v locks="${lock_tables:?}" <<'SQL'
+      sql -F "$(printf '\t')" -v pattern="${migration_tables:?}" -v busy_tables="${busy_tables:?}" \
+        -v busy_columns="${busy_columns:?}" -v times="${times:?}" <<'SQL'
 SET lock_timeout = 5000; SET search_path = pg_catalog;
 \set own 'pg_class c JOIN pg_namespace n ON n.oid = relnamespace AND nspname !~ ''^(pg_|information_schema$|_timescaledb)'' AND c.oid NOT IN (SELECT inhrelid FROM pg_inherits)'
-SELECT nspname, relname, attname, format_type(atttypid, atttypmod), attnotnull FROM :own JOIN pg_attribute ON attrelid = c.oid
-WHERE relkind IN ('r', 'p', 'v', 'm') AND attnum > 0 AND NOT attisdropped ORDER BY 1, 2, 3;
-SELECT nspname, relname, conname, contype FROM :own JOIN pg_constraint ON conrelid = c.oid ORDER BY 1, 2, 3;
-SELECT typname, enumlabel FROM pg_enum JOIN pg_type t ON t.oid = enumtypid ORDER BY 1, 2;
-SELECT format('SELECT md5(string_agg(entry::text, '','' ORDER BY entry::text)) FROM %I.%I entry', nspname, relname) FROM :own
-WHERE relkind = 'r' AND lower(relname) ~ :'pattern' AND lower(relname) !~ :'locks' AND has_table_privilege(c.oid, 'SELECT')
-ORDER BY 1 \gexec
+SELECT c.oid::regclass, attname, format_type(atttypid, atttypmod), attnotnull FROM :own JOIN pg_attribute ON attrelid = c.oid
+WHERE relkind IN ('r', 'p', 'v', 'm') AND attnum > 0 AND NOT attisdropped;
+SELECT c.oid::regclass, conname, contype FROM :own JOIN pg_constraint ON conrelid = c.oid;
+SELECT typname || ' ' || enumlabel FROM pg_enum JOIN pg_type t ON t.oid = enumtypid;
+SELECT format('SELECT %L, md5(string_agg(entry, '','' ORDER BY entry)) FROM (SELECT regexp_replace(ROW(%s)::text, %L, '''', ''g'') AS entry FROM %s) entries',
+  c.oid::regclass, (SELECT string_agg(quote_ident(attname), ', ' ORDER BY attnum) FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+    WHERE attrelid = c.oid AND attnum > 0 AND typcategory NOT IN ('D', 'T') AND lower(attname) !~ :'busy_columns'), :'times', c.oid::regclass)
+FROM :own WHERE relkind = 'r' AND lower(relname) ~ :'pattern' AND lower(relname) !~ :'busy_tables' AND has_table_privilege(c.oid, 'SELECT') \gexec
 SQL
     ) || exit
-    fingerprint "the schema of $PGDATABASE" "$text"
+    fingerprint_tables "the schema of $PGDATABASE" "$text"
   done
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use host_proto::task::schema::{LOCK_SUFFIX, migration_table_pattern};
+use host_proto::task::schema;
 
 use super::detect::{image_family, is_auxiliary, last_segment};
 use super::libc::Libc;
@@ -125,9 +125,8 @@ impl Database {
 
     /// A command that prints the fingerprints of `host_proto::task::schema`.
     pub fn schema_command(&self) -> String {
-        let tables = quote(&migration_table_pattern());
-        let variables =
-            format!("{}migration_tables={tables}\nlock_tables='{LOCK_SUFFIX}$'\n", self.variables);
+        let patterns = schema::patterns().map(|(name, pattern)| format!("{name}={}\n", quote(&pattern)));
+        let variables = format!("{}{}", self.variables, patterns.concat());
         self.engine.script(&variables, "await 10; schema")
     }
 

@@ -1,6 +1,7 @@
 //! What a deployment does to data before its services change: it reads the schemas, takes the backups that an undo
 //! needs, and replaces volumes, as an undo and a major upgrade do.
 
+use host_proto::id::VolumeId;
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,16 @@ pub struct DataSteps {
     /// What those checks found. A rollback has the migration that it leaves in the data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub migration: Option<Migration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced: Option<ReplacedData>,
+}
+
+/// The volumes that a deployment's reloads have replaced. They go to the trash only once it is done.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplacedData {
+    pub volumes: Vec<VolumeId>,
+    /// What the trash says about them.
+    pub reason: String,
 }
 
 /// The stages, in order. Until `Switched`, a failure leaves the services on the volumes that they had.

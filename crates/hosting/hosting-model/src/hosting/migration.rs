@@ -31,7 +31,7 @@ pub enum SchemaSource {
 pub enum Reading {
     NotBegun,
     Running(TaskId),
-    /// The fingerprint of each database and version file.
+    /// The fingerprints of `host_proto::task::schema`.
     Read(BTreeMap<String, String>),
     /// The command ran, and failed with this error.
     Refused(String),
@@ -52,8 +52,27 @@ pub enum Migration {
     #[error("no schema has changed")]
     Unchanged,
     /// `name` is that of a database or a file.
-    #[error("the data of {service} was migrated ({name} has changed)")]
-    Changed { service: String, name: String },
+    #[error("the data of {service} was migrated ({name} has changed{})", list_tables(.tables))]
+    Changed {
+        service: String,
+        name: String,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        tables: Vec<String>,
+    },
     #[error("it is unknown whether the data of {service} was migrated ({cause})")]
     Unknown { service: String, cause: String },
+}
+
+fn list_tables(tables: &[String]) -> String {
+    const MAX_LISTED: usize = 3;
+    match tables {
+        [] => String::new(),
+        [table] => format!(" in the table {table}"),
+        _ if tables.len() <= MAX_LISTED => format!(" in the tables {}", tables.join(", ")),
+        _ => format!(
+            " in the tables {} and {} more",
+            tables[..MAX_LISTED].join(", "),
+            tables.len() - MAX_LISTED
+        ),
+    }
 }

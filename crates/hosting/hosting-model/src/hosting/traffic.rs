@@ -62,6 +62,8 @@ pub struct Baseline {
     pub requests: Requests,
     /// The time in which those requests came.
     pub seconds: u64,
+    /// The requests that earlier releases served, so that a short release does not lower the standard.
+    pub earlier: Requests,
     /// The ports that a service had open.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub ports: BTreeSet<u16>,

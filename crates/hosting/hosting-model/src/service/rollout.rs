@@ -121,7 +121,7 @@ pub struct Update {
     /// a health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub monitor_ms: Option<u64>,
-    /// Whether a release that fails after its deployment is done stays in place.
+    /// Whether a release that fails stays in place, once it has replaced a replica.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_failed: bool,
     /// Whether its data is backed up before a migration or a new image. `None` backs up a recognised database or a

@@ -1,6 +1,6 @@
 //! Holds back the changes of a deployment step that visitors would suffer from. A new replica gets traffic only once it
 //! answers as the release before did, the last old one stops only once visitors are served without it, and a deployment
-//! is done or rolled back only once the ingress hosts have its routes.
+//! is done or rolled back only once the ingress hosts have its routes. One whose site does not answer is never done.
 
 use std::time::Duration;
 
@@ -12,15 +12,17 @@ use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica, Service,
 };
 use model::RunningTime;
+use model::alert::event::ReasonNote;
 
 use crate::host_view::HostView;
 use crate::step::{Change, Step, find_service, runs_container_of};
 use crate::traffic::ProjectTraffic;
-use crate::traffic::fronts::fronts;
+use crate::traffic::fronts::{fronts, is_entrance_of, is_internal, is_renewed};
 use crate::traffic::probes::{Answer, serving};
 use crate::verdict::limits::{self, ERROR_GRACE, FIRST_RESULT};
 use crate::verdict::{Evidence, Probing, Verdict};
 use crate::watch::domains::backing_services_settled;
+use crate::watch::rollback::RollbackBlocker;
 use crate::watch::stores_data;
 
 /// How long a deployment waits for an ingress host.
@@ -65,8 +67,13 @@ pub struct Gate<'a> {
 }
 
 enum Obstacle {
-    Wait { until: RunningTime, description: String },
+    Wait {
+        until: RunningTime,
+        description: String,
+    },
     Fail(String),
+    /// The deployment has failed, but what ran before it did no better.
+    Unanswered(String),
 }
 
 impl Obstacle {
@@ -101,6 +108,7 @@ impl<'a> Gate<'a> {
                     step.changes.clear();
                     return step.roll_back(&item.service_id, &item.service_name, cause);
                 }
+                Obstacle::Unanswered(cause) => return fail_in_place(step, item, cause),
                 Obstacle::Wait { until, description } => {
                     step.changes.retain(|other| *other != change && !finishes(other, item));
                     step.pending_reasons.insert(item.service_id.clone(), description);
@@ -166,7 +174,8 @@ impl<'a> Gate<'a> {
                 // An app is blamed before the database behind it.
                 let mut items: Vec<_> = self.deployment.items.iter().collect();
                 items.sort_by_key(|item| self.replaces_store(item));
-                items.into_iter().find_map(|item| Some((item, self.before_done(item, step)?)))
+                let obstacle = items.iter().find_map(|&item| Some((item, self.before_done(item, step)?)));
+                obstacle.or_else(|| self.await_first_answers(&items))
             }
             _ => None,
         }
@@ -249,7 +258,7 @@ impl<'a> Gate<'a> {
     fn before_adoption(&self, item: &DeploymentItem, replica: &'a Replica) -> Option<Obstacle> {
         let domains = &self.probing.domains;
         let in_use = domains.of_release(self.project().release_of(replica)?);
-        for probe in domains.probes(replica) {
+        for probe in domains.probes(replica).into_iter().filter(|probe| !is_internal(&probe.domain)) {
             if in_use.iter().any(|domain| domain.port == probe.port && domain.to_string() == probe.domain) {
                 continue;
             }
@@ -283,12 +292,33 @@ impl<'a> Gate<'a> {
         // Whoever sees "done" looks at the domain's condition next.
         let until = self.last_progress().after(FIRST_RESULT);
         let lacks_result = serving(self.project(), &item.service_id).into_iter().any(|replica| {
-            let probes = self.probing.domains.probes(replica);
+            let mut probes = self.probing.domains.probes(replica);
+            probes.retain(|probe| !is_internal(&probe.domain));
             self.is_probed(replica)
                 && probes.iter().any(|probe| !replica.probes().any(|result| result.is_of(probe)))
         });
         (lacks_result && self.now < until)
             .then(|| Obstacle::Wait { until, description: "its domains to be probed".to_owned() })
+    }
+
+    /// The entrances to new replicas must answer, also if there is nothing to compare them with.
+    fn await_first_answers(&self, items: &[&'a DeploymentItem]) -> Option<(&'a DeploymentItem, Obstacle)> {
+        let project = self.project();
+        let changed = items.iter().filter_map(|&item| Some((item, find_service(project, &item.service_id)?)));
+        let renewed: Vec<_> = changed.filter(|(_, service)| is_renewed(project, service)).collect();
+        project.services.iter().find_map(|entrance| {
+            let reached: Vec<_> =
+                renewed.iter().filter(|(_, it)| is_entrance_of(project, entrance, it)).collect();
+            let own = reached.iter().find(|(_, service)| service.id == entrance.id);
+            let item = own.or(reached.first())?.0;
+            let tried: Vec<_> =
+                reached.iter().flat_map(|(_, service)| serving(project, &service.id)).collect();
+            let evidence = self.evidence(&entrance.name).unwrap_or_else(|| self.all_evidence());
+            match evidence.first_answers(entrance, &tried) {
+                Verdict::Broken(fault) => Some((item, Obstacle::Unanswered(fault.evidence))),
+                verdict => Some((item, Obstacle::of(verdict)?)),
+            }
+        })
     }
 
     /// An app behind a proxy has no domain of its own, so only the proxy's probes show what its visitors get.
@@ -340,6 +370,16 @@ impl<'a> Gate<'a> {
         let changes = self.project().replicas.iter().map(|replica| replica.phase_since);
         changes.fold(self.deployment.created_at, Ord::max)
     }
+}
+
+/// Ends a deployment as failed. Its replicas keep running, because the app may only need a command to set it up.
+fn fail_in_place(step: &mut Step, item: &DeploymentItem, cause: String) {
+    let mut reason = format!("{}: {cause}", item.service_name);
+    ReasonNote::NotRolledBack.append(&mut reason, &RollbackBlocker::NeverAnswered.to_string());
+    step.changes.retain(|change| !finishes(change, item));
+    step.changes
+        .push(Change::Item { service_id: item.service_id.clone(), outcome: ItemOutcome::Failed(cause) });
+    step.changes.push(Change::Deployment { state: DeploymentState::Failed, reason: Some(reason) });
 }
 
 fn ends_rollback(change: &Change) -> bool {

@@ -1,6 +1,8 @@
 //! Who connects to a service, and which of those are proxies through which its visitors enter.
 
-use host_proto::probe::DomainProbe;
+use std::collections::BTreeSet;
+
+use host_proto::probe::{DomainProbe, ProbeOutcome};
 use hosting_model::database::Database;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::{Check, Order};
@@ -8,9 +10,11 @@ use model::RunningTime;
 
 use super::probes::{ProjectDomains, request_path, serving};
 use crate::jobs::dependencies;
+use crate::moves::moving;
 use crate::step::{running_deployment, runs_container_of};
-use crate::storage::desired_order;
-use crate::verdict::used_ports;
+use crate::storage::{current_release, desired_order};
+use crate::verdict::{published, used_ports};
+use crate::watch::stores_data;
 
 /// Images that pass requests on. They find their app by name, so their Compose files often omit `depends_on`.
 const PROXY_IMAGES: [&str; 7] = ["caddy", "envoy", "haproxy", "httpd", "nginx", "openresty", "traefik"];
@@ -57,6 +61,24 @@ pub(crate) fn users<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Vec
 pub fn is_behind(snapshot: &ProjectSnapshot, service: &Service, front: &Service) -> bool {
     dependencies(snapshot, &front.name).contains(service.name.as_str())
         || connects_to(snapshot, front, service)
+        || keeps_data_for(snapshot, service, front)
+}
+
+/// Compose files often omit `depends_on`, so a database counts, and so does a store that a variable of `front` names.
+fn keeps_data_for(snapshot: &ProjectSnapshot, service: &Service, front: &Service) -> bool {
+    let Some((store, user)) = running_release(snapshot, service).zip(running_release(snapshot, front)) else {
+        return false;
+    };
+    if service.id == front.id || !store.spec.domains.is_empty() || !stores_data(snapshot, service, store) {
+        return false;
+    }
+    let names_it = |value: &String| value.split(['/', '@', ':', ',']).any(|part| part == service.name);
+    Database::of(&store.spec.container).is_some() || user.spec.container.env.values().any(names_it)
+}
+
+/// Whether the visitors of `entrance`, if it has any, reach `service`.
+pub(crate) fn is_entrance_of(snapshot: &ProjectSnapshot, entrance: &Service, service: &Service) -> bool {
+    entrance.id == service.id || is_behind(snapshot, service, entrance)
 }
 
 /// Since when the services behind `front` have had the replicas that they have now. Earlier errors may be those of others.
@@ -89,29 +111,22 @@ pub(crate) fn is_internal(probed_name: &str) -> bool {
 /// ask. That compares them before the new ones get any.
 pub(super) fn internal_probes(domains: &ProjectDomains<'_>, replica: &Replica) -> Vec<DomainProbe> {
     let project = domains.project;
-    let Some(service) = running_deployment(project).and(project.service_of(replica)) else {
-        return Vec::new();
-    };
+    let Some(service) = project.service_of(replica) else { return Vec::new() };
     let Some(target) = running_release(project, service) else { return Vec::new() };
-    let old = serving(project, &service.id).into_iter().find(|old| !runs_container_of(project, old, target));
-    let Some(old) = old.filter(|_| domains.of_release(target).is_empty()) else { return Vec::new() };
-    if desired_order(project, target) != Order::StartFirst || Database::of(&target.spec.container).is_some() {
+    // A port that fails is asked until it answers, so that its deployment can recover.
+    let is_failing =
+        replica.probes().any(|it| is_for_port(&it.domain) && it.outcome == ProbeOutcome::ServerError);
+    if !is_failing && !is_renewed(project, service) && moving(project, &service.name).is_none() {
+        return Vec::new();
+    }
+    if !domains.of_release(target).is_empty() || Database::of(&target.spec.container).is_some() {
         return Vec::new();
     }
     let releases = users(project, service).into_iter().filter_map(|front| running_release(project, front));
     let mut entrances = releases.flat_map(|release| domains.of_release(release));
     let entrance =
         entrances.find_map(|domain| Some((domain.to_string(), request_path(domain)?, domain.https)));
-    let mut ports = used_ports(project, service, old);
-    if entrance.is_none() {
-        // Without a domain's name and path, a probe says less than the service's own health check.
-        if target.spec.container.health.as_ref().is_some_and(|health| health.check != Check::None) {
-            return Vec::new();
-        }
-        // The other well-known ports belong to protocols whose servers log a stranger's request as an attack.
-        let may_be_web = |port: u16| port == 80 || port >= 1024;
-        ports.retain(|port| may_be_web(*port) && target.spec.ports.iter().any(|it| it.container == *port));
-    }
+    let ports = if entrance.is_some() { proxied_ports(project, service, target) } else { web_ports(target) };
     let (domain, path, https) = entrance.unwrap_or_else(|| (LOCAL.to_owned(), "/".to_owned(), false));
     let to_probe = |port| DomainProbe {
         replica_id: replica.id.clone(),
@@ -122,4 +137,33 @@ pub(super) fn internal_probes(domains: &ProjectDomains<'_>, replica: &Replica) -
         round: None,
     };
     ports.into_iter().take(MAX_INTERNAL_PROBES).map(to_probe).collect()
+}
+
+/// Whether the running deployment gives a service nothing but new replicas. Scaling it does not.
+pub(crate) fn is_renewed(project: &ProjectSnapshot, service: &Service) -> bool {
+    let Some((deployment, target)) = running_deployment(project).zip(running_release(project, service))
+    else {
+        return false;
+    };
+    let mut active = project.replicas_of(&service.id).filter(|replica| replica.is_active());
+    current_release(project, service).is_none_or(|current| current.container_hash != target.container_hash)
+        || active.all(|replica| replica.created_at >= deployment.created_at)
+}
+
+/// The ports of an old replica that serves beside the new ones. Otherwise the proxy's own probe is enough.
+fn proxied_ports(project: &ProjectSnapshot, service: &Service, target: &Release) -> BTreeSet<u16> {
+    let old = serving(project, &service.id).into_iter().find(|old| !runs_container_of(project, old, target));
+    let old = old.filter(|_| desired_order(project, target) == Order::StartFirst);
+    old.map(|old| used_ports(project, service, old)).unwrap_or_default()
+}
+
+/// The published ports that may belong to a web server.
+fn web_ports(release: &Release) -> BTreeSet<u16> {
+    // Without a domain's name and path, a probe says less than a health check that does more than connect.
+    let health = release.spec.container.health.as_ref();
+    if health.is_some_and(|health| !matches!(health.check, Check::None | Check::Tcp { .. })) {
+        return BTreeSet::new();
+    }
+    // The other well-known ports belong to protocols whose servers log a stranger's request as an attack.
+    published(release).into_iter().filter(|port| *port == 80 || *port >= 1024).collect()
 }

@@ -54,15 +54,15 @@ pub(super) fn wrong_answer(answer: Answer<'_>, before: &Baseline) -> Fault {
 }
 
 /// One probe that a replica must answer.
-struct Question<'a> {
-    probe: &'a DomainProbe,
+pub(super) struct Question<'a> {
+    pub(super) probe: &'a DomainProbe,
     /// The replica that is asked.
-    asked: &'a Replica,
-    result: Option<&'a ProbeResult>,
+    pub(super) asked: &'a Replica,
+    pub(super) result: Option<&'a ProbeResult>,
     /// The replica that is on trial, which may be behind the other.
-    tried: &'a Replica,
-    since: RunningTime,
-    limit: Duration,
+    pub(super) tried: &'a Replica,
+    pub(super) since: RunningTime,
+    pub(super) limit: Duration,
 }
 
 impl<'a> Evidence<'a> {
@@ -148,7 +148,7 @@ impl<'a> Evidence<'a> {
         Verdict::Broken(wrong_answer(answer, before))
     }
 
-    fn judge_answer(&self, question: &Question<'_>, before: &Baseline, name: &str) -> Verdict {
+    pub(super) fn judge_answer(&self, question: &Question<'_>, before: &Baseline, name: &str) -> Verdict {
         let Question { probe, asked, result, tried, mut since, mut limit } = *question;
         let awaited = awaited(name, probe);
         let Some(result) = result else {
@@ -183,6 +183,6 @@ impl<'a> Evidence<'a> {
     }
 }
 
-fn awaited(name: &str, probe: &DomainProbe) -> String {
+pub(super) fn awaited(name: &str, probe: &DomainProbe) -> String {
     format!("{name} to answer for {}", visible_name(&probe.domain))
 }

@@ -24,7 +24,7 @@ pub(crate) fn used_ports(snapshot: &ProjectSnapshot, service: &Service, replica:
     replica.open_ports().into_iter().filter(|port| *port < FIRST_EPHEMERAL_PORT).collect()
 }
 
-fn published(release: &Release) -> BTreeSet<u16> {
+pub(crate) fn published(release: &Release) -> BTreeSet<u16> {
     let tcp = release.spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
     tcp.map(|port| port.container).collect()
 }

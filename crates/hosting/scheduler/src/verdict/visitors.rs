@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const EARLY_HANG: Duration = Duration::from_mins(2);
 
 impl<'a> Evidence<'a> {
-    fn history(&self, service: &Service, domain: &str) -> Option<&'a History> {
+    pub(super) fn history(&self, service: &Service, domain: &str) -> Option<&'a History> {
         self.traffic?.get(&service.id)?.get(domain)
     }
 

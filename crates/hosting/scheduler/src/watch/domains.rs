@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use host_proto::probe::ProbeOutcome;
 use hosting_model::hosting::traffic::{Baseline, Baselines};
 use hosting_model::hosting::{Deployment, DeploymentItem, Phase, ProjectSnapshot, Replica, Service};
 use model::RunningTime;
@@ -11,9 +12,9 @@ use model::RunningTime;
 use super::{EXCUSE_INTERVAL, Finding, WatchInputs, is_host_up, stores_data};
 use crate::host_view::HostView;
 use crate::jobs::dependencies;
-use crate::traffic::fronts::{behind_since, is_behind};
+use crate::traffic::fronts::{behind_since, is_behind, is_entrance_of, is_for_port};
 use crate::traffic::probes::{Answer, best_answer, serving};
-use crate::traffic::{History, is_unreliable};
+use crate::traffic::{History, ProjectTraffic, is_unreliable};
 use crate::verdict::limits::{RECOVERY, WRONG_ANSWER};
 use crate::verdict::{Evidence, Verdict, used_ports};
 
@@ -32,6 +33,15 @@ struct Observed<'a> {
 impl<'a> Observed<'a> {
     fn failed_probe(&self) -> Option<Answer<'a>> {
         self.probed.filter(|answer| answer.result.has_failed())
+    }
+
+    /// Whether its probe fails, and visitors do not contradict that.
+    fn is_unanswered(&self) -> bool {
+        let Some(failed) = self.failed_probe() else { return false };
+        if is_for_port(self.domain) {
+            return failed.result.outcome == ProbeOutcome::ServerError;
+        }
+        !self.history.is_some_and(|history| history.is_answering(failed.since()))
     }
 
     fn baseline(&self, snapshot: &ProjectSnapshot, now: RunningTime) -> Baseline {
@@ -53,29 +63,47 @@ impl<'a> Observed<'a> {
     }
 }
 
+fn observe<'a>(snapshot: &'a ProjectSnapshot, traffic: &'a ProjectTraffic) -> Vec<Observed<'a>> {
+    let mut observed = Vec::new();
+    for service in &snapshot.services {
+        let backends = serving(snapshot, &service.id);
+        if backends.is_empty() {
+            continue;
+        }
+        let counted = traffic.get(&service.id);
+        let results = backends.iter().copied().flat_map(Replica::probes);
+        let mut domains: BTreeSet<&'a String> = results.map(|result| &result.domain).collect();
+        domains.extend(counted.into_iter().flat_map(BTreeMap::keys));
+        for domain in domains {
+            observed.push(Observed {
+                domain,
+                service,
+                backends: backends.clone(),
+                probed: best_answer(snapshot, &backends, domain),
+                history: counted.and_then(|by_domain| by_domain.get(domain)),
+            });
+        }
+    }
+    observed
+}
+
+/// How the probed entrances to `services` answer now, before their data is replaced.
+pub fn current_baselines(
+    snapshot: &ProjectSnapshot,
+    traffic: &ProjectTraffic,
+    services: &[&Service],
+    now: RunningTime,
+) -> Baselines {
+    let mut observed = observe(snapshot, traffic);
+    observed.retain(|it| {
+        it.probed.is_some() && services.iter().any(|own| is_entrance_of(snapshot, it.service, own))
+    });
+    observed.iter().map(|it| (it.domain.to_owned(), it.baseline(snapshot, now))).collect()
+}
+
 impl<'a> WatchInputs<'a> {
     fn observed_domains(&self) -> Vec<Observed<'a>> {
-        let mut observed = Vec::new();
-        for service in &self.snapshot.services {
-            let backends = serving(self.snapshot, &service.id);
-            if backends.is_empty() {
-                continue;
-            }
-            let counted = self.traffic.get(&service.id);
-            let results = backends.iter().copied().flat_map(Replica::probes);
-            let mut domains: BTreeSet<&'a String> = results.map(|result| &result.domain).collect();
-            domains.extend(counted.into_iter().flat_map(BTreeMap::keys));
-            for domain in domains {
-                observed.push(Observed {
-                    domain,
-                    service,
-                    backends: backends.clone(),
-                    probed: best_answer(self.snapshot, &backends, domain),
-                    history: counted.and_then(|by_domain| by_domain.get(domain)),
-                });
-            }
-        }
-        observed
+        observe(self.snapshot, self.traffic)
     }
 
     /// Brings the baselines of a running deployment up to date. A pull or a migration takes minutes, and what breaks
@@ -107,6 +135,7 @@ impl<'a> WatchInputs<'a> {
                     baseline = Baseline {
                         requests: baseline.requests,
                         seconds: baseline.seconds,
+                        earlier: baseline.earlier,
                         ..recorded.clone()
                     };
                 }
@@ -218,9 +247,12 @@ impl<'a> WatchInputs<'a> {
         self.item_of(service).into_iter().chain(behind).find(|item| !self.watched(item).is_empty())
     }
 
-    /// Whether a domain still does worse than before, so that a failed deployment has not recovered.
+    /// Whether a domain still does not answer, or does worse than before, so that a failed deployment has not recovered.
     pub(super) fn has_failing_domain(&self) -> bool {
         self.observed_domains().iter().any(|observed| {
+            if observed.is_unanswered() && self.responsible_item(observed.service).is_some() {
+                return true;
+            }
             let Some(baseline) = self.deployment.watch.baselines.get(observed.domain) else { return false };
             let evidence = Evidence { from: self.deployment.created_at, ..self.evidence() };
             (baseline.answered && observed.probed.is_none())

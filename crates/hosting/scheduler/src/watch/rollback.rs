@@ -12,7 +12,7 @@ use model::alert::event::ReasonNote;
 use super::WatchInputs;
 use super::outside::uses_outside_database;
 use crate::migration;
-use crate::step::Change;
+use crate::step::{Change, may_migrate};
 
 /// What the store knows about a deployment's past.
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +32,8 @@ pub struct RollbackInputs<'a> {
 pub enum RollbackBlocker {
     #[error("no release ran before it")]
     NoPreviousRelease,
+    #[error("nothing is known to have answered before it")]
+    NeverAnswered,
     #[error("it has switched to new volumes")]
     VolumesSwitched,
     #[error("its update_config.failure_action is not rollback")]
@@ -52,6 +54,10 @@ pub enum RollbackBlocker {
     ServiceRemoved { service: String },
     #[error(transparent)]
     Migrated(Migration),
+    #[error("the rollback would be refused: {0}")]
+    Refused(String),
+    #[error("a person must approve this: {0}")]
+    Destructive(String),
 }
 
 /// A pre-deploy job or a one-shot service that a deployment has started.
@@ -61,6 +67,8 @@ pub struct StartedJob {
     service: String,
     name: String,
     has_succeeded: bool,
+    /// False for a one-shot service that only fills a volume.
+    may_migrate: bool,
 }
 
 impl StartedJob {
@@ -75,17 +83,32 @@ impl StartedJob {
 
 impl WatchInputs<'_> {
     /// The changes that end a deployment in which `failed` has failed. It rolls back unless there is a `blocker`.
-    pub fn conclude(&self, failed: &DeploymentItem, cause: &str, blocker: Option<&str>) -> Vec<Change> {
+    pub fn conclude(
+        &self,
+        failed: &DeploymentItem,
+        cause: &str,
+        blocker: Option<&RollbackBlocker>,
+        runs: &[Task],
+    ) -> Vec<Change> {
         let Self { snapshot, deployment, .. } = *self;
         let mut reason = format!("{}: {cause}", failed.service_name);
         let mut state = DeploymentState::RollingBack;
         if let Some(blocker) = blocker {
-            ReasonNote::NotRolledBack.append(&mut reason, blocker);
+            ReasonNote::NotRolledBack.append(&mut reason, &blocker.to_string());
             state = DeploymentState::Failed;
         }
         let outcome = ItemOutcome::Failed(cause.to_owned());
         let mut changes = vec![Change::Item { service_id: failed.service_id.clone(), outcome }];
-        if let Some(found) = migration::finding(snapshot, deployment) {
+        let mut found = migration::finding(snapshot, deployment);
+        // The schemas that were read say nothing about another database, and the advice must not claim that they do.
+        if blocker.is_some()
+            && found.as_ref().is_none_or(|found| *found == Migration::Unchanged)
+            && let Some(job) = self.unseen_jobs(runs).into_iter().find(|job| job.may_migrate)
+        {
+            let cause = format!("Muster cannot read the database of {}", job.name);
+            found = Some(Migration::Unknown { service: job.service, cause });
+        }
+        if let Some(found) = found {
             changes.push(Change::Data(Box::new(DataSteps {
                 migration: Some(found),
                 ..deployment.data.clone()
@@ -111,8 +134,10 @@ impl WatchInputs<'_> {
         past: &RollbackInputs<'_>,
     ) -> Option<RollbackBlocker> {
         let migrated = migration::blocker(self.snapshot, self.deployment).map(RollbackBlocker::Migrated);
+        let is_paused = is_paused(self.snapshot, self.deployment);
         if self.deployment.state == DeploymentState::Running {
-            return migrated;
+            let paused = is_paused.then_some(RollbackBlocker::Disabled);
+            return migrated.or(paused).or_else(|| self.job_before_restart(past));
         }
         let from = self.previous_release(failed).filter(|release| release.spec.scale.count() > 0);
         let (Some(from), Some(to)) = (from, self.release(failed.to.as_ref())) else {
@@ -121,7 +146,7 @@ impl WatchInputs<'_> {
         if self.deployment.data.stage == DataStage::Switched {
             return Some(RollbackBlocker::VolumesSwitched);
         }
-        if to.spec.update.keeps_failed {
+        if is_paused || to.spec.update.keeps_failed {
             return Some(RollbackBlocker::Disabled);
         }
         if !past.is_latest {
@@ -141,16 +166,24 @@ impl WatchInputs<'_> {
         if past.is_frozen || self.hosts.iter().any(|view| view.host.adopting) {
             return Some(RollbackBlocker::OnHold);
         }
-        migrated.or_else(|| self.unseen_job(past)).or_else(|| self.removed_service())
+        let job = self.unseen_jobs(past.runs).into_iter().next().map(|job| RollbackBlocker::JobRan { job });
+        migrated.or(job).or_else(|| self.removed_service())
     }
 
-    /// A job that has run, and whose database Muster cannot look at.
-    fn unseen_job(&self, past: &RollbackInputs<'_>) -> Option<RollbackBlocker> {
-        let is_unseen = |job: &StartedJob| {
+    /// The jobs that have run, and whose database Muster cannot look at.
+    fn unseen_jobs(&self, runs: &[Task]) -> Vec<StartedJob> {
+        let mut jobs = started_jobs(self.snapshot, self.deployment, runs);
+        jobs.retain(|job| {
             !migration::has_seen_schema(self.deployment) || uses_outside_database(self.snapshot, &job.service)
-        };
-        let job = started_jobs(self.snapshot, self.deployment, past.runs).into_iter().find(is_unseen)?;
-        Some(RollbackBlocker::JobRan { job })
+        });
+        jobs
+    }
+
+    /// Such a job, if the rollback of a running deployment would start old code after it.
+    fn job_before_restart(&self, past: &RollbackInputs<'_>) -> Option<RollbackBlocker> {
+        let job = self.unseen_jobs(past.runs).into_iter().find(|job| job.may_migrate)?;
+        let restarts = !migration::restarted_by_rollback(self.snapshot, self.deployment).is_empty();
+        restarts.then_some(RollbackBlocker::JobRan { job })
     }
 
     /// A service that was removed on purpose, such as a mailer, must not start again without a person.
@@ -167,6 +200,16 @@ impl WatchInputs<'_> {
     fn previous_release(&self, item: &DeploymentItem) -> Option<&Release> {
         self.release(self.deployment.replaced_item(item).unwrap_or(item).from.as_ref())
     }
+}
+
+/// Whether a rollback would take a service back whose `failure_action` forbids that. One whose previous release has
+/// served throughout has nothing to take back.
+pub(crate) fn is_paused(snapshot: &ProjectSnapshot, deployment: &Deployment) -> bool {
+    deployment.items.iter().any(|item| {
+        let to = item.to.as_ref().and_then(|id| snapshot.releases.get(id));
+        to.is_some_and(|to| to.spec.update.keeps_failed)
+            && migration::has_switched(snapshot, deployment, item)
+    })
 }
 
 pub(crate) fn has_same_image(from: &Release, to: &Release) -> bool {
@@ -197,6 +240,7 @@ fn started_jobs(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Tas
                 service: run.service.clone(),
                 name,
                 has_succeeded: run.has_succeeded(),
+                may_migrate: true,
             });
         }
         if item.outcome == ItemOutcome::Done && runs_one_shot(snapshot, item) {
@@ -206,6 +250,11 @@ fn started_jobs(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Tas
                 service: name.clone(),
                 name,
                 has_succeeded: true,
+                may_migrate: item
+                    .to
+                    .as_ref()
+                    .and_then(|id| snapshot.releases.get(id))
+                    .is_some_and(may_migrate),
             });
         }
     }

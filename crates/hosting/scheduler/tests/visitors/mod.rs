@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use host_proto::desired::Domain;
 use host_proto::probe::ProbeOutcome;
-use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack};
+use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack, Running};
 use hosting_model::hosting::Phase;
 use hosting_model::service::{Condition, Order};
 use scheduler::traffic::probes::ProjectDomains;
@@ -47,6 +47,71 @@ fn a_release_that_answers_500_to_everything_never_serves_whatever_the_traffic() 
             assert_eq!(site.failed_requests, 0);
         }
     }
+}
+
+#[test]
+fn a_first_deployment_that_answers_500_keeps_running_and_has_failed_until_a_good_one() {
+    let published = |image| spec(image).port(8080, 80);
+    for service in [web as fn(&'static str) -> SpecBuilder, published] {
+        let mut site = Site::new(1);
+        for image in ["web:1", "web:2"] {
+            site.error_rate = 1.0;
+            site.sim.deploy(&[("web", service(image))]);
+            site.run_for(90);
+            assert_eq!((site.sim.state(), site.sim.images("web")), (Failed, vec![image.to_owned()]));
+            assert!(site.sim.reason().contains("port 80 answers with 500"), "{}", site.sim.reason());
+            site.run_for(WHOLE_WATCH);
+            assert_eq!(site.sim.state(), Failed);
+        }
+        site.error_rate = 0.0;
+        site.sim.deploy(&[("web", service("web:3"))]);
+        site.run_for(10);
+        assert_eq!((site.sim.state(), site.sim.images("web")), (Done, vec!["web:3".to_owned()]));
+    }
+}
+
+#[test]
+fn a_first_deployment_may_start_slowly_or_have_no_public_page() {
+    for (status, seconds, state) in [(503, 240, Running), (500, 40, Running), (404, 4, Done), (401, 4, Done)]
+    {
+        let mut site = Site::new(1);
+        site.error_status = status;
+        site.broken_image = Some("web:1");
+        site.sim.deploy(&[("web", web("web:1"))]);
+        site.run_for(seconds);
+        assert_eq!(
+            site.sim.snapshot.deployment.as_ref().map_or_else(|| site.sim.state(), |it| it.state),
+            state
+        );
+        site.broken_image = None;
+        site.run_for(30);
+        assert_eq!(site.sim.state(), Done, "{status}");
+    }
+}
+
+#[test]
+fn a_first_deployment_that_only_needed_setting_up_is_done_once_it_answers() {
+    let mut site = Site::new(1);
+    site.broken_image = Some("web:1");
+    site.sim.deploy(&[("web", web("web:1"))]);
+    site.run_for(WHOLE_WATCH);
+    assert_eq!(site.sim.state(), Failed);
+    site.broken_image = None;
+    site.run_for(60);
+    assert_eq!(site.sim.state(), Done);
+}
+
+#[test]
+fn a_fifth_of_errors_is_rolled_back_although_the_release_before_served_only_seconds() {
+    let mut site = established(&[("web", web("web:1"))], 5.0);
+    site.has_static_home_page = true;
+    for image in ["web:2", "web:3"] {
+        site.sim.deploy(&[("web", web(image))]);
+        site.run_for(10);
+    }
+    site.error_rate = 0.2;
+    site.run_for(240);
+    assert_eq!((site.sim.state(), site.sim.images("web")), (RolledBack, vec!["web:2".to_owned()]));
 }
 
 #[test]
@@ -219,14 +284,15 @@ fn with_a_database_outside_the_project_only_a_release_that_never_worked_is_blame
 }
 
 #[test]
-fn errors_from_before_blame_no_release() {
+fn errors_from_before_roll_no_release_back_but_leave_it_failed() {
     for seconds_before in [0, 20, 120] {
         let mut site = established(&[("web", web("web:1"))], 5.0);
         site.error_rate = 1.0;
         site.run_for(seconds_before);
         site.sim.deploy(&[("web", web("web:2"))]);
         site.run_for(WHOLE_WATCH);
-        assert_eq!(site.sim.state(), Done, "{seconds_before}: {}", site.sim.reason());
+        assert_eq!(site.sim.images("web"), ["web:2"], "{seconds_before}: {}", site.sim.reason());
+        assert_eq!(site.sim.state(), Failed, "{seconds_before}");
     }
 }
 
@@ -280,7 +346,10 @@ fn at_most_one_percent_of_good_deployments_roll_back() {
         for _ in 0..WHOLE_WATCH / 10 {
             load.run_period(&mut site, level);
         }
-        if site.sim.state() != Done || site.sim.images("web") != ["web:2"] {
+        // A site that hardly answers at all is not done, but keeps its release.
+        let may_fail = matches!(load, Load::Failing) && level > 0.9;
+        let has_ended_well = site.sim.state() == Done || (may_fail && site.sim.state() == Failed);
+        if !has_ended_well || site.sim.images("web") != ["web:2"] {
             blamed.push((seed, load, site.sim.reason()));
         }
     }

@@ -1,5 +1,6 @@
 //! Releases that become ready and then fail: before their deployment is done, and while it is watched.
 
+use host_proto::task::schema;
 use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack};
 use hosting_model::hosting::{DeploymentId, Migration, Phase, Reading, SchemaCheck};
 use hosting_model::service::canary::CanarySpec;
@@ -169,8 +170,20 @@ fn the_schemas_decide_whether_a_release_with_data_and_a_migration_rolls_back() {
 }
 
 #[test]
+fn a_migration_names_its_tables() {
+    let mut sim = update(&[("web", spec("web:1"))], &[("web", spec("web:2"))], 120, Fault::Exits(3));
+    sim.read_schema("web", None, None);
+    let check = &mut sim.snapshot.deployment.as_mut().unwrap().data.schemas[0];
+    check.before = Reading::Read(schema::parse("schema 1 app.db\ntable 1 notes\ntable 1 users"));
+    check.after = Reading::Read(schema::parse("schema 2 app.db\ntable 2 notes\ntable 1 users"));
+    until_not_done(&mut sim);
+    assert!(sim.reason().contains("(app.db has changed in the table notes)"), "{}", sim.reason());
+}
+
+#[test]
 fn the_schemas_are_compared_once_after_a_success_and_stay_open_for_a_failure() {
-    let changed = Migration::Changed { service: "web".to_owned(), name: "app.db".to_owned() };
+    let changed =
+        Migration::Changed { service: "web".to_owned(), name: "app.db".to_owned(), tables: Vec::new() };
     for (after, expected) in [("1", Migration::Unchanged), ("2", changed)] {
         let mut sim = update(&[("web", spec("web:1"))], &[("web", spec("web:3"))], 0, Fault::Exits(3));
         sim.finish();
@@ -194,7 +207,11 @@ fn in_a_rollback_over_a_migration_a_worker_waits_until_the_web_service_works() {
             update(&services("web:1", "worker:1"), &services(image, "worker:2"), 4, Fault::Exits(3));
         let data = &mut sim.snapshot.deployment.as_mut().unwrap().data;
         data.undoes = Some(DeploymentId(1));
-        data.migration = Some(Migration::Changed { service: "db".to_owned(), name: "shop".to_owned() });
+        data.migration = Some(Migration::Changed {
+            service: "db".to_owned(),
+            name: "shop".to_owned(),
+            tables: Vec::new(),
+        });
         let running = sim.ids("worker");
         sim.run_for(1);
         assert!(sim.waits_for("worker").unwrap().contains("web to show"));

@@ -28,6 +28,8 @@ pub(crate) struct Site {
     pub(crate) requests_per_second: f64,
     /// The share of requests and probes that fail, whatever the release.
     pub(crate) error_rate: f64,
+    /// What a probe that fails gets.
+    pub(crate) error_status: u16,
     /// Whether the page that probes request works even while others fail.
     pub(crate) has_static_home_page: bool,
     /// An image that fails every request.
@@ -55,6 +57,7 @@ impl Site {
             random: fastrand::Rng::with_seed(seed),
             requests_per_second: 0.0,
             error_rate: 0.0,
+            error_status: 500,
             has_static_home_page: false,
             broken_image: None,
             hanging_image: None,
@@ -131,7 +134,7 @@ impl Site {
             if let Some(request) = domains.probes(replica).first().filter(|_| state == ReplicaState::Running)
             {
                 let fails = self.broken_image == Some(image.as_str()) || self.random.f64() < self.error_rate;
-                let status = if fails && !self.has_static_home_page { 500 } else { 200 };
+                let status = if fails && !self.has_static_home_page { self.error_status } else { 200 };
                 let hangs = self.hanging_image == Some(image.as_str());
                 let result =
                     if hangs { request.result(ProbeOutcome::TimedOut) } else { request.response(status) };

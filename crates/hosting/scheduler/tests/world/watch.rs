@@ -34,7 +34,7 @@ impl Sim {
                 let past =
                     RollbackInputs { runs: &[], deployed: &deployed, is_latest: true, is_frozen: false };
                 let blocker = inputs.rollback_blocker(item, &past);
-                inputs.conclude(item, &cause, blocker.map(|blocker| blocker.to_string()).as_deref())
+                inputs.conclude(item, &cause, blocker.as_ref(), past.runs)
             }
         };
         self.snapshot.deployment = Some(deployment.clone());

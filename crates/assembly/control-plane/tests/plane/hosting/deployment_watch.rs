@@ -238,6 +238,33 @@ async fn a_late_failure_is_only_recorded_where_a_rollback_is_unsafe() {
 }
 
 #[tokio::test]
+async fn old_code_does_not_start_again_after_an_unseen_job_or_against_the_failure_action() {
+    simulate();
+    let outside = format!("environment: {{DATABASE_URL: 'postgres://pg.example.com/shop'}}, {MIGRATE}");
+    let job = "the pre-deploy job web/migrate has run, and its changes remain";
+    for (update, keys, state, reason) in [
+        ("order: stop-first", outside.as_str(), "failed", job),
+        ("order: stop-first, failure_action: pause", "", "failed", "failure_action is not rollback"),
+        ("order: stop-first", "", "rolled back", "it exited"),
+        // The old replica has never stopped.
+        ("order: start-first, failure_action: pause", outside.as_str(), "rolled back", job),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (host, _) = CrashingHost::join(&server, &api).await;
+        let file = |image| web(image, &format!("deploy: {{update_config: {{{update}}}}}, {keys}"));
+        deploy_ok(&api, &file("web:1")).await;
+        host.crash("web:2");
+        api.deploy(&file("web:2")).await;
+        assert_ends(&api, 2, state, reason).await;
+        let kept = if state == "failed" { "web:2" } else { "web:1" };
+        assert_eq!(api.service("web").await.image, kept, "{update}");
+        server.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn a_failed_first_deployment_is_done_again_once_it_stays_up() {
     simulate();
     let dir = tempfile::tempdir().unwrap();

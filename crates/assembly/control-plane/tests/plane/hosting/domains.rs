@@ -4,6 +4,7 @@ mod answering;
 mod canary;
 mod ready_ports;
 mod renames;
+mod replacements;
 mod rules;
 
 use std::sync::{Arc, Mutex};

@@ -316,7 +316,8 @@ impl World {
         let is_reverted = self.database.end == Some(End::Reverted);
         assert_eq!(live.id == self.database.source.id, is_reverted, "{name}: the end names the wrong volume");
         // Otherwise a person has accepted the loss, or has the other volume to look at.
-        if (is_reverted || self.is_sync) && !self.has_lost_history && !self.was_forced {
+        let was_open = self.database.config.judge == Judge::Revert && self.database.stage == Stage::Open;
+        if (is_reverted || self.is_sync) && !self.has_lost_history && !self.was_forced && !was_open {
             assert!(self.live_rows().is_superset(&self.acknowledged), "{name}: the live volume lacks writes");
         }
     }
@@ -418,7 +419,10 @@ impl Replacement for Model<'_> {
         self.record.work = Work::Done;
     }
 
-    async fn move_back(&mut self, _: Interruption) -> Result<(), StepError<Interruption>> {
+    async fn move_back(&mut self, cause: Interruption) -> Result<(), StepError<Interruption>> {
+        if cause != Interruption::Cancelled {
+            self.record.old.clear();
+        }
         self.record = Database {
             config: Config { judge: Judge::Report, ..self.record.config },
             stage: Stage::Loading,

@@ -42,6 +42,8 @@ pub(super) enum RestoreFailure {
     DoesNotStart { service: String, report: String },
     #[error("{service} is not ready on its new volume after 15 minutes; see muster logs")]
     NotReady { service: String },
+    #[error("its site does not answer on the restored data: {0}")]
+    Unanswered(String),
 }
 
 impl From<Interruption> for RestoreFailure {

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use host_proto::task::{QuotingFailure, Status};
-use hosting_model::hosting::{Deployment, DeploymentState, ProjectSnapshot, VolumePlacement};
+use hosting_model::hosting::{
+    DataStage, DataSteps, Deployment, DeploymentState, ProjectSnapshot, ReplacedData, VolumePlacement,
+};
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
 use hosting_store::trash::Deletion;
-use scheduler::restore::{VolumeSwitch, services_of};
+use scheduler::restore::{VolumeSwitch, services_of, users};
+use scheduler::verdict::SiteVerdict;
 use scheduler::{HostView, Presence};
 use serde_json::json;
 use server_base::clock;
@@ -37,6 +40,8 @@ pub(super) struct Transition<'a> {
     pub(super) edit: Edit,
     /// All hosts, once the switch is due.
     pub(super) hosts: Vec<HostView>,
+    /// Whether this step puts the previous data back, after clients have reached the new.
+    is_taken_back: bool,
 }
 
 /// Takes the next step of a restore, if it is due.
@@ -61,7 +66,8 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     let history = replacement::history(context, began).await?;
     let (state, was_loaded) = (restore.state, restore.is_loaded);
     let edit = Edit::new(snapshot.clone());
-    let mut step = Transition { context, snapshot: &snapshot, restore, edit, hosts: Vec::new() };
+    let mut step =
+        Transition { context, snapshot: &snapshot, restore, edit, hosts: Vec::new(), is_taken_back: false };
     replacement::step(&mut step, history).await?;
     if step.edit.is_empty() && step.restore.state == state && step.restore.is_loaded == was_loaded {
         return Ok(());
@@ -76,8 +82,12 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     if step.restore.is_loaded && !was_loaded {
         mark_restored(context, &step.restore).await?;
     }
+    if step.is_taken_back {
+        unmark_restored(context, &step.restore).await?;
+    }
     // A server that is recovered from an earlier backup would return the service to its old volume.
-    if step.restore.state == RestoreState::Succeeded {
+    let has_failed_in_use = step.restore.state == RestoreState::Failed && step.restore.is_loaded;
+    if step.restore.state == RestoreState::Succeeded || has_failed_in_use {
         context.backups.offsite_changed.notify_one();
         crate::volumes::schedule::protect_new_data(context, &step.restore).await?;
     }
@@ -97,6 +107,17 @@ async fn mark_restored(context: &Context, restore: &RestoreRecord) -> Result<(),
         context.store.change_record(&item.backup, None, mark).await?;
     }
     crate::volumes::rewinds::settle(context, restore).await
+}
+
+/// Makes the later backups the latest again.
+async fn unmark_restored(context: &Context, restore: &RestoreRecord) -> Result<(), StoreError> {
+    for item in &restore.items {
+        let project = restore.project.clone();
+        let unmark =
+            move |backup: &mut BackupRecord| backup.project == project && backup.restored_at.take().is_some();
+        context.store.change_record(&item.backup, None, unmark).await?;
+    }
+    Ok(())
 }
 
 fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
@@ -128,16 +149,16 @@ impl Replacement for Transition<'_> {
         } else {
             Method::Unpack
         };
-        // An undo or a major upgrade.
+        // An undo or a major upgrade, which trashes the old data once it is done.
         if restore.deployment.is_some() {
-            return Config { method, judge: Judge::Deployment, old_data: Disposal::Trash };
+            return Config { method, judge: Judge::Deployment, old_data: Disposal::Keep };
         }
         // A log can bring the old data back, but only a dead host has the writes after the log's end.
         let is_in_log =
             restore.evacuation.is_none() && restore.items.iter().all(|item| item.replay.is_some());
         Config {
             method,
-            judge: Judge::Report,
+            judge: if self.has_way_back() { Judge::Revert } else { Judge::Report },
             old_data: if is_in_log { Disposal::Trash } else { Disposal::Keep },
         }
     }
@@ -168,12 +189,12 @@ impl Replacement for Transition<'_> {
         let is_swap_running = self.restore.is_swapping && self.restore.task.is_some();
         let obstacle =
             if is_swap_running && history == History::Intact { None } else { self.obstacle().await? };
-        let progress = match self.stage() {
+        let facts = match self.stage() {
             Stage::Open => self.verdict().await?,
-            _ => self.progress().await?,
+            _ => Facts::of(self.progress().await?),
         };
         let in_use = if self.is_in_use() { InUse::New } else { InUse::Old };
-        Ok(Facts { obstacle, in_use, ..Facts::of(progress) })
+        Ok(Facts { obstacle: obstacle.or(facts.obstacle), in_use, ..facts })
     }
 
     async fn load(&mut self) -> Result<(), StepError<RestoreFailure>> {
@@ -186,10 +207,9 @@ impl Replacement for Transition<'_> {
 
     async fn deletion(&self, side: Side) -> Result<Deletion, StoreError> {
         let RestoreRecord { id, created_by, .. } = &self.restore;
-        let reason = match (side, self.deployment()) {
-            (Side::New, _) => format!("incomplete, because restore {id} failed"),
-            (Side::Old, Some(deployment)) => self.reason_to_set_aside(deployment).await?,
-            (Side::Old, None) => format!("replaced by restore {id}"),
+        let reason = match side {
+            Side::New => format!("incomplete, because restore {id} failed"),
+            Side::Old => format!("replaced by restore {id}"),
         };
         Ok(Deletion::new(created_by, reason))
     }
@@ -208,11 +228,17 @@ impl Replacement for Transition<'_> {
         let (failure, is_reverted) = match ending {
             Ending::Succeeded => {
                 self.enter(RestoreState::Succeeded);
-                return Ok(());
+                return self.leave_old_data_to_deployment().await;
             }
             Ending::Stayed(failure) => (failure, false),
             Ending::Reverted(failure, _) => (failure, true),
         };
+        self.is_taken_back = is_reverted && self.restore.is_loaded;
+        if self.is_taken_back {
+            for volume in &self.new_volumes() {
+                self.edit.writes.extend(replacement::replace(users(self.snapshot, volume)));
+            }
+        }
         let reason = self.describe(&failure, is_reverted);
         if let Some(deployment) = scheduler::data_steps::pending(self.snapshot)
             && Some(deployment.id.0) == self.restore.deployment
@@ -249,6 +275,28 @@ impl<'a> Transition<'a> {
             .deployment
             .as_ref()
             .filter(|deployment| Some(deployment.id.0) == self.restore.deployment)
+    }
+
+    /// Whether the site answered on data that is still in place, on the same host.
+    fn has_way_back(&self) -> bool {
+        let restore = &self.restore;
+        let is_in_place = |volume: &VolumePlacement| {
+            !volume.state.lost && volume.host_id == restore.host_id && self.edit.volume(&volume.id).is_some()
+        };
+        // Only another task could swap the files of a directory back.
+        if restore.has_directories() || restore.previous.len() < restore.items.len() {
+            return false;
+        }
+        restore.baselines.values().any(|before| before.answered) && restore.previous.iter().all(is_in_place)
+    }
+
+    async fn leave_old_data_to_deployment(&mut self) -> Result<(), StoreError> {
+        let Some(deployment) = self.deployment().filter(|_| self.restore.is_loaded) else { return Ok(()) };
+        let replaced =
+            ReplacedData { volumes: self.old_volumes(), reason: self.reason_to_set_aside(deployment).await? };
+        let data = DataSteps { replaced: Some(replaced), ..deployment.data.at(DataStage::Switched) };
+        self.edit.writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
+        Ok(())
     }
 
     /// Enters a state that has no task yet.
@@ -310,28 +358,42 @@ impl<'a> Transition<'a> {
             && services_of(self.snapshot, volume).iter().all(|user| user.service.name != service)
     }
 
-    async fn verdict(&self) -> Result<Progress<RestoreFailure>, StoreError> {
-        for name in &self.restore.services {
-            match self.verdict_on(name).await? {
+    /// A failure that the previous data would not mend is an obstacle, so that nothing is put back for it.
+    async fn verdict(&self) -> Result<Facts<RestoreFailure>, StoreError> {
+        let Self { context, snapshot, restore, .. } = self;
+        for name in &restore.services {
+            match self.verdict_on(name) {
                 Progress::Verified => {}
-                Progress::Failed(report) if clock::now().since(self.restore.since) > SETTLING_TIME => {
-                    return Ok(Progress::Failed(RestoreFailure::DoesNotStart {
-                        service: name.clone(),
-                        report,
-                    }));
+                Progress::Failed(report) if clock::now().since(restore.since) > SETTLING_TIME => {
+                    let failure = RestoreFailure::DoesNotStart { service: name.clone(), report };
+                    return Ok(Facts::of(Progress::Failed(failure)));
                 }
-                _ => return Ok(self.overdue(name).map_or(Progress::Pending, Progress::Failed)),
+                _ => return Ok(Facts { obstacle: self.overdue(name), ..Facts::of(Progress::Pending) }),
             }
         }
-        Ok(Progress::Verified)
+        let services = replacement::services(snapshot, &restore.services);
+        Ok(
+            match context.services.site_verdict(snapshot, &services, &restore.baselines, clock::now()).await?
+            {
+                SiteVerdict::Answers => Facts::of(Progress::Verified),
+                SiteVerdict::Pending => Facts::of(Progress::Pending),
+                SiteVerdict::Worse(evidence) => {
+                    Facts::of(Progress::Failed(RestoreFailure::Unanswered(evidence)))
+                }
+                SiteVerdict::Unanswered(evidence) => Facts {
+                    obstacle: Some(RestoreFailure::Unanswered(evidence)),
+                    ..Facts::of(Progress::Pending)
+                },
+            },
+        )
     }
 
     /// A service that should run needs one replica that works on the restored data.
-    async fn verdict_on(&self, name: &str) -> Result<Progress<String>, StoreError> {
+    fn verdict_on(&self, name: &str) -> Progress<String> {
         let snapshot = self.snapshot;
         let Some(service) = snapshot.service(name).filter(|service| snapshot.desired(service).count > 0)
         else {
-            return Ok(Progress::Verified);
+            return Progress::Verified;
         };
         let runs_anywhere = self.restore.items.iter().all(|item| self.has_left(name, &item.volume));
         let mut best = None;
@@ -339,13 +401,13 @@ impl<'a> Transition<'a> {
             if !runs_anywhere && replica.host_id != self.restore.host_id {
                 continue;
             }
-            match replacement::verdict(self.context, snapshot, replica).await? {
-                Progress::Verified if snapshot.is_working(replica) => return Ok(Progress::Verified),
+            match replacement::verdict(snapshot, replica) {
+                Progress::Verified if snapshot.is_working(replica) => return Progress::Verified,
                 failed @ Progress::Failed(_) => best = best.or(Some(failed)),
                 _ => best = Some(Progress::Pending),
             }
         }
-        Ok(best.unwrap_or(Progress::Pending))
+        best.unwrap_or(Progress::Pending)
     }
 
     pub(super) fn overdue(&self, service: &str) -> Option<RestoreFailure> {
@@ -358,6 +420,11 @@ impl<'a> Transition<'a> {
         if !is_reverted && matches!(failure, RestoreFailure::HostOffline { .. }) {
             return format!(
                 "{failure} after the switch; its services start on the restored data when it returns"
+            );
+        }
+        if self.is_taken_back {
+            return format!(
+                "the previous data is in use again, and the restored volume is kept, because {failure}"
             );
         }
         let (isolated, swapped): (Vec<_>, Vec<_>) =

@@ -19,7 +19,7 @@ use store::{AuditEntry, StoreError};
 
 use super::failure::RestoreFailure;
 use super::steps::Transition;
-use crate::replacement::{Disposal, Progress, replace};
+use crate::replacement::{Disposal, Progress, replace, services};
 use crate::volumes::records::{BackupRecord, RestoreState};
 
 /// The writes that end a deployment's data steps and roll it back.
@@ -111,6 +111,10 @@ impl Transition<'_> {
     pub(super) fn record_switch(&mut self, plan: &VolumeSwitch, previous: Vec<VolumePlacement>) {
         self.enter(RestoreState::Starting);
         self.restore.previous = previous;
+        let restarted = services(self.snapshot, &plan.services);
+        self.restore.baselines = self.context.services.baselines(self.snapshot, &restarted, clock::now());
+        // Earlier data may well lack a page.
+        self.restore.baselines.values_mut().for_each(|baseline| baseline.status = None);
         self.restore.is_swapping = self.restore.has_directories();
         if let Some(deployment) = self.deployment() {
             self.edit.writes.extend(replace(stopped_by_switch(self.snapshot, deployment)));

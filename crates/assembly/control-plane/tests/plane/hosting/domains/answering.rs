@@ -197,7 +197,7 @@ async fn a_deployment_is_rolled_back_only_once_the_ingress_has_its_route() {
 }
 
 #[tokio::test]
-async fn an_idle_domain_that_fails_its_probe_or_is_behind_a_firewall_alerts() {
+async fn a_first_deployment_that_fails_its_probe_has_failed_and_alerts_as_does_a_firewall() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
@@ -205,7 +205,9 @@ async fn an_idle_domain_that_fails_its_probe_or_is_behind_a_firewall_alerts() {
     let operator = first_admin(&server).await;
     let host = Host::join(&server, &api).await;
     // There is no release to fall back on, and the app may only need a command to set it up.
-    deploy_ok(&api, &web("bad", "port: 3000")).await;
+    let first = api.outcome(&start(&api, &web("bad", "port: 3000")).await).await;
+    assert_eq!(first.state, "failed");
+    assert_eq!(api.service("web").await.image, "web:bad");
     let item = views_agree(&server, &operator, Rule::DomainFailing, SUBJECT, &["/domains"]).await;
     assert_eq!(item["condition"]["reason"], "probe_failed");
     assert!(item["condition"]["message"].as_str().unwrap().contains("option `probe`"), "{item}");
@@ -240,5 +242,22 @@ async fn errors_that_only_visitors_get_alert_and_roll_the_release_back() {
     until_response_contains(&api, &page(&id), "180 of 300 requests for shop.test failed").await;
     assert_eq!(api.outcome(&id).await.state, "rolled back");
     views_recover(&server, &operator, Rule::DomainFailing, SUBJECT, &["/domains"]).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_fifth_of_errors_is_never_healthy_even_without_a_release_to_compare_with() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let operator = first_admin(&server).await;
+    let mut host = Host::join(&server, &api).await;
+    deploy_ok(&api, &web("1", "port: 3000")).await;
+    for _ in 0..3 {
+        host.serve(20).await;
+    }
+    let item = views_agree(&server, &operator, Rule::DomainFailing, SUBJECT, &["/domains"]).await;
+    assert_eq!(item["condition"]["reason"], "server_errors");
     server.stop().await;
 }
