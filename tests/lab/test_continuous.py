@@ -274,7 +274,7 @@ def a_major_upgrade_starts_a_new_base_and_staging_takes_the_old_times(shop):
     shop.sql("DELETE FROM orders")
     equal(len(shop.until_covered(shop.now())), 2, "periods")
     says(refused(shop, "restore", "shop/data", "--at", shop.earlier, "--yes"), "PostgreSQL 15", "--project")
-    shop.restore(shop.earlier, "--project", "staging")
+    shop.restore(shop.earlier, "--project", "staging", "--kind", "staging")
     equal([it.sql("SELECT count(*) FROM orders") for it in (shop, staging)], ["0", "101"], "orders")
 
 

@@ -72,7 +72,7 @@ class Shop:
     def restores_into_staging(self, rows):
         """Staging has a password of its own, and keeps it."""
         self.plane.deployed("staging", *databases.project({"db": self.database}, "other", backup=False))
-        self.plane.must("volumes", "restore", "shop/db", "--project", "staging", "--yes", seconds=240)
+        self.plane.must("volumes", "restore", "shop/db", "--project", "staging", "--kind", "staging", "--yes", seconds=240)
         client = dataclasses.replace(self.client, project="staging", password="other")
         check((found := client.count()) >= rows, f"{found} of {rows} rows in staging")
 
@@ -137,7 +137,7 @@ def test_mongodb_is_dumped_under_a_writer_and_restored_with_its_index_and_users(
     shop.restores_into_staging(rows)
     # Without the init script, the app's user can only come from the dump.
     shop.plane.deployed("bare", *databases.project({"db": dataclasses.replace(MONGO, init={})}, backup=False))
-    shop.plane.must("volumes", "restore", "shop/db", "--project", "bare", "--yes", seconds=240)
+    shop.plane.must("volumes", "restore", "shop/db", "--project", "bare", "--kind", "production", "--yes", seconds=240)
     check(dataclasses.replace(shop.client, project="bare").count() >= rows, "rows are missing")
 
 
@@ -154,7 +154,7 @@ def test_a_restore_keeps_the_password_of_staging_and_one_that_was_changed_with_s
         client.run(f'sql "{change}"')
         plane.must("volumes", "backup", f"shop/{name}", "--mode", "dump")
     for project, password in (("staging", "other"), ("shop", "changed")):
-        plane.must("volumes", "restore", "shop/postgres", "shop/mariadb", "--project", project, "--yes", seconds=400)
+        plane.must("volumes", "restore", "shop/postgres", "shop/mariadb", "--project", project, "--kind", "production", "--yes", seconds=400)
         equal([Client(host, project, *it, password).count() for it in both.items()], [3, 3], f"the rows in {project}")
 
 
@@ -183,7 +183,7 @@ def test_an_app_keeps_its_account_and_rights_when_the_new_server_has_other_defau
             client.run("""MYSQL_PWD=$MYSQL_ROOT_PASSWORD mysql -e "ALTER USER shop IDENTIFIED WITH mysql_native_password BY 'secret'" """)
         plane.must("volumes", "backup", f"shop/{name}", "--mode", "dump")
     plane.deployed("staging", *databases.project(new, backup=False))
-    plane.must("volumes", "restore", *(f"shop/{name}" for name in new), "--project", "staging", "--yes", seconds=400)
+    plane.must("volumes", "restore", *(f"shop/{name}" for name in new), "--project", "staging", "--kind", "staging", "--yes", seconds=400)
     equal([Client(host, "staging", *it).count() for it in new.items()], [3, 3, 3], "the restored rows")
     Client(host, "staging", "postgres", postgres).run("sql 'CREATE TABLE migrated (n int)'")
 

@@ -271,12 +271,12 @@ def check_dumps(plane, host, expected):
     chosen = {name: it for name, it in released_data.DATABASES.items() if FULL or not database_images.IMAGES[it.image].is_conda}
     database_images.load(plane.lab, *(it.image for it in chosen.values()))
     plane.must("deploy", "--file", plane.files("loaded", *databases.project(chosen, backup=False)), "--yes", seconds=400)
-    plane.must("volumes", "restore", *(expected["dumps"][name] for name in chosen), "--project", "loaded", "--yes", seconds=600)
+    plane.must("volumes", "restore", *(expected["dumps"][name] for name in chosen), "--project", "loaded", "--kind", "production", "--yes", seconds=600)
     for name, database in chosen.items():
         equal(databases.Client(host, "loaded", name, database).count(), released_data.ROWS, f"the rows in {name}")
     for name, backup in expected.get("short_dumps", {}).items():
         if name in chosen:
-            code, out, err = plane.tool("volumes", "restore", backup, "--project", "loaded", "--yes", seconds=240)
+            code, out, err = plane.tool("volumes", "restore", backup, "--project", "loaded", "--kind", "production", "--yes", seconds=240)
             check(code == 1 and released_data.SHORT_DUMPS[name][1] in out + err, f"the short dump of {name} ended with {code}: {out}{err}")
 
 
@@ -464,5 +464,5 @@ def test_compat_released_recovery_file_bucket_continuous_backup_and_project_reco
 
     loaded = Shop(site, 15, name="loaded", backup=False)
     loaded.deploy()
-    Shop(site, 15).restore(expected["between"], "--project", "loaded")
+    Shop(site, 15).restore(expected["between"], "--project", "loaded", "--kind", "production")
     equal(loaded.sql("SELECT note FROM notes"), "early", "the rows at that time")

@@ -14,6 +14,7 @@
   import Notice from '../components/Notice.svelte';
   import OpenButton from '../components/OpenButton.svelte';
   import PageTitle from '../components/PageTitle.svelte';
+  import PreviewLogin from '../components/PreviewLogin.svelte';
   import ProjectMap from '../components/ProjectMap.svelte';
   import ProjectOverrides from '../components/ProjectOverrides.svelte';
   import ProjectRepository from '../components/ProjectRepository.svelte';
@@ -100,6 +101,7 @@
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
 {#snippet facts()}
+  {#if project?.production}<p>A {project.kind} of <a href={projectPath(project.production)}>{project.production}</a></p>{/if}
   {#if project?.origin?.commit}
     {@const { commit, overrides } = project.origin}
     <p>{project.deployment?.state === 'running' ? 'Deploying' : overrides.length > 0 ? 'Apart from its overrides, it runs' : 'Runs'} commit <CommitName {...commit} /></p>
@@ -144,6 +146,12 @@
       <Notice title="The repository is not deployed.">
         {#each source.reasons as reason, at (at)}<p><bdi><Prose text={oneLine(reason, 600)} /></bdi></p>{/each}
         <a href="/sources">View Git sources</a>
+      </Notice>
+    {/if}
+    {#if project?.lock}
+      <Notice title="Locked, because it holds production's data.">
+        <p>It has no cron jobs, outbound traffic or published ports, and its domains ask for this login.</p>
+        <PreviewLogin {name} {...project.lock} />
       </Notice>
     {/if}
     {#if failedBuild}{#key failedBuild.id}<BuildFailure build={failedBuild} />{/key}

@@ -36,6 +36,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("/views", NO_EFFECT),
     ("/setup", NO_EFFECT),
     ("/projects/{project}/app-files", NO_EFFECT),
+    ("/projects/{project}/kind", "the model has no second project with the same data or rules"),
     ("/projects/{project}/additions", "it has the effect of PUT /sources/{name}, or none"),
     ("DELETE /agents/{uid}", "it has the effect of POST /agents/forget"),
     ("PUT /agents/{uid}/labels", "it has the effect of POST /labels"),

@@ -111,11 +111,6 @@ impl Owner {
         if let Self::Project(name) = self { Some(name) } else { None }
     }
 
-    /// Whether it is a preview, about which nobody is told.
-    pub fn is_preview(&self) -> bool {
-        self.project().is_some_and(crate::scope::is_preview)
-    }
-
     /// The host's name.
     pub fn host(&self) -> Option<&str> {
         if let Self::Host(name, _) = self { Some(name) } else { None }

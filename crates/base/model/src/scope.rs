@@ -253,7 +253,7 @@ pub const COPY_INFIX: &str = ".copy-";
 /// Separates a project's name from the suffix of a preview of it.
 pub const PREVIEW_INFIX: &str = "--preview-";
 
-/// Whether a project name is that of a preview.
+/// Whether a name is reserved for previews. What a project may do follows from its kind, never from this.
 pub fn is_preview(project: &str) -> bool {
     project.contains(PREVIEW_INFIX)
 }

@@ -65,8 +65,12 @@ where
     F: Future<Output = Result<Vec<Subject>, E>> + Send + 'static,
     E: Into<Box<dyn Error + Send + Sync>> + 'static,
 {
-    let evaluate: Evaluate =
-        Box::new(move || evaluate().map_err(|error| error_chain(&*error.into())).boxed());
+    let store = context.store.clone();
+    let evaluate: Evaluate = Box::new(move || {
+        let store = store.clone();
+        let subjects = evaluate().map_err(|error| error_chain(&*error.into()));
+        subjects.and_then(move |subjects| without_silent_projects(store, subjects)).boxed()
+    });
     let rules = kinds.iter().copied().flat_map(Rule::of_kind).collect();
     let source = Arc::new(ConditionSource {
         rules,
@@ -84,6 +88,17 @@ where
     alerts::watch(context, source);
 }
 
+async fn without_silent_projects(
+    store: store::Store,
+    mut subjects: Vec<Subject>,
+) -> Result<Vec<Subject>, String> {
+    if subjects.iter().any(|subject| subject.owner.project().is_some()) {
+        let silent = store.silent_projects().await.map_err(|error| error_chain(&error))?;
+        subjects.retain(|subject| subject.owner.project().is_none_or(|project| !silent.contains(project)));
+    }
+    Ok(subjects)
+}
+
 impl ConditionSource {
     pub(crate) fn name(&self) -> String {
         self.rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ")
@@ -97,7 +112,7 @@ impl ConditionSource {
         let started_at = Instant::now();
         let outcome = (self.evaluate)().await.map(|mut subjects| {
             subjects.iter_mut().for_each(|subject| subject.conditions.retain(|it| it.status != Status::True));
-            subjects.retain(|subject| !subject.conditions.is_empty() && !subject.owner.is_preview());
+            subjects.retain(|subject| !subject.conditions.is_empty());
             self.note(&subjects);
             subjects.into()
         });

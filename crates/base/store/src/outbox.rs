@@ -1,7 +1,7 @@
 //! The outbox of all channels and webhooks, and its history. `enqueue_event` queues an event in the transaction of the
 //! change that caused it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::RunningTime;
 use model::alert::channel::Namespace;
@@ -86,9 +86,26 @@ pub struct Backlog {
     pub last: Option<Delivery>,
 }
 
+/// The names of the projects about which nobody is told: previews and isolated copies.
+fn silent_projects(conn: &Connection) -> Result<BTreeSet<String>, StoreError> {
+    let mut select = conn.prepare_cached(
+        "SELECT p.name FROM project_kind k JOIN project p ON p.id = k.project_id WHERE k.kind IN ('preview', 'copy')",
+    )?;
+    select.query_and_then([], |row| Ok(row.get(0)?))?.collect()
+}
+
+impl Store {
+    /// The names of the projects that raise no alerts, and are not part of the status.
+    pub async fn silent_projects(&self) -> Result<BTreeSet<String>, StoreError> {
+        self.read(|reader| silent_projects(&reader.conn)).await
+    }
+}
+
 /// Queues an event for every channel and webhook that receives it.
 pub fn enqueue_event(db: &Db<'_>, event: &Event, now: RunningTime) -> Result<(), StoreError> {
-    if event.owner.is_preview() {
+    if let Some(project) = event.owner.project()
+        && silent_projects(db.conn)?.contains(project)
+    {
         return Ok(());
     }
     for channel in channels::all(db.conn)?.iter().filter(|channel| channel.receives(event)) {

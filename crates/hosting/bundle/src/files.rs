@@ -124,6 +124,7 @@ impl<'a> Project<'a> {
         {
             reader.profiles = reader.profiles_from_env(project.as_deref(), &list);
         }
+        reader.profiles.extend(self.options.is_preview.then(|| compose::PREVIEW_PROFILE.to_owned()));
         let image_port =
             |service: &_| build_context::port_of(self.variables.origin, &self.directory, service);
         let added = reader

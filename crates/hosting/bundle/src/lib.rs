@@ -35,6 +35,8 @@ pub struct Options {
     pub env_file: Vec<PathBuf>,
     /// Profiles to enable.
     pub profile: Vec<String>,
+    /// Whether to enable the profile of previews as well.
+    pub is_preview: bool,
     /// Paths to leave out of relative bind mounts.
     pub no_upload: Vec<String>,
     /// Build every service that has `build:`.

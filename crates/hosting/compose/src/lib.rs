@@ -62,6 +62,8 @@ pub const MAX_SERVICES: usize = 200;
 pub const MAX_PORTS: usize = 4096;
 /// Maximum size of a variable's value, and of the files after expanding variables and aliases, in bytes.
 pub const MAX_EXPANDED: usize = 8 << 20;
+/// Enabled in previews, for services that seed their data. No service needs to have it.
+pub const PREVIEW_PROFILE: &str = "preview";
 
 /// A source of variable values.
 pub trait Lookup {

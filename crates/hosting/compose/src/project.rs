@@ -116,9 +116,6 @@ fn project_name(input: &Input<'_>, cursor: Option<&Cursor>, problems: &mut Probl
     name
 }
 
-/// Enabled in previews, for services that seed their data.
-const PREVIEW_PROFILE: &str = "preview";
-
 /// Parses the services. Those disabled by their profiles are `None`.
 fn services(
     input: &Input<'_>,
@@ -137,12 +134,11 @@ fn services(
         return services;
     }
     let mut profiles = BTreeSet::new();
-    let mut active = input.profiles.to_vec();
-    active.extend(input.project.is_some_and(model::scope::is_preview).then(|| PREVIEW_PROFILE.to_owned()));
     for (name, cursor) in entries {
         check_name(&name, &cursor, problems);
         let declared = service_profiles(&cursor, problems);
-        let parsed = is_enabled(&declared, &active).then(|| service(&name, &cursor, context, problems));
+        let parsed =
+            is_enabled(&declared, input.profiles).then(|| service(&name, &cursor, context, problems));
         services.insert(name, parsed.flatten());
         profiles.extend(declared);
     }
@@ -178,7 +174,8 @@ fn is_enabled(declared: &[String], active: &[String]) -> bool {
 
 /// Rejects profiles that no service declares, which would otherwise silently enable nothing.
 fn check_profiles_exist(active: &[String], known: &BTreeSet<String>, problems: &mut Problems<'_>) {
-    for profile in active.iter().filter(|profile| *profile != "*" && !known.contains(*profile)) {
+    let is_optional = |profile: &str| ["*", crate::PREVIEW_PROFILE].contains(&profile);
+    for profile in active.iter().filter(|profile| !is_optional(profile) && !known.contains(*profile)) {
         let available = match known.is_empty() {
             true => "no profiles are defined".to_owned(),
             false => {

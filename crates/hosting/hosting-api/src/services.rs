@@ -4,6 +4,7 @@ pub mod apps;
 pub mod canary;
 pub mod git;
 pub mod image_updates;
+pub mod kinds;
 pub mod previews;
 pub mod source;
 pub mod telemetry;
@@ -288,6 +289,16 @@ pub struct DeploymentList {
 pub struct Project {
     /// Project name.
     pub name: String,
+    /// `production`, `staging`, `preview` or `copy`.
+    #[serde(default)]
+    #[schema(value_type = states::ProjectKind)]
+    pub kind: String,
+    /// The project that a staging or a preview belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub production: Option<String>,
+    /// Set while it holds production's data without being production.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<kinds::ProjectLock>,
     /// Its services.
     pub services: Vec<Service>,
     /// The conditions of its services, the worst first. A type that is true for all of them is listed once.

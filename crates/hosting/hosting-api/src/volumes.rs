@@ -407,6 +407,10 @@ pub struct NewRestore {
     pub host: Option<String>,
     /// The project to restore into. Default: the one that was backed up.
     pub project: Option<String>,
+    /// What `project` is: `production` or `staging`. Required if it is another project, and nobody has stated its kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::SettableProjectKind>)]
+    pub kind: Option<String>,
     /// When a service moves, start it with empty copies of the volumes that are not restored.
     pub empty_volumes: bool,
     /// Overrides the command that loads a dump.
@@ -416,6 +420,17 @@ pub struct NewRestore {
     pub at: Option<String>,
     /// Check the request and return the plan, and change nothing.
     pub dry_run: bool,
+}
+
+/// Response of `POST /restores`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StartedRestore {
+    /// The restore.
+    #[serde(flatten)]
+    pub restore: Restore,
+    /// The login of its project, if that is locked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock: Option<crate::services::kinds::ProjectLock>,
 }
 
 /// Response of `GET /restores`.

@@ -190,6 +190,10 @@ impl Ingress {
         if old.domains.manual == new.domains.manual && old.rules == new.rules {
             return;
         }
+        // The ports of a staging without a domain follow production's rules, on any host.
+        if old.rules != new.rules {
+            return self.live.connected().iter().for_each(|host| self.live.state_changed(host));
+        }
         let projects = old.domains.projects.iter().chain(&new.domains.projects);
         let replicas = projects.flat_map(|project| &project.replicas);
         for host in replicas.map(|replica| &replica.host_id).collect::<BTreeSet<_>>() {

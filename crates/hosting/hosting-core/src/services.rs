@@ -11,6 +11,7 @@ pub mod files;
 mod holds;
 pub mod image_updates;
 mod job_runs;
+pub mod kinds;
 pub mod logs;
 pub mod rehearsal;
 mod reports;

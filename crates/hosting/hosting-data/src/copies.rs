@@ -112,6 +112,7 @@ async fn create(
     request: Option<&ValidatedDeployment>,
 ) -> Result<(), ApiError> {
     let name = scheduler::copy::name(&record.project, random()?);
+    context.services.reserve_copy(&name, Some(&record.project)).await?;
     record.notes = blueprint.notes.iter().map(ToString::to_string).collect();
     let entry = audit_entry(record, "copy.create");
     record.layout = Some(context.services.create_copy(&name, blueprint, request, &entry).await?);

@@ -9,6 +9,7 @@ mod effect;
 mod exposure;
 mod host;
 pub mod ingress;
+mod kind;
 mod mesh;
 mod migration;
 mod placement;
@@ -28,6 +29,7 @@ pub use deployment::{
 pub use effect::Effect;
 pub use exposure::Exposure;
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
+pub use kind::{Ability, Classification, Exemption, LOCK_USER, ProjectKind};
 pub use mesh::{MeshHost, MeshSettings, Segment};
 pub use migration::{Migration, Reading, SchemaCheck, SchemaSource};
 pub use placement::{Moving, PlacementState, VolumeDocument, VolumePlacement};

@@ -99,15 +99,13 @@ pub struct ServiceSpec {
     pub backup: Option<backup::BackupPolicy>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub rehearse: Rehearse,
-    /// In a preview with copied data, the hash of the password that its project's domains ask for.
+    /// The hash of a preview's password, in releases from before its project had a lock. New ones have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview_password: Option<String>,
 }
 
 /// The user of [`ServiceSpec::preview_password`].
 pub const PREVIEW_USER: &str = "preview";
-/// The variable from which it is taken. A preview that has it is also cut off from the network.
-pub const PREVIEW_PASSWORD_VARIABLE: &str = "MUSTER_PREVIEW_PASSWORD_HASH";
 
 stored_states! {
     /// `x-muster.rehearse`.

@@ -10,7 +10,10 @@ use super::backups::{Record, Table};
 use super::json;
 use crate::Store;
 
-/// An SQL condition: the project name in `column` is not that of a copy.
+/// Selects the IDs of the projects that are copies.
+pub(crate) const COPY_IDS: &str = "SELECT project_id FROM project_kind WHERE kind = 'copy'";
+
+/// An SQL condition for rows that outlive their project: the name in `column` is not one that copies get.
 pub(crate) fn is_original(column: &str) -> String {
     format!("{column} NOT LIKE '%{COPY_INFIX}%'")
 }
@@ -45,7 +48,7 @@ impl Store {
     /// The names of the projects that are copies.
     pub async fn copy_names(&self) -> Result<Vec<String>, StoreError> {
         self.read(|reader| {
-            let sql = format!("SELECT name FROM project WHERE NOT ({})", is_original("name"));
+            let sql = format!("SELECT name FROM project WHERE id IN ({COPY_IDS})");
             json::rows(&mut reader.conn.prepare_cached(&sql)?, [], |row| Ok(row.get(0)?))
         })
         .await

@@ -46,6 +46,11 @@ impl Store {
         Ok(self.settings_of(project).await?["previews"].is_object())
     }
 
+    /// Whether a project's source deploys it as the staging of another.
+    pub async fn is_staged_by_source(&self, project: &str) -> Result<bool, StoreError> {
+        Ok(self.settings_of(project).await?["staging_of"].is_string())
+    }
+
     /// The job that masks, or last masked, the data of a project's previews, as `SERVICE/JOB`.
     pub async fn masking_job_of(&self, project: &str) -> Result<Option<String>, StoreError> {
         Ok(self.settings_of(project).await?["masking_job"].as_str().map(str::to_owned))

@@ -20,6 +20,7 @@ mod image_checks;
 pub mod ingress;
 pub mod join;
 mod json;
+mod kinds;
 pub mod links;
 pub mod loads;
 pub mod mesh;

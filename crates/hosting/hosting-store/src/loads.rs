@@ -177,9 +177,11 @@ fn loads<P: Params + Copy>(
 }
 
 fn networks_on(conn: &Connection, host: &str) -> Result<Vec<(String, NetworkPlacement)>, StoreError> {
-    let sql = "SELECT id, name, networks, volumes, created_at, version FROM project
-               WHERE id IN (SELECT project_id FROM network_place WHERE host_id = ?1)";
-    let owners = json::rows(&mut conn.prepare_cached(sql)?, [host], projects::project)?;
+    let sql = format!(
+        "SELECT {} WHERE id IN (SELECT project_id FROM network_place WHERE host_id = ?1)",
+        projects::PROJECT
+    );
+    let owners = json::rows(&mut conn.prepare_cached(&sql)?, [host], projects::project)?;
     let owners: BTreeMap<_, _> = owners.iter().map(|project| (&project.id, project)).collect();
     let sql =
         "SELECT id, project_id, host_id, spec, subnet FROM network_place WHERE host_id = ?1 ORDER BY id";

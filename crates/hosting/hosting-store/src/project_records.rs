@@ -154,7 +154,10 @@ fn replace(conn: &Connection, id: &str, old: &Content, new: &Content) -> Result<
     // A record has no removed services, and may have brought one of them back.
     conn.execute("DELETE FROM service WHERE project_id = ?1 AND removed_at IS NOT NULL", [id])?;
     for table in &TABLES {
-        table.write(conn, id, new.tables.get(table.name).ok_or(StoreError::Corrupt("project record"))?)?;
+        // A record that is older than a table says nothing about it.
+        if let Some(rows) = new.tables.get(table.name) {
+            table.write(conn, id, rows)?;
+        }
     }
     for row in new.source.iter().filter(|_| new.source != old.source) {
         let sql = "INSERT INTO project_source (project_id, complete, key_id, ciphertext)

@@ -30,8 +30,8 @@ impl Store {
     /// Every project except isolated copies and those in the trash, by name.
     pub async fn projects(&self) -> Result<Vec<Project>, StoreError> {
         self.read(|reader| {
-            let sql = "SELECT id, name, networks, volumes, created_at, version FROM project ORDER BY name";
-            let all = json::rows(&mut reader.conn.prepare_cached(sql)?, [], project)?;
+            let sql = format!("SELECT {PROJECT} ORDER BY name");
+            let all = json::rows(&mut reader.conn.prepare_cached(&sql)?, [], project)?;
             Ok(all.into_iter().filter(|project| !project.is_copy() && !is_hidden(&project.name)).collect())
         })
         .await
@@ -216,7 +216,7 @@ impl Store {
         let in_scope = scope.map(|scope| store::sql::scopes::name_condition("p.name", "", &scope.projects));
         // The deployments of an isolated copy are listed only for that copy.
         let original =
-            project.is_none().then(|| format!("{} AND p.{LIVE}", super::copies::is_original("p.name")));
+            project.is_none().then(|| format!("p.id NOT IN ({}) AND p.{LIVE}", super::copies::COPY_IDS));
         let in_scope = (in_scope.into_iter().chain(original))
             .reduce(|one, other| format!("({one}) AND {other}"))
             .map(|condition| format!("AND project_id IN (SELECT p.id FROM project p WHERE {condition})"))
@@ -284,6 +284,10 @@ pub(super) fn deployment_by_id(
     found.map(|deployment| with_items(conn, deployment)).transpose()
 }
 
+/// The columns and tables that [`project`] reads.
+pub(super) const PROJECT: &str =
+    "id, name, networks, volumes, created_at, version, kind, production, password_hash, exemption,
+    has_unlocked_data FROM project LEFT JOIN project_kind ON project_id = id";
 const RELEASE: &str =
     "id, service_id, number, spec, files, container_hash, author, message, created_at, key_id, ciphertext";
 const DEPLOYMENT: &str = "id, project_id, state, reason, created_by, message, created_at, finished_at, watch_until, excused, data, aborted, baselines";
@@ -308,9 +312,10 @@ pub(super) fn load_snapshot(
     key: &str,
     vault: Option<&Vault>,
 ) -> Result<Option<ProjectSnapshot>, StoreError> {
-    let sql =
-        "SELECT id, name, networks, volumes, created_at, version FROM project WHERE id = ?1 OR name = ?1";
-    let Some(project) = json::first(&mut conn.prepare_cached(sql)?, [key], project)? else { return Ok(None) };
+    let sql = format!("SELECT {PROJECT} WHERE id = ?1 OR name = ?1");
+    let Some(project) = json::first(&mut conn.prepare_cached(&sql)?, [key], project)? else {
+        return Ok(None);
+    };
     let id = project.id.as_str();
     let sql = "SELECT id, project_id, name, current, created_at FROM service
                WHERE project_id = ?1 AND removed_at IS NULL ORDER BY name";
@@ -410,6 +415,7 @@ pub(super) fn project(row: &Row<'_>) -> Result<Project, StoreError> {
         volumes: json::read(row, 3, "volume")?,
         created_at: millis(row, 4)?,
         version: unsigned(row.get(5)?),
+        classification: super::kinds::read(row, 6)?,
     })
 }
 

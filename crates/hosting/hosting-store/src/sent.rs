@@ -212,6 +212,7 @@ fn revert_services(conn: &Connection, sent: &ProjectSnapshot) -> Result<(), Stor
     {
         return Err(StoreError::Exists("another project with this name"));
     }
+    let is_known = conn.prepare_cached("SELECT 1 FROM project WHERE id = ?1")?.exists([id])?;
     let (networks, volumes) =
         (json::encode(&project.networks, "network")?, json::encode(&project.volumes, "volume")?);
     conn.execute(
@@ -221,6 +222,9 @@ fn revert_services(conn: &Connection, sent: &ProjectSnapshot) -> Result<(), Stor
          version = project.version + 1",
         (id, &project.name, networks, volumes, project.created_at.0, signed(project.version + 1)),
     )?;
+    if !is_known {
+        crate::kinds::put(conn, &project.id, &project.classification)?;
+    }
     conn.execute(
         "UPDATE deployment SET state = 'rolling back', reason = 'its hold was discarded'
          WHERE project_id = ?1 AND state = 'running'",

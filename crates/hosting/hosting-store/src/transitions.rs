@@ -1,7 +1,6 @@
 //! Moves a deployment between states, together with its services' current releases, its watch and its events.
 
 use host_proto::id::ServiceId;
-use hosting_model::hosting::copy::is_copy;
 use hosting_model::hosting::{Deployment, DeploymentId, DeploymentState, WATCH_PERIOD};
 use hosting_model::service::canary::{Stage, StageState};
 use model::RunningTime;
@@ -31,7 +30,7 @@ pub(super) fn advance(
     let found = json::first(&mut db.conn.prepare_cached(sql)?, [id.0], row)?;
     let (before, old_reason, finished_at, project) = found.ok_or(StoreError::Missing("deployment"))?;
     let reason = reason.or(old_reason.as_deref().filter(|_| state != Done));
-    if matches!(before, Running | Done) && matches!(state, RollingBack | Failed) && !is_copy(&project) {
+    if matches!(before, Running | Done) && matches!(state, RollingBack | Failed) {
         let reason = reason.unwrap_or_default();
         enqueue_event(
             db,

@@ -4,6 +4,7 @@ pub(crate) mod actions;
 mod adoption;
 pub mod apps;
 mod canary;
+pub mod kinds;
 mod project_files;
 mod project_source;
 mod projects;
@@ -25,6 +26,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(projects::list))
         .routes(routes!(projects::show))
         .merge(with_plan(routes!(projects::remove)))
+        .routes(routes!(kinds::set))
         .routes(routes!(projects::plan))
         .routes(routes!(projects::deploy))
         .routes(routes!(apps::write))

@@ -1,30 +1,26 @@
 //! Resolves the access rules that apply to each route. Hosts receive the result and do not handle inheritance.
 
+pub mod inherited;
+
 use std::collections::BTreeSet;
 use std::fmt;
 
-use host_proto::Secret;
 use host_proto::desired::{AccessRules, Domain, HttpRoute};
-use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
-use hosting_model::service::PREVIEW_USER;
-
-/// The rules that every domain of a preview with copied data starts from.
-pub(crate) fn of_preview(project: &ProjectSnapshot) -> Option<AccessRules> {
-    let hash = project.releases.values().find_map(|release| release.spec.preview_password.clone())?;
-    Some(AccessRules {
-        users: [(PREVIEW_USER.to_owned(), Secret::new(hash))].into(),
-        headers: [("x-robots-tag".to_owned(), "noindex, nofollow".to_owned())].into(),
-        ..AccessRules::default()
-    })
-}
 
 /// Adds `base` to the rules of every path, even to those that inherit nothing else.
-fn on_top_of(base: &AccessRules, mut rules: Vec<AccessRules>) -> Vec<AccessRules> {
-    if rules.first().is_none_or(|shortest| !shortest.path.is_empty()) {
-        rules.insert(0, AccessRules::default());
-    }
-    rules.into_iter().map(|own| inherit(base.clone(), own)).collect()
+fn on_top_of(base: &[AccessRules], own: &[AccessRules]) -> Vec<AccessRules> {
+    let paths: BTreeSet<&String> = base.iter().chain(own).map(|access| &access.path).collect();
+    let at = |list: &[AccessRules], path: &String| AccessRules {
+        path: path.clone(),
+        ..at_path(list, path).cloned().unwrap_or_default()
+    };
+    paths.into_iter().map(|path| inherit(at(base, path), at(own, path))).collect()
+}
+
+/// The rules that a request for `path` gets, from a list that has the shortest path first.
+fn at_path<'a>(list: &'a [AccessRules], path: &str) -> Option<&'a AccessRules> {
+    list.iter().rfind(|access| is_under(path, &access.path))
 }
 
 /// Attaches to each route the rules for its name and project. A name that has rules but is served only by a wildcard
@@ -45,10 +41,7 @@ pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute
     for route in &mut routes {
         let project = route.service.split('/').next().unwrap_or_default();
         let stored = effective_in_project(rules, &route.domain.name, project);
-        route.rules = match route.rules.first() {
-            Some(of_preview) => on_top_of(of_preview, stored),
-            None => stored,
-        };
+        route.rules = on_top_of(&route.rules, &stored);
     }
     routes
 }

@@ -306,6 +306,9 @@ fn attached_replicas<'a>(
 /// Whether a network has no external access, according to the releases of the attached replicas. While they disagree
 /// during an update, it stays open for those that need access.
 pub fn is_internal(snapshot: &ProjectSnapshot, placement: &NetworkPlacement) -> bool {
+    if !snapshot.project.may(hosting_model::hosting::Ability::OutboundTraffic) {
+        return true;
+    }
     // Whether all releases of each group declare it internal; `None` for an empty group.
     let mut by_running = None;
     let mut by_stopped = None;

@@ -1,8 +1,10 @@
 //! Decides what runs in an isolated copy of a project, and which changes must be rehearsed. [`isolate`] cuts one service
 //! off from everything outside the copy.
 
+pub mod addresses;
 mod findings;
 mod isolate;
+pub mod lock;
 pub mod preview;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +14,8 @@ pub use findings::{CopyNote, CopyRefusal, Exclusion, FailingService};
 use hosting_model::database::Database;
 use hosting_model::hosting::{HostMode, ProjectSnapshot, Release};
 use hosting_model::service::{ANY_HOST, Check, ContainerSpec, Health, HostAccess, JobSpec, Rehearse};
+pub use isolate::confine;
 use isolate::{Isolated, isolate};
-pub use isolate::{confine_preview, cut_off_preview};
 use model::RunningTime;
 use model::scope::COPY_INFIX;
 

@@ -58,7 +58,7 @@ pub fn routes<'a>(
             service_id: claim.service.id.clone(),
             service: claim.owner(),
             upstreams,
-            rules: Vec::from_iter(crate::access::of_preview(claim.project)),
+            rules: crate::access::inherited::of_lock(claim.project),
             canary: split(&claim, &address),
         };
         routes.insert(claim.domain.key(), (claim, route));

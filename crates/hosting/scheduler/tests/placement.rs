@@ -78,6 +78,7 @@ impl Fleet {
         let project_id = ProjectId::generate(1, [1; 10]);
         let service_id = ServiceId::generate(1, [1; 10]);
         let project = Project {
+            classification: Default::default(),
             id: project_id.clone(),
             name: "shop".to_owned(),
             networks: Vec::new(),

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use hosting_api::services::Deploy;
 use hosting_api::tasks::{Task, TaskList};
-use hosting_model::hosting::TaskKind;
+use hosting_model::hosting::{ProjectKind, TaskKind};
 use hosting_model::states::TaskState;
 use hosting_store::tasks::TaskFilter;
-use model::scope::is_preview;
 use serde_json::Value;
 
 use super::calls::{LocalApi, temporary};
@@ -36,14 +35,12 @@ pub(super) async fn start(attempt: &mut Attempt<'_>, request: &mut Deploy) -> Re
 pub(super) async fn wait_for_production(sources: &Sources) -> Result<(), SyncError> {
     loop {
         let filter = TaskFilter { kinds: vec![TaskKind::Build], unfinished: true, ..TaskFilter::default() };
-        if sources
-            .store
-            .tasks(filter)
-            .await
-            .map_err(temporary)?
-            .iter()
-            .all(|build| is_preview(&build.project))
-        {
+        let mut is_busy = false;
+        for build in sources.store.tasks(filter).await.map_err(temporary)? {
+            let classification = sources.store.classification(&build.project).await.map_err(temporary)?;
+            is_busy |= classification.kind() != ProjectKind::Preview;
+        }
+        if !is_busy {
             return Ok(());
         }
         tokio::time::sleep(4 * POLL_INTERVAL).await;

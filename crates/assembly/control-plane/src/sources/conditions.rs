@@ -14,7 +14,8 @@ pub(super) async fn subjects(sources: Sources) -> Result<Vec<Subject>, StoreErro
     let subject = |source: &StoredSource| {
         Subject::new(&source.row.name, source.audience(), "/sources", conditions(source, is_frozen))
     };
-    Ok(sources.all().await?.iter().map(subject).collect())
+    // A preview that has ended has no project whose kind would silence it.
+    Ok(sources.all().await?.iter().filter(|source| !source.is_preview()).map(subject).collect())
 }
 
 pub(super) fn conditions(source: &StoredSource, is_frozen: bool) -> Vec<Condition> {

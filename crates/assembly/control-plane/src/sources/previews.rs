@@ -1,5 +1,5 @@
 //! Previews. Each is a source of its own, which its parent writes: it follows a pull request or a branch, and deploys a
-//! project whose name marks it as a preview. `requests` is the parent's part, and `life` that of each preview.
+//! project of the kind preview. `requests` is the parent's part, and `life` that of each preview.
 
 mod data;
 mod life;
@@ -15,7 +15,6 @@ use hosting_api::services::apps::App;
 use hosting_api::services::git::{SetSource, SourceSettings};
 use hosting_api::services::previews::PreviewSettings;
 use hosting_model::hosting::{Risk, RiskKind};
-use hosting_model::service::PREVIEW_PASSWORD_VARIABLE;
 use hosting_store::git_sources::GitSourceRow;
 pub(super) use life::remove;
 use model::RunningTime;
@@ -101,6 +100,15 @@ impl Preview {
         }
     }
 
+    /// The name of its source and its project.
+    fn name(&self, parent: &StoredSource) -> String {
+        format!("{}{PREVIEW_INFIX}{}", production(parent), self.label)
+    }
+
+    pub(super) const fn has_data(&self) -> bool {
+        self.data.is_some()
+    }
+
     fn expires_at(&self, settings: &PreviewSettings) -> RunningTime {
         self.pushed_at.after(Duration::from_hours(settings.expiry_hours.into()))
     }
@@ -172,7 +180,7 @@ impl Sources {
 
     async fn previews_of(&self, parent: &StoredSource) -> Result<Vec<(StoredSource, Preview)>, ApiError> {
         let mut found = Vec::new();
-        for row in self.store.git_sources(None).await?.into_iter().filter(|row| is_preview(&row.name)) {
+        for row in self.store.git_sources(None).await? {
             let source = StoredSource::parse(None, row)?;
             let preview =
                 source.extensions.preview.clone().filter(|preview| preview.parent == parent.row.name);
@@ -197,7 +205,7 @@ impl Sources {
         old: Option<&StoredSource>,
         entry: impl FnOnce(String) -> AuditEntry + Send,
     ) -> Result<String, ApiError> {
-        let name = format!("{}{PREVIEW_INFIX}{}", production(parent), preview.label);
+        let name = preview.name(parent);
         if preview.choose_data(parent.extensions.previews.as_ref()) && old.is_some() {
             preview.end = Some(End::Reset);
         }
@@ -277,13 +285,14 @@ impl Sources {
     }
 }
 
-/// Gives a preview's project the variables of previews, and passwords of its own. It is repeated whenever its task starts.
+/// Gives a preview's project its kind, the variables of previews, and passwords of its own. It is repeated whenever its task starts.
 pub(super) async fn prepare(
     sources: &Sources,
     api: &LocalApi,
     source: &StoredSource,
 ) -> Result<(), ApiError> {
     let Some(preview) = &source.extensions.preview else { return Ok(()) };
+    super::project::state_kind(sources, api, source).await?;
     let Some(parent) = sources.find(&preview.parent).await? else { return Ok(()) };
     let (wanted, _) = sources.preview_inputs(&parent).await?;
     let stored = sources.store.project_variables(source.row.name.clone()).await?;
@@ -291,11 +300,6 @@ pub(super) async fn prepare(
     let mut changes: BTreeMap<_, _> = own.map(|variable| (variable.name.clone(), None)).collect();
     let own_value = |value: String| Some(value.replace(PLACEHOLDER, &preview.label));
     changes.extend(wanted.into_iter().map(|(name, value)| (name, own_value(value))));
-    let mut hash = stored.iter().find(|it| it.name == PREVIEW_PASSWORD_VARIABLE).map(|it| it.value.clone());
-    if preview.data.is_some() && hash.is_none() {
-        hash = Some(sources.hash_preview_password(&source.row.name).await?);
-    }
-    changes.insert(PREVIEW_PASSWORD_VARIABLE.to_owned(), hash.filter(|_| preview.data.is_some()));
     changes.retain(|name, value| {
         stored.iter().find(|it| it.name == *name).map(|it| &it.value) != value.as_ref()
     });

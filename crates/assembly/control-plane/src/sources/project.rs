@@ -11,15 +11,18 @@ use store::StoreError;
 use hosting_api::services::source::{Commit, ProjectVariableList, Push};
 use hosting_api::services::{Deploy, Deployment};
 use hosting_core::services::deploy::{DeployError, DeploymentPlan, PlanRefusal, ScopeRefusal, render};
-use hosting_model::hosting::{DeploymentState, ProjectSnapshot, Replica, Risk, RiskKind, Task, TaskKind};
+use hosting_model::hosting::{
+    DeploymentState, ProjectKind, ProjectSnapshot, Replica, Risk, RiskKind, Task, TaskKind,
+};
 use hosting_model::states::{DeployedState, OverrideKind, SourceState};
 use hosting_store::tasks::TaskFilter;
 use http::Method;
+use server_base::http::problem::ApiError;
 
 use super::calls::{LocalApi, temporary};
 use super::git::Checkout;
 use super::services::AppliedServices;
-use super::{Attempt, Outcome, Sources, StoredSource, SyncError, scope};
+use super::{Attempt, Outcome, Sources, StoredSource, SyncError, previews, scope};
 
 /// How often a deployment is planned again because its project changed meanwhile.
 const MAX_ATTEMPTS: u32 = 20;
@@ -63,6 +66,7 @@ async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) ->
         files: settings.files.iter().map(|file| checkout.root.join(&settings.path).join(file)).collect(),
         project: settings.project,
         profile: settings.profiles,
+        is_preview: source.is_preview(),
         app: source.extensions.app_settings().map_err(SyncError::Permanent)?,
         ..Options::default()
     };
@@ -135,15 +139,53 @@ pub(super) async fn prepare(
     Ok(Some(packed))
 }
 
+/// Gives the project of a preview or a staging its kind, which a project loses when it is removed.
+pub(super) async fn state_kind(
+    sources: &Sources,
+    api: &LocalApi,
+    source: &StoredSource,
+) -> Result<(), ApiError> {
+    let (preview, name) = (&source.extensions.preview, project_name(source));
+    let (kind, parent) = match (preview, &source.extensions.staging_of) {
+        (Some(preview), _) => (ProjectKind::Preview, &preview.parent),
+        (None, Some(parent)) => (ProjectKind::Staging, parent),
+        (None, None) => return Ok(()),
+    };
+    let (services, entry) =
+        (&api.hosting.services, api.caller.entry("project.set-kind", format!("project/{name}")));
+    let known = sources.store.classification(name).await?;
+    if known.stated != Some(kind) || known.production.is_none() {
+        let production = sources.find(parent).await?.and_then(|parent| parent.settings.project);
+        services.set_kind(name, kind, production.as_deref(), &entry).await?;
+    }
+    // Before its first plan, which asks nothing about databases that a locked project cannot reach.
+    if preview.as_ref().is_some_and(|preview| preview.has_data()) {
+        services.lock_project(name, &entry).await?;
+    }
+    Ok(())
+}
+
 /// Plans the commit, and fails unless all that it risks is approved.
 async fn review(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<(), SyncError> {
+    state_kind(attempt.sources, &attempt.api, attempt.source)
+        .await
+        .map_err(|error| temporary(error.detail()))?;
     let (plan, mut risks) = plan_with_rights(attempt, &mut packed.request).await?;
     attempt.status.warnings = [packed.warnings.clone(), render(&plan.warnings)].concat();
-    // A preview has nothing to lose, and nobody can give it more rights.
-    if attempt.source.is_preview() {
-        return risks
-            .first()
-            .map_or(Ok(()), |risk| Err(SyncError::Permanent(format!("not for a preview: {risk}"))));
+    let source = attempt.source;
+    let to_approve =
+        Vec::from_iter(plan.destructive.iter().filter(|risk| needs_approval(source, risk)).cloned());
+    if source.is_preview() {
+        // Nobody can give it more rights.
+        if let Some(risk) = risks.first() {
+            return Err(SyncError::Permanent(format!("not for a preview: {risk}")));
+        }
+        if to_approve.is_empty() {
+            return Ok(());
+        }
+        // An approval replaces the one before it, so it must cover the fork again.
+        let fork = previews::fork_risks(source, &packed.commit.id);
+        return attempt.require_approval([fork, to_approve].concat());
     }
     attempt.status.exceeds_scope = !risks.is_empty();
     let approved = &mut attempt.status.approved_removals;
@@ -157,12 +199,16 @@ async fn review(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<(), Sy
             false => risks.push(removal),
         }
     }
-    risks.extend(plan.destructive.into_iter().filter(needs_approval));
+    risks.extend(to_approve);
     attempt.require_approval(risks)
 }
 
-/// A source names its project itself, so another project's volume cannot be meant.
-fn needs_approval(risk: &Risk) -> bool {
+fn needs_approval(source: &StoredSource, risk: &Risk) -> bool {
+    // A preview has nothing of its own to lose.
+    if source.is_preview() {
+        return risk.kind == RiskKind::SharedWithProduction;
+    }
+    // A source names its project itself, so another project's volume cannot be meant.
     risk.kind != RiskKind::NamesakeVolume
 }
 
@@ -354,9 +400,7 @@ async fn start(attempt: &Attempt<'_>, request: &Deploy) -> Result<Option<String>
     let LocalApi { hosting, caller, .. } = &attempt.api;
     let project = project_name(attempt.source);
     let entry = caller.entry("project.deploy", format!("project/{project}"));
-    let confirms = |risk: &Risk| {
-        attempt.source.is_preview() || !needs_approval(risk) || risk.is_among(&attempt.approved)
-    };
+    let confirms = |risk: &Risk| !needs_approval(attempt.source, risk) || risk.is_among(&attempt.approved);
     for _ in 0..MAX_ATTEMPTS {
         let validated = hosting.read_built_deployment(caller, project, request).await?;
         match hosting.services.deploy(project, &validated, &confirms, &caller.name(), &entry).await {

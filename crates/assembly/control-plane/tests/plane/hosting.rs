@@ -18,6 +18,7 @@ mod host_history;
 mod host_limits;
 mod host_protocol;
 pub(crate) mod hosts;
+mod kinds;
 mod lost_hosts;
 mod mesh_cost;
 mod networks;

@@ -262,6 +262,7 @@ fn hosting() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("POST", "/projects/{project}/plan", Operator, compose.clone()),
         ("POST", "/projects/{project}/deployments", Operator, compose),
         ("DELETE", "/projects/{project}", Operator, none.clone()),
+        ("PUT", "/projects/{project}/kind", Operator, json!({ "kind": "none" })),
         ("GET", "/app-telemetry", Viewer, none.clone()),
         ("PATCH", "/app-telemetry", Admin, json!({})),
         ("GET", "/deployments", Viewer, none.clone()),

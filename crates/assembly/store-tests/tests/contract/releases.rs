@@ -68,6 +68,7 @@ async fn begin_deployment(store: &Store, service: &Service, version: u64, intern
 
 pub(crate) fn deployment(service: &Service, version: u64, internal: bool, release: Release) -> NewDeployment {
     let project = Project {
+        classification: Default::default(),
         id: service.project_id.clone(),
         name: "shop".to_owned(),
         networks: vec![back_network(internal)],

@@ -8,5 +8,6 @@ mod crash;
 mod fixture;
 mod import;
 mod index;
+mod kinds;
 mod limits;
 mod schema;

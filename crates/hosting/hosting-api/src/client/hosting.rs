@@ -215,6 +215,16 @@ impl Client {
         self.exchange::<_, serde_json::Value>((Method::PATCH, &path), None, Some(change)).await.map(drop)
     }
 
+    /// `PUT /projects/{project}/kind`.
+    pub async fn set_project_kind(
+        &self,
+        project: &str,
+        kind: &crate::services::kinds::SetKind,
+    ) -> Result<(), ClientError> {
+        let path = project_path(project) + "/kind";
+        self.exchange::<_, serde_json::Value>((Method::PUT, &path), None, Some(kind)).await.map(drop)
+    }
+
     /// `POST /blobs/missing`.
     pub async fn missing_blobs(&self, blobs: &BlobList) -> Result<BlobList, ClientError> {
         self.send(Method::POST, "/blobs/missing", Some(blobs)).await

@@ -82,6 +82,9 @@ pub struct Preview {
     pub name: String,
     /// The source whose preview it is.
     pub parent: String,
+    /// The project of that source.
+    #[serde(default)]
+    pub production: String,
     /// The number of its pull request; `null` for a branch.
     #[schema(required)]
     pub request: Option<u64>,

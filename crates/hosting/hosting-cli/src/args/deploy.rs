@@ -210,6 +210,8 @@ pub(crate) enum ProjectsVerb {
     List(ProjectsList),
     /// Show a project's services, volumes and running deployment
     Show(ProjectsShow),
+    /// Make a project production, or the staging of another
+    Set(ProjectsSet),
     /// Add a database or a volume, and keep it across deployments and commits
     Add(super::apps::ProjectsAdd),
     /// Write the Compose files and variables of a deployment to a directory
@@ -230,6 +232,21 @@ pub(crate) struct ProjectsList {
     pub(crate) watch: bool,
     #[command(flatten)]
     pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster projects set`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ProjectsSet {
+    /// Project name
+    pub(crate) project: String,
+    /// What it is for. A staging is locked once it holds production's data
+    #[arg(long, value_parser = ["production", "staging"])]
+    pub(crate) kind: String,
+    /// The project whose access rules a staging inherits [default: the one that it has]
+    #[arg(long, value_name = "PROJECT")]
+    pub(crate) production: Option<String>,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

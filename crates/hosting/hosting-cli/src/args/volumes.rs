@@ -155,6 +155,9 @@ pub(crate) struct VolumesRestore {
     /// Project to restore into [default: the one that was backed up]
     #[arg(long, value_name = "NAME", add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
+    /// What that project is, if nobody has stated it. A staging is locked once it holds production's data
+    #[arg(long, requires = "project", value_parser = ["production", "staging"])]
+    pub(crate) kind: Option<String>,
     /// If a service moves to another host, start it with empty copies of its other volumes
     #[arg(long)]
     pub(crate) empty_volumes: bool,

@@ -157,7 +157,17 @@ async fn build_request(
 ) -> Result<(String, Deploy, Blobs), Failure> {
     let ComposeArgs { files, project, env_file, profile, no_upload, build, no_build, .. } = args.clone();
     let app = compose::app::Settings::default();
-    let options = bundle::Options { files, project, env_file, profile, no_upload, build, no_build, app };
+    let options = bundle::Options {
+        files,
+        project,
+        env_file,
+        profile,
+        no_upload,
+        build,
+        no_build,
+        app,
+        is_preview: false,
+    };
     let origin = bundle::Origin::Local(|text| output::warning(&sanitize(text)));
     let opened = bundle::Project::open(&origin, Path::new("."), &options).map_err(bundle_failure)?;
     // A new project or an older server has no stored variables. Any other error recurs when planning, after errors in

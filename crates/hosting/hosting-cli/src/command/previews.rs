@@ -126,7 +126,7 @@ fn describe(preview: &Preview) -> String {
     lines.push(("follows", sanitize(&follows)));
     lines.extend(preview.data.iter().flat_map(describe_copy));
     if !preview.missing_variables.is_empty() {
-        let production = sanitize(model::scope::owning_project(&preview.name));
+        let production = sanitize(&preview.production);
         let names = sanitize(&preview.missing_variables.join(", "));
         lines.push((
             "lacks",

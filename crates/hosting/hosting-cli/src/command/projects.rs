@@ -1,5 +1,6 @@
 //! `muster projects`: list, show and remove projects. Export, variables and redeploy are in `source`.
 
+pub(super) mod kind;
 pub(super) mod source;
 
 use std::collections::BTreeSet;
@@ -32,6 +33,7 @@ pub fn projects(args: ProjectsArgs, global: &Global) -> Result<(), Failure> {
     match args.verb {
         ProjectsVerb::List(args) => runtime.block_on(list(&args, global)),
         ProjectsVerb::Show(args) => runtime.block_on(show(&args, global)),
+        ProjectsVerb::Set(args) => runtime.block_on(kind::set(args, global)),
         ProjectsVerb::Add(args) => runtime.block_on(source::add(args, global)),
         ProjectsVerb::Export(args) => runtime.block_on(source::export(&args, global)),
         ProjectsVerb::Variables(args) => runtime.block_on(source::variables(&args, global)),
@@ -48,7 +50,7 @@ async fn list(args: &ProjectsList, global: &Global) -> Result<(), Failure> {
             if list.items.is_empty() {
                 return "No projects yet. Deploy one: muster deploy --file compose.yaml".to_owned();
             }
-            let head = ["name", "health", "services", "replicas", "deployment", "volumes", "created"];
+            let head = ["name", "health", "services", "replicas", "deployment", "volumes", "created", "kind"];
             output::table(&head, list.items.iter().map(row))
         };
         output::value(args.output.format, &list, table, || {
@@ -75,6 +77,7 @@ fn row(project: &Project) -> Vec<String> {
         deployment.map_or_else(|| "-".to_owned(), |one| format!("{} {}", one.id, one.state)),
         project.volumes.len().to_string(),
         project.created_at.clone(),
+        sanitize(&project.kind),
     ]
 }
 
@@ -92,6 +95,7 @@ fn details(project: &Project) -> String {
         ("created", project.created_at.clone()),
         ("deployment", deployment),
     ];
+    fields.extend(kind::fields(project));
     if let Some(origin) = &project.origin {
         fields.extend(origin.commit.iter().map(|it| ("source", sanitize(&it.to_string()))));
         fields.extend(origin.overrides.iter().map(|it| ("differs", sanitize(&it.text))));

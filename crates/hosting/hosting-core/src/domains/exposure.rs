@@ -3,6 +3,7 @@
 use hosting_model::hosting::{Exposure, ProjectSnapshot};
 use hosting_store::Store;
 use hosting_store::ingress::{IngressRows, IngressWrite};
+use scheduler::access::inherited::guarded_ports;
 use scheduler::exposure::{ClosedPorts, closed_ports};
 use scheduler::traffic::probes::ProjectDomains;
 use store::StoreError;
@@ -13,6 +14,9 @@ impl Snapshot {
     pub fn closed_ports<'a>(&'a self, project: &'a ProjectSnapshot) -> ClosedPorts<'a> {
         let mut closed = closed_ports(&self.domains_of(project));
         closed.retain(|route, _| !self.rows.exposure.is_open(route));
+        if project.project.classification.exemption.is_none() {
+            closed.extend(guarded_ports(project, &self.rows.domains, &self.rows.rules));
+        }
         closed
     }
 

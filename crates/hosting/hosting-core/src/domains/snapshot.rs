@@ -11,10 +11,9 @@ use host_proto::desired::{Acme, AcmeOrder, HttpRoute};
 use host_proto::id::{CertificateId, HostId, ProjectId};
 use host_proto::message::Facts;
 use hosting_model::hosting::ingress::{Domains, Order};
-use hosting_model::hosting::{Exposure, Host, ProjectSnapshot, Replica};
+use hosting_model::hosting::{Exposure, Host, ProjectKind, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
-use model::scope::is_preview;
 use model::{RunningTime, WallTime};
 use scheduler::certificates::{CertificateInputs, best, preview_names, primary};
 use server_base::clock;
@@ -114,8 +113,9 @@ impl Snapshot {
                 own_address(it).filter(|_| is_up(&it.host_id))
             });
             let https_names = |of_previews: bool| -> BTreeSet<&str> {
-                let chosen =
-                    routes.iter().filter(|(claim, _)| is_preview(&claim.project.project.name) == of_previews);
+                let chosen = routes.iter().filter(|(claim, _)| {
+                    (claim.project.project.kind() == ProjectKind::Preview) == of_previews
+                });
                 chosen
                     .filter(|(_, route)| route.domain.https)
                     .map(|(_, route)| route.domain.name.as_str())

@@ -8,17 +8,16 @@ use std::time::Duration;
 use host_proto::desired::VolumeOrigin;
 use host_proto::id::{HostId, ProjectId};
 use host_proto::message::OrphanedVolume;
-use hosting_core::services::allocate::{random, unsigned_millis};
+use hosting_core::services::allocate::random;
 use hosting_core::services::deploy::DeployError;
 use hosting_model::hosting::copy::CopyRecord;
-use hosting_model::hosting::{PlacementState, ProjectSnapshot, VolumePlacement};
+use hosting_model::hosting::{PlacementState, ProjectKind, ProjectSnapshot, VolumePlacement};
 use hosting_model::service::VolumeSpec;
 use hosting_model::states::BackupState;
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskFilter;
 use hosting_store::trash::Deletion;
 use hosting_store::{Consent, ProjectWrite};
-use model::scope::is_preview;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected, StoreError};
@@ -104,7 +103,7 @@ async fn trim_history(context: &Context, latest: &CopyRecord) -> Result<(), Stor
 
 /// Takes the next step in deleting a preview with its data and its images. Returns whether nothing is left.
 pub async fn remove_preview(context: &Context, name: &str, entry: &AuditEntry) -> Result<bool, ApiError> {
-    if !is_preview(name) || !context.history.allows_deletion() {
+    if !context.history.allows_deletion() {
         return Ok(false);
     }
     if remove_project(context, name, entry).await? == Removal::Pending {
@@ -138,7 +137,8 @@ async fn remove_project(context: &Context, name: &str, entry: &AuditEntry) -> Re
     for task in context.store.tasks(unfinished).await?.iter().filter(|task| !task.cancelling) {
         services.cancel_task(task, AuditEntry { action: "task.cancel", ..entry.clone() }).await?;
     }
-    let is_disposable = |found: &ProjectSnapshot| found.project.is_copy() || is_preview(&found.project.name);
+    let is_disposable =
+        |found: &ProjectSnapshot| matches!(found.project.kind(), ProjectKind::Preview | ProjectKind::Copy);
     let Some(copy) = context.store.project(name).await?.filter(is_disposable) else {
         return Ok(Removal::Done);
     };
@@ -245,8 +245,7 @@ async fn claim_and_purge(context: &Context, host: &HostId, volume: OrphanedVolum
         return Ok(());
     }
     let now = clock::now();
-    let id = ProjectId::generate(unsigned_millis(now), random()?);
-    let project_id = context.store.reserve_project(id, name, now).await?;
+    let project_id = context.services.reserve_copy(&name, None).await?;
     let engine_name = Some((VolumeOrigin::Named, volume.name));
     let placement = VolumePlacement {
         spec: VolumeSpec { engine_name, ..VolumeSpec::named(volume.volume_id.to_string()) },

@@ -4,6 +4,7 @@
 mod failure;
 mod jobs;
 mod loader;
+mod lock;
 mod plan;
 mod steps;
 mod switch;
@@ -18,6 +19,7 @@ use hosting_model::hosting::{Deployment, ProjectSnapshot};
 use hosting_model::service::StorageKind;
 use hosting_store::ProjectWrite;
 use hosting_store::backups::Filter;
+pub(crate) use lock::advance;
 pub(crate) use plan::destination;
 use scheduler::HostView;
 use scheduler::storage::directories::with_directories;
@@ -25,7 +27,6 @@ use scheduler::storage::primary_copy;
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-pub(crate) use steps::advance;
 use store::{AuditEntry, Expected, StoreError};
 pub(crate) use switch::abandon;
 
@@ -84,6 +85,7 @@ pub(crate) async fn start_with(
     let host = check_host(context, &target.host.id, &items).await?;
     let origin = context.store.project(&first.project).await?;
     let mut risks = Vec::new();
+    let mut backups = Vec::new();
     for item in &items {
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
         risks.push(plan::earlier_data(item, &backup));
@@ -91,8 +93,11 @@ pub(crate) async fn start_with(
         risks.extend(
             origin.as_ref().and_then(|origin| plan::other_database_name(origin, &snapshot, &item.volume)),
         );
+        backups.push(backup);
     }
+    let arrival = lock::Arrival::plan(&snapshot, origin.as_ref(), &backups, request.kind.as_deref())?;
     let mut plan = plan::describe(&snapshot, &items, &switch, &host.name, risks);
+    plan.text.extend(arrival.describe(&snapshot.project.name));
     for item in &items {
         plan.warnings.extend(warnings(context, &snapshot, item).await?);
     }
@@ -104,6 +109,7 @@ pub(crate) async fn start_with(
         ..record(context, &snapshot, items, host, &entry.actor.name)?
     };
     if !request.dry_run {
+        arrival.apply(context, &restore.project, &entry).await?;
         save(context, &restore, entry).await?;
     }
     Ok((restore, plan))

@@ -8,18 +8,11 @@ use model::RunningTime;
 use model::scope::COPY_INFIX;
 use serde::{Deserialize, Serialize};
 
-use super::{DeploymentId, Project};
+use super::DeploymentId;
 
-/// Whether a project name is that of an isolated copy.
+/// Whether a name is one that copies get. It is for records that outlive their project, and with it the project's kind.
 pub fn is_copy(project: &str) -> bool {
     project.contains(COPY_INFIX)
-}
-
-impl Project {
-    /// Whether it is an isolated copy of another project.
-    pub fn is_copy(&self) -> bool {
-        is_copy(&self.name)
-    }
 }
 
 stored_states! {

@@ -8,6 +8,7 @@ use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ServiceId}
 use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
+use super::Classification;
 use crate::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 
 /// A project, defined by one set of Compose files.
@@ -23,6 +24,8 @@ pub struct Project {
     pub created_at: RunningTime,
     /// Incremented on each change.
     pub version: u64,
+    #[serde(default)]
+    pub classification: Classification,
 }
 
 /// A service of a project.

@@ -180,6 +180,7 @@ impl ProjectSnapshot {
             && self.networks.iter().filter(|network| network.host_id == *host).eq(&part.networks)
             && self.volumes.iter().filter(|volume| volume.host_id == *host).eq(&part.volumes)
             && deployment(self) == deployment(part)
+            && self.project.classification == part.project.classification
             && (&self.services, &self.releases, &self.adoption)
                 == (&part.services, &part.releases, &part.adoption)
     }

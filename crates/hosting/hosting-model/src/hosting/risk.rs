@@ -38,6 +38,8 @@ stored_states! {
         UncheckedCommit = "unchecked_commit",
         /// A preview would run a commit from a fork.
         ForkCommit = "fork_commit",
+        /// A staging or a preview would use a database or a queue of production.
+        SharedWithProduction = "shared_with_production",
     }
 }
 

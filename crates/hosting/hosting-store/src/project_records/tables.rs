@@ -56,13 +56,19 @@ const DOMAINS: &str = "own_domain AS (
     own_certificate AS (SELECT c.sealed_as FROM own_domain d JOIN ingress_certificate c
     ON c.names LIKE '%\"' || d.name || '\"%' OR c.names LIKE '%*%')";
 
-/// Each table comes after those that it references. A change here needs a new `FORMAT`.
-pub(super) const TABLES: [Table; 14] = [
+/// Each table comes after those that it references. A change to one needs a new `FORMAT`.
+pub(super) const TABLES: [Table; 15] = [
     Table {
         name: "project",
         columns: "name, networks, volumes, source, created_at",
         filter: "id = ?1",
         counter: Some("version"),
+        ..OWN
+    },
+    Table {
+        name: "project_kind",
+        key: "project_id",
+        columns: "kind, production, password_hash, exemption, has_unlocked_data",
         ..OWN
     },
     Table {

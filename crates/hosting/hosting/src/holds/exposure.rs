@@ -12,7 +12,8 @@ use server_base::http::problem::ApiError;
 use crate::context::Context;
 
 pub(super) async fn hold(context: &Context) -> Result<Option<Hold>, ApiError> {
-    let effects = held_ports(context).await?;
+    let mut effects = held_ports(context).await?;
+    effects.extend(context.services.open_since_upgrade().await?);
     if effects.is_empty() {
         return Ok(None);
     }
@@ -48,6 +49,11 @@ async fn held_ports(context: &Context) -> Result<Vec<String>, ApiError> {
 
 pub(super) async fn decide(context: &Context, caller: &Caller, decision: Decision) -> Result<(), ApiError> {
     caller.require_unscoped("deciding what stays open after an upgrade")?;
+    let entry = caller.entry("project.set-kind", "project");
+    match decision {
+        Decision::Release => context.services.close_open_projects(&entry).await?,
+        Decision::Discard => context.services.keep_open_projects(&entry).await?,
+    }
     let answer = |exposure: &Exposure| match (exposure, decision) {
         (Exposure::Held(_), Decision::Release) => Some(Exposure::Closed),
         (Exposure::Held(routes), Decision::Discard) => Some(Exposure::Kept(routes.clone())),

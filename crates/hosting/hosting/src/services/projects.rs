@@ -403,6 +403,9 @@ async fn project_json(
     };
     Ok(ProjectJson {
         name: snapshot.project.name.clone(),
+        kind: snapshot.project.kind().into(),
+        production: snapshot.project.production().map(str::to_owned),
+        lock: super::kinds::lock_json(context, caller, &snapshot.project),
         conditions: service_json::project_conditions(&services),
         services,
         deployment,

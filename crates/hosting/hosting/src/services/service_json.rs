@@ -139,7 +139,10 @@ fn service(
         wanted: desired.count,
         ready,
         waits_for: if ready < desired.count { waiting_reason() } else { None },
-        ports: displayed.map(|release| release.spec.ports.iter().map(as_bound).collect()).unwrap_or_default(),
+        ports: displayed
+            .filter(|_| snapshot.project.may(hosting_model::hosting::Ability::PublishPorts))
+            .map(|release| release.spec.ports.iter().map(as_bound).collect())
+            .unwrap_or_default(),
         volumes: displayed
             .iter()
             .flat_map(|release| release.spec.shared_data_volumes())

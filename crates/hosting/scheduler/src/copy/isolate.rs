@@ -2,6 +2,7 @@
 
 use host_proto::desired::{VolumeKind, host_capabilities, is_time_zone_mount};
 use hosting_model::database::Database;
+use hosting_model::hosting::{Ability, ProjectKind};
 use hosting_model::service::{
     Attachment, ContainerSpec, DEFAULT_NETWORK, EngineOverrides, HostAccess, Mount, MountSource, NetworkSpec,
     Rehearse, Scale, ServiceSpec, SharedResources, VolumeSpec, bind,
@@ -24,11 +25,8 @@ pub(super) struct Isolated {
 /// Fails, with the reason, if the service would be useless in a copy. Every field is named, so that a new one must be
 /// considered here.
 pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> Result<Isolated, Exclusion> {
-    if let Some(mode) = original.container.engine.network_mode() {
-        let stays_inside = mode == "none" || mode.starts_with("service:");
-        if !stays_inside {
-            return Err(Exclusion::NetworkMode { mode: mode.to_owned() });
-        }
+    if let Some(mode) = outside_network_mode(original) {
+        return Err(Exclusion::NetworkMode { mode: mode.to_owned() });
     }
     let mut container = original.container.clone();
     let mut removed_access = remove_host_paths(&mut container);
@@ -71,10 +69,27 @@ pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> R
     Ok(Isolated { spec, removed_access })
 }
 
-/// Takes from a preview's service what could reach or burden production. Unlike a copy, it keeps its domains and its
-/// outbound traffic. Returns the host access that it has lost.
-pub fn confine_preview(spec: &mut ServiceSpec) -> Vec<HostAccess> {
-    let container = &mut spec.container;
+/// A network mode that leads out of the service's project.
+pub(super) fn outside_network_mode(spec: &ServiceSpec) -> Option<&str> {
+    spec.container.engine.network_mode().filter(|mode| *mode != "none" && !mode.starts_with("service:"))
+}
+
+/// Takes from a service what its project's kind may not do, and from a preview's what could burden production. Returns the
+/// host access that it has lost.
+pub fn confine(kind: ProjectKind, spec: &mut ServiceSpec) -> Vec<HostAccess> {
+    if !kind.may(Ability::PublishPorts) {
+        spec.ports.clear();
+    }
+    if !kind.may(Ability::CronJobs) {
+        spec.jobs.values_mut().for_each(|job| job.schedule = None);
+    }
+    if kind == ProjectKind::Preview {
+        shrink(spec);
+    }
+    if kind.may(Ability::HostAccess) { Vec::new() } else { remove_host_access(&mut spec.container) }
+}
+
+fn remove_host_access(container: &mut ContainerSpec) -> Vec<HostAccess> {
     let mut removed = remove_host_options(container);
     container.mounts.retain_mut(|mount| match &mount.source {
         MountSource::HostPath { path, .. } if !is_time_zone_mount(path, mount.read_only) => {
@@ -86,36 +101,27 @@ pub fn confine_preview(spec: &mut ServiceSpec) -> Vec<HostAccess> {
             true
         }
     });
+    removed
+}
+
+fn shrink(spec: &mut ServiceSpec) {
+    let container = &mut spec.container;
     container.labels.clear();
     container.telemetry = None;
     let resources = &mut container.resources;
     resources.memory_bytes = Some(resources.memory_bytes.unwrap_or(u64::MAX).min(PREVIEW_MEMORY_BYTES));
     resources.memory_swap_bytes = resources.memory_bytes;
-    spec.jobs.values_mut().for_each(|job| job.schedule = None);
     spec.scale = Scale::Replicas { count: spec.scale.count().min(1) };
-    spec.ports.clear();
     spec.canary = None;
     spec.image_updates = Default::default();
     spec.rehearse = Rehearse::Optional;
     spec.backup = None;
     spec.update.backup = Some(false);
     spec.placement.spread = None;
-    removed
 }
 
-/// Gives a preview's service with copied data a password, and takes away its outbound traffic.
-pub fn cut_off_preview(spec: &mut ServiceSpec, password_hash: &str) {
-    spec.preview_password = Some(password_hash.to_owned());
-    for network in &mut spec.shared.networks {
-        network.internal = true;
-    }
-    if spec.container.engine.network_mode().is_none() {
-        remove_resolvers(&mut spec.container);
-    }
-}
-
-fn remove_resolvers(container: &mut ContainerSpec) {
-    container.engine.host_config.insert("Dns".to_owned(), serde_json::json!([RESOLVER]));
+pub(super) fn remove_resolvers(engine: &mut EngineOverrides) {
+    engine.host_config.insert("Dns".to_owned(), serde_json::json!([RESOLVER]));
 }
 
 /// Networks and volumes with the same keys, and without any name, driver or option that could lead to the originals.
@@ -202,5 +208,5 @@ fn confine_networks(container: &mut ContainerSpec, shared: &SharedResources, pro
         attachment.aliases.sort();
         attachment.aliases.dedup();
     }
-    remove_resolvers(container);
+    remove_resolvers(&mut container.engine);
 }

@@ -87,7 +87,8 @@ pub fn receivers(first: Proposal) -> Blueprint {
     copy
 }
 
-/// The project for one of whose previews a volume with this engine name would have been created.
+/// The project for one of whose previews a volume with this engine name would have been created. It is for a volume that
+/// the server has no record of.
 pub fn production_of_volume(engine_name: &str) -> Option<&str> {
     Some(engine_name.strip_prefix("muster-")?.split_once(model::scope::PREVIEW_INFIX)?.0)
 }

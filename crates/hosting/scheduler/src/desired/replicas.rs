@@ -6,7 +6,7 @@ use host_proto::desired as wire;
 use host_proto::id::{FileId, VolumeId};
 use host_proto::secret::Secret;
 use hosting_model::hosting::{
-    FileKind, Host, JobContainer, Phase, ProjectSnapshot, Release, Replica, Service,
+    FileKind, Host, JobContainer, Phase, ProjectKind, ProjectSnapshot, Release, Replica, Service,
 };
 use hosting_model::service::{
     Check, ContainerSpec, FileAccess, HostAddress, Mount, MountSource, Order, Pull, Restart, Scale,
@@ -95,7 +95,7 @@ pub(super) fn replica(
         inherited_volumes: crate::anonymous::inherited(project, service, replica),
         sole_writer: crate::storage::sole_writer(project, service, release, replica),
         wait_for_server: container.wait_for_server,
-        temporary: model::scope::is_preview(&project.project.name),
+        temporary: project.project.kind() == ProjectKind::Preview,
         telemetry: None,
     };
     crate::telemetry::extend(&mut spec, release, host);
@@ -104,6 +104,7 @@ pub(super) fn replica(
         super::namespaces::join(project, host, name, &mut spec);
     }
     super::isolation::apply(project, replica, &mut spec);
+    crate::copy::lock::apply(&project.project, &mut spec);
     BuiltReplica { spec, files }
 }
 

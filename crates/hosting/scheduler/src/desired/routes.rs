@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use host_proto::desired::{DesiredState, Route, RouteKind, Upstream};
 use host_proto::id::RouteId;
-use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Service};
+use hosting_model::hosting::{Ability, Host, Phase, ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::{Port, Protocol};
 
 use crate::hash::route_id;
@@ -52,6 +52,9 @@ impl PortClaim<'_> {
 }
 
 pub(super) fn of_project(project: &ProjectSnapshot, host: &Host) -> Vec<Route> {
+    if !project.project.may(Ability::PublishPorts) {
+        return Vec::new();
+    }
     let is_adopting = crate::adoption::pending(project).is_some();
     let mut claims = Vec::new();
     for service in &project.services {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use host_proto::task::{Outcome, Status};
-use hosting_model::hosting::{Service, Task, TaskKind};
+use hosting_model::hosting::{Ability, Service, Task, TaskKind};
 use hosting_model::service::{JobSpec, Overlap};
 
 use super::{JobChange, JobInputs, JobStep, create};
@@ -15,6 +15,7 @@ const MISSED_AFTER: Duration = Duration::from_secs(60);
 /// Why a run that is due is only recorded.
 #[derive(Clone, Copy)]
 enum Skip {
+    Locked,
     Frozen,
     Missed,
     StillRunning,
@@ -24,6 +25,7 @@ enum Skip {
 impl Skip {
     fn outcome(self) -> Outcome {
         let cause = match self {
+            Self::Locked => "the project is locked, because it holds production's data",
             Self::Frozen => {
                 "cron jobs are on hold after a restore or a database failover; see muster approve"
             }
@@ -82,6 +84,9 @@ impl JobInputs<'_> {
     }
 
     fn skip_reason(&self, job: &JobSpec, lateness: Duration, unfinished_runs: usize) -> Option<Skip> {
+        if !self.snapshot.project.may(Ability::CronJobs) {
+            return Some(Skip::Locked);
+        }
         if self.is_frozen {
             return Some(Skip::Frozen);
         }

@@ -72,7 +72,7 @@ impl HostFilter<'_> {
     /// A preview that is already on the host may have taken that memory itself, and must still get its updates.
     fn check_room_for_preview(&self, view: &HostView) -> Result<(), Refusal> {
         const NEEDED_BYTES: u64 = 512 << 20;
-        if !model::scope::is_preview(&self.snapshot.project.name) {
+        if self.snapshot.project.kind() != hosting_model::hosting::ProjectKind::Preview {
             return Ok(());
         }
         if self.snapshot.replicas.iter().any(|replica| replica.host_id == view.host.id) {

@@ -127,6 +127,9 @@ fn ports_routed_deadline(
     item: &DeploymentItem,
     now: RunningTime,
 ) -> Option<RunningTime> {
+    if !snapshot.project.may(hosting_model::hosting::Ability::PublishPorts) {
+        return None;
+    }
     let release = snapshot.releases.get(item.to.as_ref()?)?;
     let service = find_service(snapshot, &item.service_id)?;
     let routes: Vec<RouteId> = release.spec.ports.iter().filter_map(|port| route_of(service, port)).collect();

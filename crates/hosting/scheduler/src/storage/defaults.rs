@@ -39,7 +39,7 @@ pub(super) fn undeclared<'a>(
     by_command: &BTreeSet<String>,
 ) -> BTreeMap<String, Undeclared<'a>> {
     let mut found = BTreeMap::new();
-    if snapshot.project.is_copy() || model::scope::is_preview(&snapshot.project.name) {
+    if !snapshot.project.may(hosting_model::hosting::Ability::DefaultBackups) {
         return found;
     }
     let mut covered = by_command.clone();

@@ -80,6 +80,7 @@ impl Sim {
         let network = network(false);
         let snapshot = ProjectSnapshot {
             project: Project {
+                classification: Default::default(),
                 id: project_id.clone(),
                 name: "shop".to_owned(),
                 networks: vec![network.clone()],

@@ -61,6 +61,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("POST", "/moves/{id}/cancel", Filtered),
     ("GET", "/projects", Filtered),
     ("GET DELETE", "/projects/{project}", InScope(Project)),
+    ("PUT", "/projects/{project}/kind", InScope(Project)),
     ("GET", "/projects/{project}/adoption", InScope(Project)),
     ("POST", "/projects/{project}/additions", InScope(Project)),
     ("POST", "/projects/{project}/app-files", InScope(Project)),

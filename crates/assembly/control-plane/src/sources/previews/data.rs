@@ -8,12 +8,12 @@ use host_proto::id::TaskId;
 use hosting_api::services::Deploy;
 use hosting_api::services::git::SetSource;
 use hosting_api::services::previews::{PreviewCopy, PreviewData, PreviewMigration, PreviewSettings};
+use hosting_core::services::kinds::password;
 use hosting_data::Filling;
 use hosting_model::hosting::TaskKind;
 use hosting_model::service::PREVIEW_USER;
 use hosting_store::tasks::TaskFilter;
 use http::StatusCode;
-use model::scope::owning_project;
 use model::{Role, RunningTime};
 use serde::{Deserialize, Serialize};
 use server_base::clock;
@@ -132,11 +132,13 @@ pub(in crate::sources) async fn load(
     }
     let LocalApi { hosting, caller, .. } = api;
     let validated = hosting.read_built_deployment(caller, name, request).await?;
+    let parent = source.extensions.preview.as_ref().map_or("", |preview| &preview.parent);
+    let parent = sources.find(parent).await.map_err(temporary)?.ok_or(SyncError::Outdated)?;
     let id = {
         // Previews that start together share one copy.
         let _settings_guard = sources.shared.settings_lock.lock().await;
         let job = wanted.masking_job.clone();
-        hosting_data::copy_for_previews(hosting, owning_project(name), job, &caller.name())
+        hosting_data::copy_for_previews(hosting, super::production(&parent), job, &caller.name())
             .await
             .map_err(not_copied)?
     };
@@ -172,17 +174,6 @@ fn not_copied(error: ApiError) -> SyncError {
 }
 
 impl Sources {
-    fn preview_password(&self, name: &str) -> String {
-        format!("{:.20}", hex::encode(self.sealer.fingerprint("preview-password", name.as_bytes())))
-    }
-
-    pub(super) async fn hash_preview_password(&self, name: &str) -> Result<String, ApiError> {
-        let password = self.preview_password(name);
-        let hash = server_base::tasks::blocking(move || ingress::password::hash(&password)).await;
-        let hash = hash.map_err(|error| ApiError::internal(&error))?;
-        Ok(hash.ok_or_else(|| ApiError::conflict("the system has no randomness"))?.expose().to_owned())
-    }
-
     pub(super) async fn describe_copy(
         &self,
         caller: &Caller,
@@ -200,7 +191,7 @@ impl Sources {
             masking_task: masking_task.as_ref().map(ToString::to_string),
             taken_at: clock::rfc3339(*taken_at),
             user: PREVIEW_USER.to_owned(),
-            password: (caller.role() >= Role::Operator).then(|| self.preview_password(name)),
+            password: (caller.role() >= Role::Operator).then(|| password(&self.sealer, name)),
             migrations: self.migrations(name).await?,
         }))
     }

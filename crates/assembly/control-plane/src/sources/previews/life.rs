@@ -24,7 +24,7 @@ const COMMENT_ATTEMPTS: usize = 30;
 pub(super) fn belongs_to(source: &StoredSource, parent: &StoredSource) -> bool {
     parent.extensions.previews.is_some()
         && parent.settings.url == source.settings.url
-        && model::scope::owning_project(&source.row.name) == production(parent)
+        && source.extensions.preview.as_ref().is_some_and(|preview| preview.name(parent) == source.row.name)
 }
 
 pub(super) async fn attend(sources: &Sources, api: &LocalApi, source: &StoredSource, forge: Option<&Forge>) {
@@ -86,7 +86,7 @@ async fn check(sources: &Sources, name: &str, forge: Option<&Forge>) -> Result<(
         preview.describe_data(),
         settings.expiry_hours,
         sources.console_url(),
-        model::scope::owning_project(name),
+        parent.as_ref().map_or("", production),
     );
     comment(sources, (name, preview), forge, text).await
 }

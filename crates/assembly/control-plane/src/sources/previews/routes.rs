@@ -6,7 +6,6 @@ use axum::http::StatusCode;
 use hosting_api::services::git::SourceSettings;
 use hosting_api::services::previews::{NewPreview, Preview as PreviewJson, PreviewList};
 use model::Role;
-use model::scope::owning_project;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
@@ -163,15 +162,14 @@ async fn describe(
     source: &StoredSource,
     preview: &Preview,
 ) -> Result<PreviewJson, ApiError> {
-    let missing_variables = sources.missing_preview_variables(owning_project(&source.row.name)).await?;
-    let settings = sources
-        .find(&preview.parent)
-        .await?
-        .and_then(|parent| parent.extensions.previews)
-        .unwrap_or_default();
+    let parent = sources.find(&preview.parent).await?;
+    let production = parent.as_ref().map_or("", production).to_owned();
+    let missing_variables = sources.missing_preview_variables(&production).await?;
+    let settings = parent.and_then(|parent| parent.extensions.previews).unwrap_or_default();
     Ok(PreviewJson {
         name: source.row.name.clone(),
         parent: preview.parent.clone(),
+        production,
         request: preview.request,
         is_fork: preview.is_fork,
         url: sources.preview_url(source).await?,

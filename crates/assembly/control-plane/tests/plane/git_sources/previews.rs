@@ -352,3 +352,51 @@ async fn a_masking_job_must_exist_and_never_runs_in_production_again() {
     }
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_preview_and_a_staging_ask_for_productions_login_and_wait_before_they_use_its_database() {
+    simulate();
+    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = start(&server, &api, &forge, 1).await;
+    let file = |tag| {
+        app(tag, "")
+            .replace("{KEY:", "{DATABASE_URL: 'postgres://db.example.com/shop', KEY:")
+            .replace("ports: ['8080:80']", "expose: [80]")
+    };
+    assert_outcome(&api, &forge.commit(&[("compose.yaml", &file(1))]), "synced", "").await;
+    let users = json!({ "users": [{ "name": "ann", "password": "open sesame" }] });
+    assert_eq!(api.call("PATCH", "/domain-rules/shop.test", Some(users)).await.0, StatusCode::OK);
+
+    forge.repository.git(&["branch", "next"]);
+    let settings = json!({ "url": forge.repository.url, "branch": "next" });
+    let staging =
+        json!({ "settings": settings, "staging_of": "shop", "app": { "domain": "next.shop.test" } });
+    assert_eq!(api.call("PUT", "/sources/shop-next", Some(staging)).await.0, StatusCode::OK);
+    forge.push_request(1, false, &[("compose.yaml", &file(2))]);
+    until_previews(&api, &["1 waiting for approval"]).await;
+    let state = || host.observed.lock().unwrap().last().clone();
+    for (name, kind) in [("shop--preview-1", "preview"), ("shop-next", "staging")] {
+        let path = format!("/sources/{name}");
+        let until_state = async |state: &str| {
+            let found = async || Some(api.call("GET", &path, None).await.1).filter(|it| it["state"] == state);
+            testkit::within(Duration::from_mins(15), state, poll_until_some(found)).await
+        };
+        let waiting = until_state("waiting").await;
+        assert!(waiting["reasons"].to_string().contains("db.example.com/shop, as shop does"), "{waiting}");
+        assert!(state().replicas.iter().all(|replica| replica.project != name));
+        api.call("POST", &format!("{path}/approve"), Some(json!({ "commit": waiting["commit"] }))).await;
+        until_state("synced").await;
+        let project = api.call("GET", &format!("/projects/{name}"), None).await.1;
+        assert_eq!((&project["kind"], &project["production"]), (&json!(kind), &json!("shop")));
+    }
+    let routes = state().ingress.unwrap().routes;
+    assert_eq!(routes.len(), 3);
+    assert!(routes.iter().all(|route| route.rules[0].users.contains_key("ann")), "{routes:?}");
+    forge.push_request(1, false, &[("compose.yaml", &file(3))]);
+    let has_next =
+        async || state().replicas.iter().any(|it| it.image.reference.ends_with("web:3")).then_some(());
+    testkit::within(Duration::from_mins(5), "the next commit", poll_until_some(has_next)).await;
+    server.stop().await;
+}

@@ -14,12 +14,13 @@ use cli_base::time_flag::{self, ResolvedTime};
 use hosting_api::Client;
 use hosting_api::client::plans::Change;
 use hosting_api::volumes::{
-    Backup, BackupLine, BackupMode, BackupOptions, HostVolume, NewBackup, NewRestore, Restore,
+    Backup, BackupLine, BackupMode, BackupOptions, HostVolume, NewBackup, NewRestore, Restore, StartedRestore,
 };
 
 use super::split;
 use crate::args::volumes::{VolumesRestore, Wait};
 use crate::command::plans;
+use crate::command::projects::kind as kinds;
 
 /// Returns the wait timeout, or `None` with `--no-wait`.
 pub(crate) fn limit(wait: &Wait) -> Result<Option<Duration>, Failure> {
@@ -193,6 +194,7 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
         at,
         host,
         project,
+        kind,
         empty_volumes,
         restore_command,
         wait,
@@ -202,13 +204,27 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
     } = args;
     let target = at.as_deref().map(absolute_time).transpose()?;
     let at = target.as_ref().map(|target| target.utc.clone());
-    let mut request =
-        NewRestore { backups: Vec::new(), at, host, project, empty_volumes, restore_command, dry_run: true };
+    let mut request = NewRestore {
+        backups: Vec::new(),
+        at,
+        host,
+        project,
+        kind,
+        empty_volumes,
+        restore_command,
+        dry_run: true,
+    };
     let limit = limit(&wait)?;
     for name in &backups {
         request.backups.push(find(client, name).await?.id);
     }
-    let planned: Restore = client.apply(&Change::restore(&request)).await?;
+    let planned: Restore = match client.apply(&Change::restore(&request)).await {
+        Err(error) if request.kind.is_none() && !confirmation.yes && kinds::is_question(&error) => {
+            request.kind = Some(kinds::ask(error)?);
+            client.apply(&Change::restore(&request)).await?
+        }
+        planned => planned?,
+    };
     let change = Change::restore(&NewRestore { host: Some(planned.host.clone()), dry_run: false, ..request });
     let mut plan = plans::fetch(client, &change).await?;
     if let Some(ResolvedTime { utc, local: Some(local) }) = target {
@@ -217,7 +233,14 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
     if !plans::confirm(confirmation, output.format, &planned, &plans::text(&plan))? {
         return Ok(());
     }
-    let started: Restore = client.apply(&change).await?;
+    let StartedRestore { restore: started, lock } = client.apply(&change).await?;
+    if let Some(lock) = &lock {
+        output::note(&format!(
+            "project/{} is locked; its login: {}",
+            sanitize(&started.project),
+            kinds::login(lock)
+        ));
+    }
     let id = started.id.clone();
     let progress =
         |it: &Restore| it.finished_at.is_none().then(|| format!("restore/{id}: {} on {}", it.state, it.host));

@@ -121,7 +121,7 @@ impl Snapshot {
 
     fn encode_routes(&self, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Arc<List> {
         let routes = scheduler::ingress::routes(&self.rows.domains, address);
-        let routes = routes.into_iter().map(|(_, route)| route).collect();
+        let routes = scheduler::access::inherited::apply(routes, &self.rows.rules);
         let routes = scheduler::access::apply_rules(routes, &self.rows.rules);
         lock(&self.encoded.last_routes).encode(&routes)
     }

@@ -42,6 +42,7 @@ impl IdGenerator {
                 volumes: Vec::new(),
                 created_at: self.now,
                 version: 0,
+                classification: Default::default(),
             },
             services: Vec::new(),
             releases: BTreeMap::new(),

@@ -6,6 +6,7 @@ mod commit;
 mod compose_files;
 mod copy;
 mod intent;
+mod kind;
 mod review;
 
 use host_proto::id::{ReleaseId, ServiceId};

@@ -1,17 +1,29 @@
 //! What a preview runs of its Compose files. It applies to every deployment of a preview, whoever starts it.
 
-use std::collections::BTreeMap;
-
 use compose::{Priority, Problem, Severity};
 use host_proto::desired::{VolumeKind, VolumeOrigin};
-use hosting_model::service::{PREVIEW_PASSWORD_VARIABLE, VolumeSpec};
+use hosting_model::hosting::{ProjectKind, ProjectSnapshot};
+use hosting_model::service::VolumeSpec;
+use model::scope::PREVIEW_INFIX;
 
 use super::DeployError;
 
-pub(super) fn confine(
-    compose: &mut compose::Project,
-    variables: &BTreeMap<String, String>,
-) -> Result<(), DeployError> {
+/// The kind of the project that a request is for. No other project may take a preview's name, because a scope gives that
+/// name to the users of its production, and a later preview would delete the project.
+pub(super) fn kind_to_deploy(
+    name: &str,
+    snapshot: Option<&ProjectSnapshot>,
+) -> Result<ProjectKind, DeployError> {
+    let kind = snapshot.map_or(ProjectKind::Production, |snapshot| snapshot.project.kind());
+    if kind != ProjectKind::Preview && model::scope::is_preview(name) {
+        return Err(DeployError::Input(format!(
+            "names with {PREVIEW_INFIX} are for previews; choose another"
+        )));
+    }
+    Ok(kind)
+}
+
+pub(super) fn confine(compose: &mut compose::Project) -> Result<(), DeployError> {
     if let Some(shared) = shared_resource(compose) {
         return Err(DeployError::Input(format!("a preview cannot use {shared}, which is not its own")));
     }
@@ -21,7 +33,7 @@ pub(super) fn confine(
     for service in &mut compose.services {
         service.spec.shared.volumes.iter_mut().for_each(make_local);
         service.allow_host_paths = false;
-        for access in scheduler::copy::confine_preview(&mut service.spec) {
+        for access in scheduler::copy::confine(ProjectKind::Preview, &mut service.spec) {
             compose.warnings.push(Problem {
                 file: service.file.clone(),
                 line: service.line,
@@ -31,14 +43,6 @@ pub(super) fn confine(
                 priority: Priority::Normal,
                 text: format!("a preview gets no host access, so it runs without {access}"),
             });
-        }
-    }
-    if let Some(hash) = variables.get(PREVIEW_PASSWORD_VARIABLE) {
-        for network in &mut compose.networks {
-            network.internal = true;
-        }
-        for service in &mut compose.services {
-            scheduler::copy::cut_off_preview(&mut service.spec, hash);
         }
     }
     Ok(())

@@ -104,6 +104,8 @@ pub enum PlanRefusal {
     ContainerElsewhere { service: String, container: String, host: String },
 
     // Traffic
+    #[error("{project} is locked, because it holds production's data, but {obstacle}")]
+    LeavesLock { project: String, obstacle: scheduler::copy::lock::Obstacle },
     #[error("{service}: no automatic host port is free; set one under ports:")]
     NoFreePort { service: String },
     #[error("{service}: domain {domain} is already used by {owner}")]

@@ -8,7 +8,7 @@ use compose::{ConfigSource, Priority, Problem, SecretSource, Severity, SourceFil
 use host_proto::id::FileId;
 use hosting_api::adoption::Adopt;
 use hosting_api::services::Deploy;
-use hosting_model::hosting::{FileKind, FileVersion, Risk};
+use hosting_model::hosting::{FileKind, FileVersion, ProjectKind, Risk};
 use hosting_model::service::{MountSource, ServiceSpec, bind, has_byte_order_mark};
 
 use super::host_access::{self, MissingHostAccess};
@@ -60,6 +60,11 @@ impl SuppliedFile {
 impl ValidatedDeployment {
     /// Parses a request by itself, without the project's intent or variables.
     pub fn parse(project: &str, body: &Deploy) -> Result<Self, DeployError> {
+        Self::parse_as(ProjectKind::Production, project, body)
+    }
+
+    /// Like [`Self::parse`], and leaves out what a project of this kind does not run.
+    pub(super) fn parse_as(kind: ProjectKind, project: &str, body: &Deploy) -> Result<Self, DeployError> {
         if body.files.is_empty() {
             return Err(DeployError::Input("no Compose file provided".to_owned()));
         }
@@ -67,17 +72,19 @@ impl ValidatedDeployment {
             body.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
         let variables = RecordingLookup::new(&body.variables);
         let env_files = RecordingLookup::new(&body.env_files);
+        let mut profiles = body.profiles.clone();
+        profiles.extend((kind == ProjectKind::Preview).then(|| compose::PREVIEW_PROFILE.to_owned()));
         let input = compose::Input {
             files: &files,
             env: &variables,
-            profiles: &body.profiles,
+            profiles: &profiles,
             project: Some(project),
             env_files: &env_files,
         };
         let mut compose = compose::parse(&input).map_err(DeployError::Files)?;
         binds::attach(&mut compose, &body.uploads)?;
-        if model::scope::is_preview(project) {
-            super::preview::confine(&mut compose, &body.variables)?;
+        if kind == ProjectKind::Preview {
+            super::preview::confine(&mut compose)?;
         }
         compose.warnings.splice(0..0, byte_order_marks(&body.secret_files));
         let missing_host_access = host_access::grant(&mut compose, body);

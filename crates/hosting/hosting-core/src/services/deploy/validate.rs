@@ -170,12 +170,14 @@ fn parse_keeping_access(
     snapshot: Option<&ProjectSnapshot>,
     resolution: &Resolution,
 ) -> Result<ValidatedDeployment, DeployError> {
-    let as_requested = ValidatedDeployment::parse(project, &request)?;
+    let kind = super::preview::kind_to_deploy(project, snapshot)?;
+    let as_requested = ValidatedDeployment::parse_as(kind, project, &request)?;
     let Some(snapshot) = snapshot else { return Ok(as_requested) };
     if request.allow_host_access || !request.keep_host_access {
         return Ok(as_requested);
     }
-    let with_access = ValidatedDeployment::parse(project, &Deploy { allow_host_access: true, ..request })?;
+    let with_access =
+        ValidatedDeployment::parse_as(kind, project, &Deploy { allow_host_access: true, ..request })?;
     for service in &with_access.compose.services {
         if resolution.is_untouched(&service.name) {
             continue;

@@ -136,7 +136,7 @@ impl Evacuator<'_> {
     async fn projects(&self) -> Result<Vec<String>, ApiError> {
         let mut projects = self.context.store.projects_on(self.host.id.clone()).await?;
         // A rehearsal or a restore test ends with its host.
-        projects.retain(|snapshot| !snapshot.project.is_copy());
+        projects.retain(|snapshot| snapshot.project.may(hosting_model::hosting::Ability::Failover));
         let names: Vec<_> = projects.into_iter().map(|snapshot| snapshot.project.name).collect();
         match &self.request.project {
             None => Ok(names),

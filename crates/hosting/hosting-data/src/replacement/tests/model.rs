@@ -112,6 +112,7 @@ fn id(name: &str) -> VolumeId {
 
 pub(crate) fn empty_project() -> ProjectSnapshot {
     let project = Project {
+        classification: Default::default(),
         id: "prj_1".parse().unwrap(),
         name: "shop".to_owned(),
         networks: Vec::new(),

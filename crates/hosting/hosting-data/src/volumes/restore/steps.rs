@@ -120,7 +120,7 @@ async fn unmark_restored(context: &Context, restore: &RestoreRecord) -> Result<(
     Ok(())
 }
 
-fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
+pub(super) fn fail(restore: &mut RestoreRecord, reason: String) -> AuditEntry {
     // Further lines are a container's output.
     let cause = reason.lines().next().unwrap_or_default();
     tracing::warn!(

@@ -11,6 +11,7 @@ use hosting::context::plans::{DryRun, preview};
 use hosting::context::scope::{may_place, require_no_host_access};
 use hosting_api::volumes::{
     Backup, BackupList, BackupSchedule, NewBackup, NewRestore, Restore, RestoreList, SetBackupSchedule,
+    StartedRestore,
 };
 use hosting_store::backups::Filter;
 use model::Role;
@@ -204,7 +205,7 @@ pub(super) async fn restores(
 
 /// Restores backups into new volumes and switches their services to them. Requires the operator role.
 #[utoipa::path(post, path = "/restores", operation_id = "start_restore", tag = "services", request_body = NewRestore,
-    responses((status = CREATED, description = "The running restore, or the plan of a dry run.", body = Restore)))]
+    responses((status = CREATED, description = "The running restore, or the plan of a dry run.", body = StartedRestore)))]
 pub(super) async fn restore(
     State(context): State<Context>,
     caller: Caller,
@@ -221,7 +222,12 @@ pub(super) async fn restore(
     request.dry_run |= dry_run;
     let (restore, plan) =
         volumes::restore::start(&context, request, caller.entry("restore.start", "project")).await?;
-    Ok(if dry_run { preview(plan) } else { (StatusCode::CREATED, Json(restore.view())).into_response() })
+    if dry_run {
+        return Ok(preview(plan));
+    }
+    let project = volumes::project(&context, &restore.project).await?.project;
+    let lock = hosting::services::kinds::lock_json(&context, &caller, &project);
+    Ok((StatusCode::CREATED, Json(StartedRestore { restore: restore.view(), lock })).into_response())
 }
 
 /// Refuses a restore that reads or writes outside the caller's scope.

@@ -65,7 +65,9 @@ impl Services {
                 PlanKind::Internal | PlanKind::Action | PlanKind::ImageUpdate => FilesInputs::default(),
             },
         };
-        Ok(review(placed, appendix, kind, &inputs))
+        let mut plan = review(placed, appendix, kind, &inputs);
+        self.review_kind(&mut plan, &before, kind).await?;
+        Ok(plan)
     }
 
     fn old_agents(&self, placed: &Placed) -> OldAgents {
