@@ -312,7 +312,7 @@ pub struct Project {
     pub origin: Option<source::ProjectOrigin>,
     /// Volumes with the hosts that they are on.
     pub volumes: Vec<Volume>,
-    /// The volumes and directories with data that no backup schedule covers. Lists leave it out.
+    /// The volumes and directories with data that the default backup cannot copy, and no other schedule covers. Lists leave it out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub without_backup: Vec<String>,
     /// RFC 3339.

@@ -166,8 +166,6 @@ fn a_backup_setting_that_has_no_effect_is_named() {
     for (lines, expected) in [
         ("x-muster.backup: daily", "a dot does not nest keys"),
         ("x-Muster: {backup: daily}", "did you mean x-muster"),
-        ("x-muster: {backup: }", "nothing is backed up"),
-        ("x-muster: {backup: ''}", "nothing is backed up"),
     ] {
         assert!(warnings(lines).concat().contains(expected), "{lines}");
     }

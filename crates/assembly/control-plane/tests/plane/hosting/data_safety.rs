@@ -136,7 +136,7 @@ async fn every_way_to_take_a_backup_has_the_defaults_of_the_one_line() {
     let (api, operator) = (Api::admin(&server).await, operator(&server).await);
     let host = Host::join(&server, &api, "h1").await;
     let text = plan(&api, request(MIXED)).await["text"].to_string();
-    assert!(text.contains("no backup schedule covers ./cache, data, files, series;"), "{text}");
+    assert!(text.contains("= series cannot be backed up without a stop"), "{text}");
     deploy_ok(&api, MIXED).await;
     for (name, mode, stops) in
         [("data", "dump", (false, false)), ("files", "live", (true, true)), ("series", "stop", (true, false))]

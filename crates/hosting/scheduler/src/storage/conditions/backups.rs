@@ -73,7 +73,9 @@ pub(super) fn by_volume(
     schedules: &[ScheduledBackups],
     now: RunningTime,
 ) -> BTreeMap<String, Condition> {
-    let scheduled: BTreeSet<_> = schedules.iter().map(|backups| backups.volume.clone()).collect();
+    // The default is no substitute for a schedule that someone has set.
+    let chosen = schedules.iter().filter(|backups| !backups.is_default);
+    let scheduled: BTreeSet<_> = chosen.map(|backups| backups.volume.clone()).collect();
     let mut conditions = BTreeMap::new();
     for backups in schedules {
         conditions.insert(backups.volume.clone(), backed_up(snapshot, backups, &scheduled, now));
