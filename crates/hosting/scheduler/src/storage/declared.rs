@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hosting_model::database::{Database, is_auxiliary};
+use hosting_model::database::{Database, holds_database, is_auxiliary};
 use hosting_model::hosting::{ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::StorageKind;
 use hosting_model::service::backup::{BackupSpec, Mode};
@@ -204,6 +204,14 @@ impl<'a> Declared<'a> {
         let mut declared = Self::new(snapshot, service, volume, spec);
         // The volume of all directories is not the database's own, but has its files.
         declared.is_beside_database &= database_service(snapshot, volume).is_none();
+        declared
+    }
+
+    pub(super) fn by_default(snapshot: &'a ProjectSnapshot, mount: &DataMount<'a>, spec: &'a BackupSpec) -> Self {
+        let mut declared = Self { is_default: true, ..Self::for_volume(snapshot, mount.name(), spec) };
+        // Any mount of a database's image may have its files, unless they are known to be in another.
+        let is_elsewhere = database_volume(snapshot, declared.service).is_some_and(|own| own != mount.name());
+        declared.is_beside_database |= is_elsewhere && !holds_database("", mount.target);
         declared
     }
 

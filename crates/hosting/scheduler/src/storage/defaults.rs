@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use host_proto::desired::VolumeKind;
 use hosting_model::database::embeds_database;
-use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::hosting::{Ability, ProjectSnapshot};
 use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
 use hosting_model::service::{Scale, StorageKind, VolumeSpec};
 
@@ -39,7 +39,7 @@ pub(super) fn undeclared<'a>(
     by_command: &BTreeSet<String>,
 ) -> BTreeMap<String, Undeclared<'a>> {
     let mut found = BTreeMap::new();
-    if !snapshot.project.may(hosting_model::hosting::Ability::DefaultBackups) {
+    if !snapshot.project.may(Ability::DefaultBackups) {
         return found;
     }
     let mut covered = by_command.clone();
@@ -48,8 +48,7 @@ pub(super) fn undeclared<'a>(
         if mount.is_in_any(&covered) || found.contains_key(mount.name()) || !is_data(snapshot, &mount) {
             continue;
         }
-        let mut schedule = Declared::for_volume(snapshot, mount.name(), &DAILY);
-        schedule.is_default = true;
+        let schedule = Declared::by_default(snapshot, &mount, &DAILY);
         let obstacle = obstacle(snapshot, &mount, &schedule);
         found.insert(mount.name().to_owned(), Undeclared { mount, obstacle, schedule });
     }

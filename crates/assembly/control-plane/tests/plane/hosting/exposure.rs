@@ -1,16 +1,18 @@
 //! Which published ports other machines reach, and what a plan says about it.
 
+use std::sync::Mutex;
+
 use serde_json::json;
-use testkit::until_async;
+use testkit::{SimHostState, until_async};
 
 use super::guard::write_store;
-use super::hosts::{Api, RunningHost, deploy_ok, files, start_host};
+use super::hosts::{Api, deploy_ok, files, start_host};
 use crate::fixture::{TestServer, simulate};
 
 /// Waits until a host listens on exactly these addresses. `*` is every address.
-async fn until_listening(host: &RunningHost, expected: &[&str]) {
+async fn until_listening(observed: &Mutex<SimHostState>, expected: &[&str]) {
     until_async(&format!("the ports {expected:?}"), async || {
-        let observed = host.observed.lock().unwrap();
+        let observed = observed.lock().unwrap();
         let address = |route: &host_proto::desired::Route| {
             format!(
                 "{}:{}",
@@ -60,7 +62,7 @@ async fn a_database_port_without_an_address_binds_to_loopback() {
         let is_named = warnings(&api, "shop", &compose).await.contains("only its host reaches");
         assert_eq!(is_named, bound.starts_with("127."), "{service}");
         deploy_ok(&api, &compose).await;
-        until_listening(&host, &[bound]).await;
+        until_listening(&host.observed, &[bound]).await;
         assert!(api.service("db").await.ports[0].starts_with(bound.trim_start_matches("*:")), "{service}");
     }
     server.stop().await;
@@ -72,18 +74,17 @@ async fn a_password_closes_the_port_behind_its_domain_and_no_other() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
-    let _ingress = super::domains::IngressHost::join(&server, &api, "edge").await;
-    let (_, _, host) = api.live_host("h1").await;
-    let web = "services: {web: {image: 'web:1', ports: ['0.0.0.0:8080:80', '2222:22'], x-muster: {placement: {host: h1}}}}";
+    let host = super::domains::IngressHost::join(&server, &api, "h1").await;
+    let web = "services: {web: {image: 'web:1', ports: ['0.0.0.0:8080:80', '2222:22']}}";
     deploy_ok(&api, web).await;
-    until_listening(&host, &["*:2222", "0.0.0.0:8080"]).await;
+    until_listening(&host.observed, &["*:2222", "0.0.0.0:8080"]).await;
     let replica = api.service("web").await.replicas.remove(0).id;
 
     add_password(&api).await;
-    until_listening(&host, &["*:2222", "127.0.0.1:8080"]).await;
+    until_listening(&host.observed, &["*:2222", "127.0.0.1:8080"]).await;
     assert_eq!(api.service("web").await.replicas.remove(0).id, replica);
     api.call("PATCH", "/domain-rules/shop.test", Some(json!({"users": []}))).await;
-    until_listening(&host, &["*:2222", "0.0.0.0:8080"]).await;
+    until_listening(&host.observed, &["*:2222", "0.0.0.0:8080"]).await;
     server.stop().await;
 }
 
@@ -109,7 +110,7 @@ async fn an_upgrade_leaves_ports_open_until_one_hold_closes_or_keeps_them() {
         assert_eq!(host.observed.lock().unwrap().states[0].routes[0].listen_ip, None);
         deploy_ok(&api, &format!("services: {{{db}, cache: {{image: 'redis:7', ports: ['6379:6379']}}}}"))
             .await;
-        until_listening(&host, &["*:5432", "127.0.0.1:6379"]).await;
+        until_listening(&host.observed, &["*:5432", "127.0.0.1:6379"]).await;
 
         let holds = api.call("GET", "/holds", None).await.1["items"].clone();
         let effects = json!(["shop/db: port 5432/tcp is a database's, and closes to other machines"]);
@@ -119,7 +120,7 @@ async fn an_upgrade_leaves_ports_open_until_one_hold_closes_or_keeps_them() {
         assert!(status.is_success(), "{body}");
         let mut expected = [bound, "127.0.0.1:6379"];
         expected.sort_unstable();
-        until_listening(&host, &expected).await;
+        until_listening(&host.observed, &expected).await;
         assert_eq!(api.call("GET", "/holds", None).await.1["items"], json!([]));
         server.stop().await;
     }

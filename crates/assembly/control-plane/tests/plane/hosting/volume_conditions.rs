@@ -38,10 +38,16 @@ async fn report(api: &Api<'_>, host: &RunningHost, change: impl FnOnce(&mut Inve
     api.outcome(&api.call("POST", "/projects/other/deployments", Some(other)).await.1["id"]).await;
 }
 
-/// The subject and the reason of each item of /status that is about a volume.
+/// The subject and the reason of each item of /status that is about a volume, apart from the wait for a first default backup.
 async fn problems(api: &Api<'_>) -> Vec<String> {
     let status = api.call("GET", "/status", None).await.1;
-    let items = status["items"].as_array().unwrap().iter().filter(|it| it["kind"] == "volume");
+    let volumes = api.call("GET", "/volumes", None).await.1;
+    let awaits_default = |item: &Value| {
+        let mut by_default = volumes["items"].as_array().unwrap().iter().filter(|it| it["schedule"]["by_default"] == true);
+        item["condition"]["reason"] == "awaiting_backup"
+            && by_default.any(|it| item["subject"] == format!("shop/{}", it["name"].as_str().unwrap()))
+    };
+    let items = status["items"].as_array().unwrap().iter().filter(|it| it["kind"] == "volume" && !awaits_default(it));
     items
         .map(|it| {
             format!("{} {}", it["subject"].as_str().unwrap(), it["condition"]["reason"].as_str().unwrap())
