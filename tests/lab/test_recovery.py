@@ -26,6 +26,7 @@ unready = test_backups.unready
 
 GUIDE = (ROOT / "docs/guide/recover.md").read_text()
 FILE, DOMAIN, PATIENCE = "muster-recovery.txt", "shop.test", 300
+HOST_COPY = "/var/lib/5050/server-backups"
 FLAGS = ("--host-offline-after", "15s")
 DATABASE = """  db:
     image: lab/postgres:15
@@ -147,6 +148,7 @@ def an_app_is_built_from_git(site):
 def backups_go_off_site(site):
     says(site.plane.tool("status")[1], "recovery-file")
     site.save_file()
+    says(site.hosts[0].run("find", HOST_COPY)[1], ".db.zst.age", "/blobs/")
     # The server's own backup does not know these.
     for volume in ("shop/data", "shop/./uploads"):
         equal(test_backups.back_up(site.plane, volume)["target"], "offsite", "the default target")
@@ -236,6 +238,29 @@ def test_a_surviving_host_keeps_its_newer_data_and_the_lost_servers_backups_stay
         site.save_file()
     equal({key: site.bucket.objects.get(key) for key in objects}, objects, "the lost server's objects")
     equal(len([it for it in site.bucket.objects.keys() - objects if it.endswith(".db.zst.age")]), 5, "the new server's own backups")
+
+
+@full_only
+def test_a_server_without_a_bucket_returns_from_the_copy_on_its_host(world):
+    site = Site(world, s3.Faulty, hosts=1, empty=True)
+    plane, (host,) = site.plane, site.hosts
+    join(plane, host)
+    plane.deployed("app", NOTE.replace("image: 'lab/busybox:1'", "build: ."), {"Dockerfile": "FROM lab/busybox:1\nRUN touch /built\n"})
+    site.inside("app", "note", "sh", "-c", "echo kept >/data/note")
+    container = site.one("app", "note")[1]["Id"]
+    site.save_file()
+    site.lose_server()
+    says(site.recover(fails=True), HOST_COPY)
+    says(GUIDE, f"{HOST_COPY} .")
+    shutil.copytree(host.path(HOST_COPY), world.folder / "server-backups")
+    check("lacks" not in site.recover(), site.printed)
+    site.start_as_printed()
+    wait_for("the host", lambda: (it := plane.host("h1"))["state"] == "online" and not it["adopting"], PATIENCE, pause=0.5)
+    site.as_in_guide("muster approve history:server", "--yes")
+    equal((site.one("app", "note")[1]["Id"], site.inside("app", "note", "cat", "/data/note")), (container, "kept\n"), "the container and its data")
+    site.save_file()
+    equal([it["host"] for it in plane.api("GET", "/api/v1/server-backup")["copies"]], [None, "h1"], "the new server's copies")
+    equal(len(list(host.path(HOST_COPY).glob("*/*/*/*.db.zst.age"))), 2, "the backups of both servers")
 
 
 @full_only
