@@ -36,6 +36,7 @@
         <ul class="actions">{#each settings.projects as project (project)}<li><a href={projectHref(project)}>{project}</a></li>{/each}</ul>
         <p class="muted small">A project takes changed settings at its next deployment. <a href={COLLECTORS_HREF}>View Collectors</a></p>
       {/if}
+      {#each settings.backends ?? [] as { project, endpoint } (project)}<p class="small">{project} sends to <code>{endpoint}</code> with its own credentials.</p>{/each}
       <p class="small">To add a project, put this line at the top level of its Compose file and deploy it:</p>
       <CodeView text={COMPOSE_LINE} name="Compose line" numbers={false} />
     </div>

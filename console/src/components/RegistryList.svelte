@@ -80,7 +80,7 @@
 
 {#if granting}
   <ConfirmDialog title="Grant the credential for {granting.registry}" action="Save grant" command="muster registries grant {shellQuote(granting.registry)} --hosts {flag(granting.hosts)} --projects {flag(granting.projects)}" act={grant} onclose={() => (granting = null)}>
-    <p>A listed host receives the password when it runs or builds a listed project. Separate names with commas. <code>@admin</code> means the hosts that an admin added, and <code>@all</code> means all.</p>
+    <p>A listed host receives the password when it runs or builds a listed project. Separate names with commas. <code>@admin</code> means the hosts that an admin added, <code>@unscoped</code> the projects in no team's scope, and <code>@all</code> means all.</p>
     <div class="fields">
       <label>Hosts <input class="field" bind:value={granting.hosts} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
       <label>Projects <input class="field" bind:value={granting.projects} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>

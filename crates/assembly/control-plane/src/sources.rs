@@ -38,7 +38,7 @@ pub(crate) use holds::{decide, list};
 use hosting_api::services::apps::App;
 use hosting_api::services::git::{ForgeSettings, SourceSettings};
 use hosting_api::services::previews::PreviewSettings;
-use hosting_model::hosting::Risk;
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::states::{SourcePhase, SourceState};
 use hosting_store::git_sources::GitSourceRow;
 use model::RunningTime;
@@ -160,6 +160,8 @@ struct Status {
     /// The removals of services that were approved since a commit last ran. The commit that fixes a failed rename needs
     /// no second approval.
     approved_removals: Vec<Risk>,
+    /// The secrets that a person has let into an image. That holds for every later commit.
+    approved_secrets: Vec<Risk>,
     /// Whether a user has asked to apply the commit again. That outlasts a wait for approval or CI.
     is_repeated: bool,
 }
@@ -175,6 +177,7 @@ impl Status {
             assignments,
             builds,
             approved_removals,
+            approved_secrets,
             ..
         } = self;
         let approved_removals =
@@ -187,6 +190,7 @@ impl Status {
             configs,
             builds,
             approved_removals,
+            approved_secrets,
             ..Self::default()
         }
     }
@@ -373,14 +377,19 @@ impl Sources {
             source.unrepaired = Some(source.status.clone());
             source.status.mark_synced(deployment.0.to_string());
         }
-        if source.status.depends_on_variables()
-            && source.status.variables.is_some()
-            && !source.running.is_removed
-        {
-            source.has_new_variables =
-                self.variables_hash(&source.settings).await? != source.status.variables;
-        }
+        source.has_new_variables =
+            source.status.variables.is_some() && self.has_new_variables(&source).await?;
         Ok(source)
+    }
+
+    /// Whether a source's commit is due for another attempt, because the project's variables have changed.
+    async fn has_new_variables(&self, source: &StoredSource) -> Result<bool, StoreError> {
+        let StoredSource { status, settings, running, .. } = source;
+        if !status.depends_on_variables() || running.is_removed {
+            return Ok(false);
+        }
+        Ok(self.variables_hash(settings).await? != status.variables
+            && !self.stays_rolled_back(source, status.deployment.as_deref()).await?)
     }
 
     /// A keyed hash of the variables of a source's project.
@@ -543,6 +552,16 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
+    fn recall_approved_secrets(&mut self) {
+        let earlier = &mut self.status.approved_secrets;
+        for risk in self.approved.iter().filter(|risk| risk.kind == RiskKind::SecretInImage) {
+            if !risk.is_among(earlier) {
+                earlier.push(risk.clone());
+            }
+        }
+        self.approved.extend_from_slice(earlier);
+    }
+
     fn require_approval(&self, reasons: Vec<Risk>) -> Result<(), SyncError> {
         match reasons.iter().all(|risk| risk.is_among(&self.approved)) {
             true => Ok(()),

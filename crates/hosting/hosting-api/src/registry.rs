@@ -47,7 +47,7 @@ pub struct RegistryGrant {
     pub registry: String,
     /// Host names, `@admin` for hosts that joined with an admin's token, or `@all`.
     pub hosts: Vec<String>,
-    /// Project names, or `@all`.
+    /// Project names, `@unscoped` for the projects that are in no scope, or `@all`.
     pub projects: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct RegistryGrant {
 pub struct RegistryGrantChange {
     /// Host names or IDs, `@admin` or `@all`.
     pub hosts: Option<Vec<String>>,
-    /// Project names, or `@all`.
+    /// Project names, `@unscoped` for the projects that are in no scope, or `@all`.
     pub projects: Option<Vec<String>>,
 }
 

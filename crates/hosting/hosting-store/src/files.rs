@@ -159,6 +159,7 @@ impl Store {
         sealed: SealedSecret,
         entry: AuditEntry,
     ) -> Result<(), StoreError> {
+        let projects = self.default_grantees().await?;
         self.write(Durability::Durable, 1, move |db| {
             let is_new = !registry_grants::has_credential(db.conn, &credential.registry)?;
             db.conn.execute(
@@ -176,7 +177,7 @@ impl Store {
                 ),
             )?;
             if is_new {
-                registry_grants::grant_default(db.conn, &credential.registry)?;
+                registry_grants::grant_default(db.conn, &credential.registry, projects)?;
             }
             let details = json!({ "username": credential.username });
             audit::record(db, &entry.with(None, Some(details)))

@@ -27,18 +27,32 @@ pub struct GitSourceRow {
     pub version: i64,
 }
 
+/// What a source's status says about a commit that does not run.
+pub struct PendingCommitRow {
+    pub source: String,
+    pub commit: Option<String>,
+    pub subject: Option<String>,
+    /// The number of its last deployment.
+    pub deployment: Option<String>,
+}
+
 impl Store {
     /// The name of the source that deploys a project.
     pub async fn git_source_of(&self, project: &str) -> Result<Option<String>, StoreError> {
         Ok(self.row_of(project).await?.map(|source| source.name))
     }
 
-    /// Whether a project has a source whose newest commit is still to be deployed.
-    pub async fn has_pending_commit(&self, project: &str) -> Result<bool, StoreError> {
-        let Some(row) = self.row_of(project).await? else { return Ok(false) };
+    /// The newest commit of a project's source, if it is still to be deployed.
+    pub async fn pending_commit(&self, project: &str) -> Result<Option<PendingCommitRow>, StoreError> {
+        let Some(row) = self.row_of(project).await? else { return Ok(None) };
         let status: serde_json::Value = serde_json::from_str(&row.status).unwrap_or_default();
         let state = status["state"].as_str().and_then(SourceState::of).unwrap_or(SourceState::Syncing);
-        Ok(matches!(state, SourceState::Syncing | SourceState::Waiting | SourceState::Failed))
+        if !matches!(state, SourceState::Syncing | SourceState::Waiting | SourceState::Failed) {
+            return Ok(None);
+        }
+        let [commit, subject, deployment] =
+            ["commit", "subject", "deployment"].map(|key| status[key].as_str().map(str::to_owned));
+        Ok(Some(PendingCommitRow { source: row.name, commit, subject, deployment }))
     }
 
     /// Whether a project's source has previews turned on.

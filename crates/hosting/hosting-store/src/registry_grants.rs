@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::HostId;
 use hosting_model::hosting::RegistryGrant;
+use model::Scope;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -19,6 +20,8 @@ pub struct RegistryGrants {
     /// By registry. Every credential has an entry.
     pub grants: BTreeMap<String, RegistryGrant>,
     admin_hosts: BTreeSet<HostId>,
+    /// Loaded only if a grant depends on them.
+    scopes: Vec<Scope>,
 }
 
 impl RegistryGrants {
@@ -26,7 +29,7 @@ impl RegistryGrants {
     pub fn allows(&self, registry: &str, host: &HostId, project: &str) -> bool {
         self.grants
             .get(registry)
-            .is_some_and(|grant| grant.allows(host, self.admin_hosts.contains(host), project))
+            .is_some_and(|grant| grant.allows(host, self.admin_hosts.contains(host), project, &self.scopes))
     }
 }
 
@@ -42,6 +45,20 @@ impl Store {
     }
 
     async fn read_registry_grants(&self, host: Option<HostId>) -> Result<RegistryGrants, StoreError> {
+        let mut all = self.read_grants_and_hosts(host).await?;
+        if all.grants.values().any(|grant| grant.projects.contains(RegistryGrant::UNSCOPED)) {
+            all.scopes = self.scopes().await?;
+        }
+        Ok(all)
+    }
+
+    /// The projects that a new credential is granted to. Once there are teams, an admin must say which of them it is for.
+    pub(super) async fn default_grantees(&self) -> Result<&'static str, StoreError> {
+        let has_teams = self.scopes().await?.iter().any(|scope| !scope.projects.is_empty());
+        Ok(if has_teams { RegistryGrant::UNSCOPED } else { RegistryGrant::ALL })
+    }
+
+    async fn read_grants_and_hosts(&self, host: Option<HostId>) -> Result<RegistryGrants, StoreError> {
         self.read_snapshot(move |reader| {
             let mut all = RegistryGrants::default();
             let sql = "SELECT c.registry, g.kind, g.subject FROM registry_credential c
@@ -102,10 +119,10 @@ pub(super) fn has_credential(conn: &Connection, registry: &str) -> Result<bool, 
     Ok(conn.prepare_cached("SELECT 1 FROM registry_credential WHERE registry = ?1")?.exists([registry])?)
 }
 
-/// Grants a new credential to every project, on the hosts that an admin added.
-pub(super) fn grant_default(conn: &Connection, registry: &str) -> Result<(), StoreError> {
+/// Grants a new credential to `projects`, on the hosts that an admin added.
+pub(super) fn grant_default(conn: &Connection, registry: &str, projects: &str) -> Result<(), StoreError> {
     conn.execute(INSERT, (registry, "host", RegistryGrant::ADMIN))?;
-    conn.execute(INSERT, (registry, "project", RegistryGrant::ALL))?;
+    conn.execute(INSERT, (registry, "project", projects))?;
     Ok(())
 }
 

@@ -1,15 +1,20 @@
-//! The settings for `x-muster.telemetry`, stored as one sealed document. They apply to a project when it is deployed.
+//! The settings for `x-muster.telemetry`, stored as sealed documents. They apply to a project when it is deployed.
+//! A project's operators can read its Collector's credentials, so a team's project gets only those that were set for it.
 
 mod collector;
+
+use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue};
-use hosting_api::services::telemetry::{AppTelemetry, SetAppTelemetry};
+use hosting_api::services::telemetry::{AppTelemetry, ProjectBackend, SetAppTelemetry};
 use hosting_model::ImageRef;
 use hosting_model::hosting::ProjectSnapshot;
 use model::Role;
-use serde_json::json;
+use model::scope::owning_project;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -22,6 +27,7 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::context::Context;
 
 const SEALED_AS: &str = "app-telemetry";
+const OWN_SEALED_AS: &str = "app-telemetry-projects";
 const IMAGE: &str = "otel/opentelemetry-collector-contrib:0.164.0";
 const EXECUTABLE: &str = "/otelcol-contrib";
 
@@ -29,10 +35,53 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(show, set))
 }
 
-pub(crate) async fn settings(context: &Context) -> Result<Option<SetAppTelemetry>, StoreError> {
-    let Some(sealed) = context.store.secret(SEALED_AS).await? else { return Ok(None) };
-    let opened = context.sealer.open(SEALED_AS, &sealed).ok();
+struct Settings {
+    /// For the projects in no scope.
+    shared: Option<SetAppTelemetry>,
+    /// By project.
+    own: BTreeMap<String, SetAppTelemetry>,
+}
+
+impl Settings {
+    async fn load(context: &Context) -> Result<Self, StoreError> {
+        let own = open(context, OWN_SEALED_AS).await?.unwrap_or_default();
+        Ok(Self { shared: open(context, SEALED_AS).await?, own })
+    }
+
+    /// What a change for a project starts from.
+    fn base_for(&self, project: &str) -> SetAppTelemetry {
+        let shared = self.shared.clone().unwrap_or_default();
+        let without_credentials = SetAppTelemetry { headers: None, enrolment_token: None, ..shared };
+        self.own.get(project).cloned().unwrap_or(without_credentials)
+    }
+
+    /// Lets the teams that already have the shared credentials keep them, so that new ones do not reach them.
+    async fn detach_teams(&mut self, context: &Context) -> Result<(), StoreError> {
+        let Some(shared) = &self.shared else { return Ok(()) };
+        for snapshot in context.store.project_snapshots().await? {
+            let project = owning_project(&snapshot.project.name);
+            if has_collector(&snapshot) && is_in_scope(context, project).await? {
+                self.own.entry(project.to_owned()).or_insert_with(|| shared.clone());
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn open<T: DeserializeOwned>(context: &Context, name: &str) -> Result<Option<T>, StoreError> {
+    let Some(sealed) = context.store.secret(name).await? else { return Ok(None) };
+    let opened = context.sealer.open(name, &sealed).ok();
     opened.and_then(|it| serde_json::from_slice(&it).ok()).ok_or(StoreError::Corrupt("telemetry settings"))
+}
+
+async fn save(context: &Context, name: &str, document: Value) -> Result<(), ApiError> {
+    let sealed = context.sealer.seal(name, document.to_string().as_bytes());
+    let sealed = sealed.map_err(|error| ApiError::internal(&error))?;
+    Ok(context.store.put_secret(name, sealed, clock::now()).await?)
+}
+
+async fn is_in_scope(context: &Context, project: &str) -> Result<bool, StoreError> {
+    Ok(context.store.scopes().await?.iter().any(|scope| scope.allows_project(project)))
 }
 
 pub(crate) fn has_collector(snapshot: &ProjectSnapshot) -> bool {
@@ -43,7 +92,12 @@ pub(crate) fn has_collector(snapshot: &ProjectSnapshot) -> bool {
 #[utoipa::path(get, path = "/app-telemetry", operation_id = "show_app_telemetry", tag = "services",
     responses((status = OK, description = "The settings.", body = AppTelemetry)))]
 async fn show(State(context): State<Context>, _: Caller) -> Result<Json<AppTelemetry>, ApiError> {
-    let mut response = view(settings(&context).await?.unwrap_or_default());
+    let Settings { shared, own } = Settings::load(&context).await?;
+    let mut response = view(shared.unwrap_or_default());
+    for (project, settings) in own {
+        let AppTelemetry { endpoint, headers, .. } = view(settings);
+        response.backends.push(ProjectBackend { project, endpoint: endpoint.unwrap_or_default(), headers });
+    }
     for project in context.store.projects().await? {
         let snapshot = context.store.project(project.id.as_str()).await?;
         response.projects.extend(snapshot.filter(has_collector).map(|it| it.project.name));
@@ -57,18 +111,27 @@ async fn show(State(context): State<Context>, _: Caller) -> Result<Json<AppTelem
 async fn set(
     State(context): State<Context>,
     caller: Caller,
-    Body(change): Body<SetAppTelemetry>,
+    Body(mut change): Body<SetAppTelemetry>,
 ) -> Result<Json<AppTelemetry>, ApiError> {
     caller.require(Role::Admin)?;
-    let old = settings(&context).await?.unwrap_or_default();
+    let project = change.project.take().as_deref().map(crate::services::project_name).transpose()?;
+    let mut settings = Settings::load(&context).await?;
+    let old = match &project {
+        Some(project) => settings.base_for(project),
+        None => settings.shared.clone().unwrap_or_default(),
+    };
     let new = apply_change(old.clone(), change)
         .map_err(|(field, reason)| ApiError::unprocessable(Some(field.to_owned()), reason))?;
-    let sealed = context.sealer.seal(SEALED_AS, json!(new).to_string().as_bytes());
-    context
-        .store
-        .put_secret(SEALED_AS, sealed.map_err(|error| ApiError::internal(&error))?, clock::now())
-        .await?;
-    let entry = caller.entry("app-telemetry.set", "app-telemetry/settings");
+    match &project {
+        Some(project) => drop(settings.own.insert(project.clone(), new.clone())),
+        None => settings.detach_teams(&context).await?,
+    }
+    save(&context, OWN_SEALED_AS, json!(settings.own)).await?;
+    if project.is_none() {
+        save(&context, SEALED_AS, json!(new)).await?;
+    }
+    let object = format!("app-telemetry/{}", project.as_deref().unwrap_or("settings"));
+    let entry = caller.entry("app-telemetry.set", object);
     context.store.record_action(entry.with(Some(json!(view(old))), Some(json!(view(new))))).await?;
     show(State(context), caller).await
 }

@@ -28,6 +28,7 @@ pub(super) async fn add(
     if additions.databases.is_empty() && additions.volumes.is_empty() {
         return Err(ApiError::unprocessable(Some("databases".to_owned()), "name a database or a volume"));
     }
+    apps::require_not_rolled_back(&sources.store, &project, &additions).await?;
     let _settings_guard = sources.shared.settings_lock.lock().await;
     let mut warnings = Vec::from_iter(additions.volumes.iter().map(|path| {
         format!(

@@ -181,11 +181,8 @@ impl SourceTask {
     }
 
     async fn has_new_variables(&self) -> bool {
-        let status = &self.source.status;
-        if !status.depends_on_variables() || status.unreachable.is_some() || self.source.running.is_removed {
-            return false;
-        }
-        self.sources.variables_hash(&self.source.settings).await.is_ok_and(|hash| hash != status.variables)
+        self.source.status.unreachable.is_none()
+            && self.sources.has_new_variables(&self.source).await.unwrap_or(false)
     }
 
     /// Whether to poll a deployment or rollout. A stopped rollout can be resumed, so it is still watched.

@@ -123,6 +123,7 @@ pub(super) async fn prepare(
     let mut packed = read(&attempt.api, attempt.source, checkout).await?;
     packed.request.message = attempt.message.clone();
     packed.request.keep_host_access = true;
+    attempt.recall_approved_secrets();
     if !compare(attempt, &mut packed).await? {
         return Ok(None);
     }
@@ -232,13 +233,22 @@ async fn compare(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool,
         && matches!(state, Some(Running | RollingBack | RolledBack | Failed))
     {
         attempt.status.deployment = applied.deployment;
+        attempt.status.services.get_or_insert_default().same_as = Some(packed.commit.id.clone());
         return Ok(false);
     }
     let overrides =
         running.origin.overrides.iter().filter(|entry| entry.kind != OverrideKind::Scaled.as_str());
     packed.overridden = overrides.map(|entry| entry.service.clone()).collect();
     let is_same_commit =
-        applied.commit.as_ref().or(attempt.status.synced_commit.as_ref()) == Some(&packed.commit.id);
+        [applied.commit.as_ref().or(attempt.status.synced_commit.as_ref()), applied.same_as.as_ref()]
+            .contains(&Some(&packed.commit.id));
+    let stays_rolled_back = is_same_commit
+        && !attempt.is_repeated
+        && sources
+            .stays_rolled_back(attempt.source, applied.deployment.as_deref())
+            .await
+            .map_err(temporary)?;
+    let mut rolled_back = BTreeSet::new();
     let mut changed = comparison.changed;
     if applied.is_empty() {
         changed.extend(running.origin.overrides.into_iter().map(|entry| entry.service));
@@ -252,6 +262,8 @@ async fn compare(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool,
             let aborted = previous.services.into_iter().map(|service| service.name);
             packed.request.keep_services = aborted.filter(|service| !changed.contains(service)).collect();
         }
+        // New settings apply to what runs.
+        Some(_) if stays_rolled_back => rolled_back = applied.changed,
         // What an operator has decided since the commit failed outlasts another attempt that nobody asked for.
         Some(_) if is_same_commit && !attempt.is_repeated => {
             let is_decided = |service: &String| {
@@ -262,7 +274,7 @@ async fn compare(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool,
         Some(_) => changed.extend(applied.changed),
         None => {}
     }
-    packed.request.push = Some(Push { commit: packed.commit.clone(), changed });
+    packed.request.push = Some(Push { commit: packed.commit.clone(), changed, rolled_back });
     Ok(true)
 }
 

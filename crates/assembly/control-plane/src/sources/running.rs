@@ -1,7 +1,7 @@
 //! What a source's project or rollouts run. A source is synced only while that is its commit.
 
 use hosting_api::services::source::ProjectOrigin;
-use hosting_core::services::deploy::{is_removed, origin};
+use hosting_core::services::deploy::{is_removed, origin, stays_rolled_back};
 use hosting_model::hosting::{Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome};
 use hosting_model::states::{OverrideKind, SourceState};
 use store::StoreError;
@@ -58,6 +58,19 @@ impl Sources {
         let goals: Vec<_> = goals.into_iter().map(|(id, revision)| (id.0.to_string(), revision)).collect();
         let changed = status.assignments.iter().filter(|started| !goals.contains(started));
         Ok(changed.map(|(id, _)| id.clone()).collect())
+    }
+
+    /// Whether a deployment has rolled back, and only a person or another commit may try it again.
+    pub(super) async fn stays_rolled_back(
+        &self,
+        source: &StoredSource,
+        deployment: Option<&str>,
+    ) -> Result<bool, StoreError> {
+        // A preview exists to run its newest commit.
+        match source.settings.project.as_ref().filter(|_| !source.is_preview()) {
+            Some(project) => stays_rolled_back(&self.store, project, deployment).await,
+            None => Ok(false),
+        }
     }
 
     /// Whether a project lacks services only because every attempt to start them was rolled back.

@@ -18,6 +18,8 @@ type Variables = BTreeMap<String, String>;
 #[serde(default)]
 pub(super) struct AppliedServices {
     pub(super) commit: Option<String>,
+    /// The newest commit that was passed over, because it has the same services and their deployment did not succeed.
+    pub(super) same_as: Option<String>,
     fingerprints: BTreeMap<String, String>,
     /// The values that the fingerprints were made with, sealed, in hex.
     variables: String,
@@ -50,7 +52,7 @@ impl AppliedServices {
             commit: request.push.as_ref().map(|push| push.commit.id.clone()),
             fingerprints: fingerprints(sealer, project, request),
             variables: hex::encode(sealer.seal(SEALED_AS, &variables).map_err(temporary)?.ciphertext),
-            changed: request.push.iter().flat_map(|push| push.changed.clone()).collect(),
+            changed: request.push.iter().flat_map(|push| &push.changed | &push.rolled_back).collect(),
             deployment,
             ..Self::default()
         })

@@ -342,6 +342,35 @@ async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
 }
 
 #[tokio::test]
+async fn a_new_registry_credential_reaches_a_team_only_by_a_grant() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&server).await, User::new(&server, "admin").await);
+    let host = admin.add_host(&Machine::named("h1"), json!({})).await;
+    let credential =
+        |registry: &str| json!({ "registry": registry, "username": "robot", "password": "hunter2" });
+    admin.ok("PUT", "/registries", credential("old.example")).await;
+    let scope = json!({ "projects": ["shop"] });
+    let team =
+        json!({ "name": "ann", "role": "operator", "password": crate::fixture::PASSWORD, "scope": scope });
+    admin.ok("POST", "/users", team).await;
+    admin.ok("PUT", "/registries", credential("new.example")).await;
+    let file = |registry: &str| format!("services: {{web: {{image: {registry}/any}}}}");
+    for (project, registry, is_granted) in
+        [("shop", "old.example", true), ("shop", "new.example", false), ("tools", "new.example", true)]
+    {
+        let plan = admin.ok("POST", &format!("/projects/{project}/plan"), compose(&file(registry))).await;
+        assert_eq!(plan["warnings"].to_string().contains("not granted"), !is_granted, "{plan}");
+    }
+    deploy_ok(&api, &file("new.example")).await;
+    until_credential(&host, false).await;
+    admin.ok("PATCH", "/registry-grants/new.example", json!({ "projects": ["@unscoped", "shop"] })).await;
+    until_credential(&host, true).await;
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_builder_gets_only_the_registry_credentials_that_it_is_granted() {
     simulate();
     let dir = tempfile::tempdir().unwrap();

@@ -68,6 +68,8 @@ pub struct Push {
     pub commit: Commit,
     /// The services that it changes. Their overrides end.
     pub changed: BTreeSet<String>,
+    /// The services whose change has rolled back, if only the source's settings are new. They keep what they run.
+    pub rolled_back: BTreeSet<String>,
 }
 
 /// What a project was deployed from.

@@ -314,7 +314,7 @@ pub(crate) struct RegistriesGrant {
     /// Replace the hosts: names, @admin (hosts that an admin added) or @all, separated by commas
     #[arg(long, value_delimiter = ',', required_unless_present = "projects")]
     pub(crate) hosts: Option<Vec<String>>,
-    /// Replace the projects: names or @all, separated by commas
+    /// Replace the projects: names, @unscoped (projects in no team's scope) or @all, separated by commas
     #[arg(long, value_delimiter = ',')]
     pub(crate) projects: Option<Vec<String>>,
     #[command(flatten)]

@@ -24,6 +24,9 @@ pub(crate) enum TelemetryVerb {
 
 #[derive(Debug, Args)]
 pub(crate) struct TelemetrySet {
+    /// Give this project its own headers and enrolment token, as a team's project needs
+    #[arg(long)]
+    pub(crate) project: Option<String>,
     /// The backend's OTLP/HTTP URL, such as https://otlp.example.com; required the first time
     #[arg(long, value_name = "URL")]
     pub(crate) endpoint: Option<String>,

@@ -132,6 +132,11 @@ pub(super) async fn rehearse(
     if plan.services.iter().all(|service| service.change == "unchanged") {
         return output::value(format, &None::<Plan>, || plan_text(&plan), Vec::new);
     }
+    // A rehearsal asks nothing, but the image that it builds is kept.
+    if let Some(risk) = plan.risks.iter().find(|risk| risk.kind == RiskKind::SecretInImage.as_str()) {
+        return Err(Failure::new(Kind::Conflict, sanitize(&risk.text))
+            .hint("To accept that, deploy without --rehearse."));
+    }
     output::note(&plan_text(&plan));
     uploads::send(client, blobs).await?;
     if deploy.build.is_some() || deploy.redeploy.is_some() {

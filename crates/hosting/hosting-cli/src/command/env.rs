@@ -75,12 +75,6 @@ fn project_name(given: Option<&str>) -> Result<String, Failure> {
     Ok(project.to_owned())
 }
 
-/// Whether new variables start another attempt at a commit that does not run yet.
-fn will_retry(source: &Source) -> bool {
-    let phases = [SourcePhase::Failed, SourcePhase::RolledBack, SourcePhase::Building];
-    source.commit != source.synced_commit && phases.iter().any(|phase| phase.as_str() == source.phase)
-}
-
 async fn change(changes: VariableArgs, flags: EnvFlags, global: &Global) -> Result<(), Failure> {
     let EnvFlags { project, no_deploy, previews, confirmation, wait_args, output, connection } = flags;
     let project = project_name(project.as_deref())?;
@@ -110,24 +104,6 @@ async fn change(changes: VariableArgs, flags: EnvFlags, global: &Global) -> Resu
         .hint("To set variables for its first deployment, add --no-deploy."));
     }
     let limit = super::wait_limit(&wait_args)?.filter(|_| output.format == Format::Table);
-    // Deploying the old commit first would restart the services twice.
-    if let Some(source) =
-        source.as_ref().filter(|source| will_retry(source) && limit.is_some() && !confirmation.dry_run)
-    {
-        let change = ChangeVariables { variables: super::projects::source::changes(&changes)? };
-        client.change_project_variables(&project, &change).await?;
-        note(&format!("source/{} deploys its newest commit with these variables.", sanitize(&source.name)));
-        let followed =
-            super::sources::follow(&client, client.source(&source.name).await?, Format::Table, limit).await;
-        let source = client.source(&source.name).await?;
-        if followed.is_err() && source.synced_commit.is_some() {
-            note(&format!(
-                "To give the variables to what runs now: muster projects redeploy {}",
-                sanitize(&project)
-            ));
-        }
-        return followed;
-    }
     let args = ProjectsRedeploy {
         project: Some(project),
         changes,
@@ -149,7 +125,11 @@ async fn change(changes: VariableArgs, flags: EnvFlags, global: &Global) -> Resu
         return redeployed;
     }
     redeployed?;
-    note(&format!("source/{} deploys its newest commit with these variables.", sanitize(&source.name)));
+    let commit = source
+        .commit
+        .as_ref()
+        .map_or_else(|| "its newest commit".to_owned(), |id| format!("commit {id:.12}"));
+    note(&sanitize(&format!("source/{} deploys {commit} with these variables.", source.name)));
     match limit {
         Some(_) => super::sources::follow(&client, source, Format::Table, limit).await,
         None => Ok(()),

@@ -79,7 +79,9 @@ async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
         );
     }
     client.set_secret(project, name, &SetSecret { content: STANDARD.encode(content) }).await?;
-    output::line(&format!("secret/{project}/{name} set; running services get it on their next deployment"))
+    output::line(&format!(
+        "secret/{project}/{name} set; running services get it on their next deployment: muster projects redeploy {project}"
+    ))
 }
 
 async fn rm(args: &SecretsRm, global: &Global) -> Result<(), Failure> {

@@ -51,14 +51,20 @@ async fn set(client: &Client, args: TelemetrySet) -> Result<AppTelemetry, Failur
         endpoint: args.endpoint,
         image: args.image,
         executable: args.executable,
+        project: args.project,
         ..SetAppTelemetry::default()
     };
-    if !args.new_token && client.app_telemetry().await?.endpoint.is_some() {
+    let current = client.app_telemetry().await?;
+    let has_token = match &change.project {
+        Some(project) => current.backends.iter().any(|backend| backend.project == *project),
+        None => current.endpoint.is_some(),
+    };
+    if has_token && !args.new_token {
         return Ok(client.set_app_telemetry(&change).await?);
     }
     // The Collectors enrol as fleet agents. This crate does not depend on the fleet's types.
     let new = json!({
-        "label": "app telemetry",
+        "label": change.project.as_ref().map_or("app telemetry".to_owned(), |project| format!("telemetry {project}")),
         "agent_expiry_seconds": AGENT_EXPIRY_SECONDS,
         "agent_labels": { "role": "app-telemetry" },
     });
@@ -74,7 +80,7 @@ async fn set(client: &Client, args: TelemetrySet) -> Result<AppTelemetry, Failur
 
 fn details(settings: &AppTelemetry) -> String {
     let next = match (&settings.endpoint, settings.projects.is_empty()) {
-        (None, _) => "Set a backend: muster telemetry set --endpoint URL",
+        (None, _) if settings.backends.is_empty() => "Set a backend: muster telemetry set --endpoint URL",
         (_, true) => "Add `x-muster: {telemetry: true}` to a Compose file and deploy it.",
         (_, false) => {
             "A project takes changed settings at its next deployment: muster projects redeploy PROJECT"
@@ -87,5 +93,16 @@ fn details(settings: &AppTelemetry) -> String {
         ("executable", sanitize(&settings.executable)),
         ("projects", or_dash(Some(&settings.projects.join(", ")))),
     ];
-    format!("{}\n\n{next}", key_value_lines(&lines))
+    let mut text = key_value_lines(&lines);
+    if !settings.backends.is_empty() {
+        let rows = settings.backends.iter().map(|backend| {
+            vec![
+                sanitize(&backend.project),
+                sanitize(&backend.endpoint),
+                or_dash(Some(&backend.headers.join(", "))),
+            ]
+        });
+        text = format!("{text}\n\n{}", output::table(&["project", "endpoint", "headers"], rows));
+    }
+    format!("{text}\n\n{next}")
 }

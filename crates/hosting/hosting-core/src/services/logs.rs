@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use crate::live::{LinkCommand, LiveHosts};
 use crate::services::Services;
 use crate::services::allocate::{random, unsigned_millis};
+use crate::services::secret_values::SecretValues;
 
 /// Timeout for a host to answer a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -26,7 +27,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 const QUEUE_CAPACITY: usize = 64;
 
 /// Selects the replicas and lines to read.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct LogSelection {
     /// Replicas by host.
     pub replicas: BTreeMap<HostId, Vec<ReplicaId>>,
@@ -36,6 +37,8 @@ pub struct LogSelection {
     pub until_us: Option<u64>,
     pub contains: Option<String>,
     pub limit: u32,
+    /// What the reader must not see.
+    pub masked: SecretValues,
 }
 
 /// Where a line comes from.
@@ -53,11 +56,22 @@ pub struct LogQueryResult {
     pub lines: Vec<LogLine>,
     /// Hosts that did not respond.
     pub unresponsive: BTreeSet<HostId>,
+    /// Set if a search has stopped before it reached the lines up to this time.
+    pub unsearched_until_us: Option<u64>,
 }
 
 impl Services {
     /// Queries the hosts for log lines.
     pub async fn query_logs(&self, selection: &LogSelection) -> Result<LogQueryResult, StoreError> {
+        if selection.contains != selection.search_on_host() {
+            return self.search_masked(selection).await;
+        }
+        let mut output = self.query_hosts(selection).await?;
+        selection.mask(&mut output.lines);
+        Ok(output)
+    }
+
+    pub(super) async fn query_hosts(&self, selection: &LogSelection) -> Result<LogQueryResult, StoreError> {
         let mut pending = Vec::new();
         let mut output = LogQueryResult::default();
         for (host, replicas) in &selection.replicas {
@@ -69,7 +83,7 @@ impl Services {
                 until_us: selection.until_us,
                 direction: Direction::Backward,
                 limit: selection.limit,
-                contains: selection.contains.clone(),
+                contains: selection.search_on_host(),
                 streams: Vec::new(),
             };
             let (responses, queue) = mpsc::channel(QUEUE_CAPACITY);
@@ -110,7 +124,7 @@ async fn collect(query: &QueryId, limit: u32, queue: &mut mpsc::Receiver<ToServe
     None
 }
 
-fn keep_last(lines: &mut Vec<LogLine>, limit: u32) {
+pub(super) fn keep_last(lines: &mut Vec<LogLine>, limit: u32) {
     let surplus = lines.len().saturating_sub(usize::try_from(limit).unwrap_or(usize::MAX));
     lines.drain(..surplus);
 }
@@ -121,6 +135,7 @@ pub struct LogSubscription {
     host: HostId,
     id: SubscriptionId,
     queue: mpsc::Receiver<ToServer>,
+    selection: LogSelection,
 }
 
 /// An event from a log subscription.
@@ -147,23 +162,24 @@ impl LogSubscription {
             service_id: None,
             tail,
             since_us: selection.since_us,
-            contains: selection.contains.clone(),
+            contains: selection.search_on_host(),
             streams: Vec::new(),
             window_batches: 8,
         };
         let (responses, queue) = mpsc::channel(QUEUE_CAPACITY);
         let frame = Frame::request(id.to_string(), ToAgent::LogsSubscribe(subscribe));
         let is_sent = live.send_command(&host, LinkCommand::Request(Box::new(frame), Some(responses)));
-        Ok(is_sent.then(|| Self { live, host, id, queue }))
+        Ok(is_sent.then(|| Self { live, host, id, queue, selection: selection.clone() }))
     }
 
     /// Waits for the next event.
     pub async fn next(&mut self) -> SubscriptionEvent {
         while let Some(message) = self.queue.recv().await {
             match message {
-                ToServer::LogLines(batch) if batch.subscription_id == self.id => {
+                ToServer::LogLines(mut batch) if batch.subscription_id == self.id => {
                     let ack = LogsAck { subscription_id: self.id.clone(), seq: batch.seq };
                     self.send(ToAgent::LogsAck(ack));
+                    self.selection.mask(&mut batch.lines);
                     return SubscriptionEvent::Lines(batch.lines, batch.dropped);
                 }
                 ToServer::LogsEnded(ended) if ended.subscription_id == self.id => {
@@ -191,20 +207,20 @@ impl Drop for LogSubscription {
 pub fn line_json(line: &LogLine, names: &BTreeMap<String, ReplicaNames>) -> hosting_api::services::LogLine {
     let ReplicaNames { replica, host, release } =
         names.get(line.replica_id.as_str()).cloned().unwrap_or_default();
-    let text = match (&line.text, &line.b64) {
-        (Some(text), _) => text.clone(),
-        (None, Some(b64)) => {
-            let bytes = STANDARD.decode(b64).unwrap_or_default();
-            String::from_utf8_lossy(&bytes).into_owned()
-        }
-        (None, None) => String::new(),
-    };
     hosting_api::services::LogLine {
         at: clock::rfc3339_micros(line.ts_us),
         replica,
         host,
         stream: if line.stream == LogStream::Err { OutputStream::Err } else { OutputStream::Out }.into(),
-        text,
+        text: line_text(line),
         release,
+    }
+}
+
+pub(super) fn line_text(line: &LogLine) -> String {
+    match (&line.text, &line.b64) {
+        (Some(text), _) => text.clone(),
+        (None, Some(b64)) => String::from_utf8_lossy(&STANDARD.decode(b64).unwrap_or_default()).into_owned(),
+        (None, None) => String::new(),
     }
 }

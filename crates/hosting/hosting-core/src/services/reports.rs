@@ -66,8 +66,10 @@ impl Services {
             entry.state.inventory = None;
             entry.state.reports.clone()
         });
+        let mut reports: Vec<_> = cached.into_values().collect();
+        self.mask_reports(id, &mut reports).await?;
         let since = clock::now();
-        let reports = cached.into_values().map(|report| TimedReport { report, since }).collect();
+        let reports = reports.into_iter().map(|report| TimedReport { report, since }).collect();
         self.store.report_replicas(id.clone(), reports).await?;
         self.invalidate_unreported(id).await
     }
@@ -113,10 +115,11 @@ impl Services {
         self.store_reports(id, changed_reports).await
     }
 
-    async fn store_reports(&self, id: &HostId, reports: Vec<ReplicaReport>) -> Result<(), StoreError> {
+    async fn store_reports(&self, id: &HostId, mut reports: Vec<ReplicaReport>) -> Result<(), StoreError> {
         if reports.is_empty() {
             return Ok(());
         }
+        self.mask_reports(id, &mut reports).await?;
         let since = clock::now();
         let reports = reports.into_iter().map(|report| TimedReport { report, since }).collect();
         for project in self.store.report_replicas(id.clone(), reports).await? {

@@ -29,6 +29,8 @@ stored_states! {
         MissingInput = "missing_input",
         /// Containers that Muster does not manage or know are stopped or replaced.
         ForeignContainers = "foreign_containers",
+        /// A variable that looks secret becomes a build argument, which the image keeps.
+        SecretInImage = "secret_in_image",
         RemovedService = "removed_service",
         HostAccess = "host_access",
         OutsideScope = "outside_scope",

@@ -36,7 +36,7 @@ impl Context {
     ) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
         let (mut deployment, needed) =
             crate::builds::resolve::read_with_builds(&self.services, caller.scope(), project, body).await?;
-        self.add_collector(&mut deployment, caller.scope().is_some()).await?;
+        self.add_collector(&mut deployment).await?;
         // An adopted project already mounts its volumes.
         let host_access = body.allow_host_access || deployment.adopt.is_some();
         let mut refusals =

@@ -10,9 +10,10 @@ use host_proto::id::ProjectId;
 use hosting_api::services::TextFile;
 use hosting_api::services::apps::{Added, Additions, App, AppFiles, NewApp};
 use hosting_core::services::allocate::{random, unsigned_millis};
-use hosting_core::services::deploy::current_request;
+use hosting_core::services::deploy::{ValidatedDeployment, current_request, origin};
 use hosting_model::ImageRef;
 use hosting_model::database::AppDatabase;
+use hosting_model::service::ServiceSpec;
 use hosting_store::Store;
 use model::Role;
 use server_base::clock;
@@ -55,6 +56,45 @@ pub async fn generate_passwords(
     let id = store.reserve_project(id, project.to_owned(), now).await?;
     let entry = caller.entry("project.set-variables", format!("project/{project}"));
     Ok(store.change_project_variables(id, changes, entry).await?)
+}
+
+/// Refuses additions that the stored files have already, although a rollback has taken them away. They would change nothing.
+pub async fn require_not_rolled_back(
+    store: &Store,
+    project: &str,
+    additions: &Additions,
+) -> Result<(), ApiError> {
+    let Some(snapshot) = store.project(project).await? else { return Ok(()) };
+    let overrides = origin(store, &snapshot).await?.overrides;
+    if overrides.is_empty() {
+        return Ok(());
+    }
+    let written = ValidatedDeployment::parse(project, &current_request(store, project).await?)?.compose;
+    for entry in overrides {
+        let Some(service) = written.services.iter().find(|service| service.name == entry.service) else {
+            continue;
+        };
+        let running = snapshot.service(&service.name).and_then(|known| snapshot.desired(known).release);
+        let mounts = |spec: &ServiceSpec, path: &str| {
+            spec.container.mounts.iter().any(|mount| mount.target == path.trim_end_matches('/'))
+        };
+        let is_meant = additions.service.as_ref().is_none_or(|name| *name == service.name);
+        let missing = match running {
+            Some(running) => additions
+                .volumes
+                .iter()
+                .find(|path| is_meant && mounts(&service.spec, path) && !mounts(&running.spec, path)),
+            None => additions.databases.iter().find(|database| **database == service.name),
+        };
+        if let Some(missing) = missing {
+            return Err(ApiError::conflict(format!(
+                "the files have {missing} already, but {}; deploy corrected files, or run muster projects redeploy \
+                 {project} --reset",
+                entry.text
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// A project's stored files with more databases and volumes. It stores the passwords, and deploys nothing.

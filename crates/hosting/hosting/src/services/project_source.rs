@@ -9,6 +9,7 @@ use hosting_api::services::source::{
     ChangeVariables, ParsedVariables, ProjectSource, ProjectVariable, ProjectVariableList, VariablesText,
 };
 use hosting_core::services::allocate::{random, unsigned_millis};
+use hosting_core::services::deploy::PendingCommit;
 use hosting_store::project_sources::VariableChanges;
 use model::Role;
 use serde_json::json;
@@ -67,8 +68,8 @@ pub(super) async fn variables(
     Ok(Json(list))
 }
 
-/// Sets and removes project variables; running services get them on the next deployment, and a commit that has failed is
-/// tried again. Requires the operator role.
+/// Sets and removes project variables; running services get them on the next deployment. A commit that has failed is tried
+/// again; one that was rolled back only if its files lacked one of them. Requires the operator role.
 #[utoipa::path(patch, path = "/projects/{project}/variables", operation_id = "change_project_variables",
     tag = "services", request_body = ChangeVariables,
     params(("project" = String, Path, description = "The project's name; it need not be deployed yet.")),
@@ -84,19 +85,21 @@ pub(super) async fn change_variables(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The variables that a request sets for a project that has no files yet, and a Git source that will bring them.
-pub(super) async fn variables_for_first_commit<'a>(
+/// The commit that gets a request's variables, if nothing of the project has run yet. Its Git source deploys that.
+pub(super) async fn first_commit(
     context: &Context,
     caller: &Caller,
     project: &str,
-    body: &'a Deploy,
-) -> Result<Option<&'a VariableChanges>, ApiError> {
+    body: &Deploy,
+) -> Result<Option<PendingCommit>, ApiError> {
     // Nothing could check them against a scope.
     let redeploy = body.redeploy.as_ref().filter(|_| body.files.is_empty() && caller.scope().is_none());
-    let Some(redeploy) = redeploy.filter(|redeploy| !redeploy.variables.is_empty()) else { return Ok(None) };
-    let is_first =
-        !context.services.has_files(project).await? && context.store.has_pending_commit(project).await?;
-    Ok(is_first.then_some(&redeploy.variables))
+    let sets_variables =
+        redeploy.is_some_and(|redeploy| !redeploy.variables.is_empty() && redeploy.deployment.is_none());
+    if !sets_variables || context.services.has_run(project).await? {
+        return Ok(None);
+    }
+    Ok(context.services.pending_commit(project).await?)
 }
 
 pub(super) async fn save_variables(

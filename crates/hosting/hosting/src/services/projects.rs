@@ -83,9 +83,11 @@ pub(super) async fn plan(
 ) -> Result<Json<Plan>, ApiError> {
     caller.require(Role::Operator)?;
     let name = project_name(&name)?;
-    if project_source::variables_for_first_commit(&context, &caller, &name, &body).await?.is_some() {
+    if let Some(pending) = project_source::first_commit(&context, &caller, &name, &body).await? {
+        let commit =
+            pending.commit.map_or_else(|| "its newest commit".to_owned(), |commit| commit.to_string());
         let summary =
-            format!("Save the variables, for the commit that the Git source of {name} is to deploy.");
+            format!("Save the variables. With them, the Git source {} deploys {commit}", pending.source);
         return Ok(Json(Plan { project: name, ..Plan::new(summary, Vec::new(), Vec::new()) }));
     }
     let planned = async {
@@ -128,8 +130,10 @@ async fn try_deploy(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let name = project_name(name)?;
-    if let Some(variables) = project_source::variables_for_first_commit(context, caller, &name, body).await? {
-        project_source::save_variables(context, caller, name, variables.clone()).await?;
+    if let Some(redeploy) = &body.redeploy
+        && project_source::first_commit(context, caller, &name, body).await?.is_some()
+    {
+        project_source::save_variables(context, caller, name, redeploy.variables.clone()).await?;
         return deployment_response(context, None).await;
     }
     let validated = context.read_built_deployment(caller, &name, body).await?;
@@ -427,7 +431,7 @@ pub(super) async fn load_deployment_json(
 fn next_step(project: &str, deployment: &Deployment, has_other_variables: bool) -> Option<String> {
     let is_rolled_back = deployment.state == DeploymentState::RolledBack;
     let variables = (is_rolled_back && has_other_variables).then(|| {
-        format!("Its variables stay as they are, and the next deployment uses them; see `muster env list {project}`.")
+        format!("Its variables stay saved, and the next commit or `muster deploy` uses them; see `muster env list {project}`.")
     });
     let advice = scheduler::migration::advice(project, deployment);
     advice.into_iter().chain(variables).reduce(|one, other| format!("{one} {other}"))

@@ -46,9 +46,13 @@ pub(super) async fn change(
         Some(host) => Ok(host.id.to_string()),
         None => Err(invalid("hosts", format!("host {name:?} not found; use a host name, @admin or @all"))),
     };
-    let project = |name: &String| match name == RegistryGrant::ALL || hosting_model::service::is_name(name) {
+    let is_group = |name: &str| [RegistryGrant::ALL, RegistryGrant::UNSCOPED].contains(&name);
+    let project = |name: &String| match is_group(name) || hosting_model::service::is_name(name) {
         true => Ok(name.clone()),
-        false => Err(invalid("projects", format!("invalid project {name:?}; use a project name or @all"))),
+        false => Err(invalid(
+            "projects",
+            format!("invalid project {name:?}; use a project name, @unscoped or @all"),
+        )),
     };
     let hosts =
         change.hosts.as_ref().map(|names| names.iter().map(host_id).collect::<Result<BTreeSet<_>, _>>());

@@ -2,7 +2,7 @@
 
 mod selection;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Json;
@@ -16,7 +16,9 @@ use host_proto::id::{HostId, ReplicaId};
 use host_proto::limits::MAX_LOG_TAIL_LINES;
 use host_proto::message::LogLine;
 use hosting_api::services::Logs;
-use hosting_core::services::logs::{LogSubscription, ReplicaNames, SubscriptionEvent, line_json};
+use hosting_core::services::logs::{
+    LogQueryResult, LogSubscription, ReplicaNames, SubscriptionEvent, line_json,
+};
 use serde_json::json;
 use server_base::auth::Access;
 use server_base::clock;
@@ -32,6 +34,7 @@ use crate::context::Context;
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Shows a service's recent logs, including those of removed containers, or streams them as JSON lines with `follow=true`.
+/// For a viewer, the project's secrets are masked, and a search matches the masked text.
 #[utoipa::path(get, path = "/services/{project}/{service}/logs", operation_id = "show_logs", tag = "services",
     params(("project" = String, Path, description = "The project's name."),
         ("service" = String, Path, description = "The service's name."),
@@ -64,18 +67,18 @@ pub(super) async fn show(
     ])?;
     let follow: bool =
         parameters.parse("follow", "true or false", |text| text.parse().ok())?.unwrap_or(false);
-    let mut selection = select(&context, &project, &name, &parameters).await?;
+    let mut selection = select(&context, &caller, &project, &name, &parameters).await?;
     if follow {
         let backlog = backlog(&context, &selection).await?;
         return stream_logs(context, caller, selection, backlog);
     }
     let output = context.services.query_logs(&selection.all).await?;
-    selection.missing.extend(describe_unresponsive(&context, &output.unresponsive).await?);
+    selection.missing.extend(describe_gaps(&context, &output).await?);
     let items = output.lines.iter().map(|line| line_json(line, &selection.all.names)).collect();
     Ok(Json(Logs { items, missing: selection.missing }).into_response())
 }
 
-async fn describe_unresponsive(context: &Context, ids: &BTreeSet<HostId>) -> Result<Vec<String>, ApiError> {
+async fn describe_gaps(context: &Context, output: &LogQueryResult) -> Result<Vec<String>, ApiError> {
     let hosts = service_json::hosts(context).await?;
     let describe = |id: &HostId| {
         let name = hosts.get(id).map_or_else(|| id.to_string(), |host| host.name.clone());
@@ -86,7 +89,13 @@ async fn describe_unresponsive(context: &Context, ids: &BTreeSet<HostId>) -> Res
             "{name} is not connected; its logs are missing, but muster hosts log {name} has the last errors"
         )
     };
-    Ok(ids.iter().map(describe).collect())
+    let unsearched = output.unsearched_until_us.map(|until_us| {
+        format!(
+            "the search has not reached the lines until {}; search again until then",
+            clock::rfc3339_micros(until_us)
+        )
+    });
+    Ok(output.unresponsive.iter().map(describe).chain(unsearched).collect())
 }
 
 /// The start of a stream: what a subscription does not replay.
@@ -128,7 +137,7 @@ async fn backlog(context: &Context, selection: &Selection) -> Result<Backlog, Ap
     let mut searched = Searched::default();
     if selection.all.contains.is_some() {
         let output = context.services.query_logs(&selection.all).await?;
-        notes.extend(describe_unresponsive(context, &output.unresponsive).await?);
+        notes.extend(describe_gaps(context, &output).await?);
         lines = output.lines;
         searched = Searched::new(&lines, selection.all.limit);
     } else if selection.all.replicas != selection.existing {

@@ -8,8 +8,10 @@ use hosting_core::services::deploy::{
     DeployError, PlanRefusal, PlanWarning, TelemetryRefusal, ValidatedDeployment,
 };
 use hosting_model::service::{ContainerSpec, NetworkSpec, SharedResources, TelemetryRole};
+use model::scope::owning_project;
 use serde_json::{Value, json};
 
+use super::{Settings, has_collector, is_in_scope};
 use crate::context::Context;
 
 /// The name of the service, and the prefix of its secrets.
@@ -19,16 +21,12 @@ const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 impl Context {
     /// Adds the Collector to a request that needs one, and points the services at it.
-    pub(crate) async fn add_collector(
-        &self,
-        validated: &mut ValidatedDeployment,
-        is_scoped: bool,
-    ) -> Result<(), DeployError> {
+    pub(crate) async fn add_collector(&self, validated: &mut ValidatedDeployment) -> Result<(), DeployError> {
         let is_source = |service: &compose::Service| service.spec.container.telemetry.is_some();
         if !validated.compose.services.iter().any(is_source) {
             return Ok(());
         }
-        let settings = self.collector_settings(validated, is_scoped).await?;
+        let settings = self.collector_settings(validated).await?;
         let project = &mut validated.compose;
         let sources = project.services.iter().filter(|service| is_source(service));
         let mut networks: Vec<_> =
@@ -69,7 +67,6 @@ impl Context {
     async fn collector_settings(
         &self,
         validated: &ValidatedDeployment,
-        is_scoped: bool,
     ) -> Result<SetAppTelemetry, DeployError> {
         let refuse = |reason| DeployError::from(PlanRefusal::Telemetry(reason));
         let compose::Project { name, services, networks, secrets, .. } = &validated.compose;
@@ -83,13 +80,19 @@ impl Context {
         if validated.adopt.is_some() {
             return Err(refuse(TelemetryRefusal::Adoption));
         }
-        // Anyone who can exec into the Collector can read the backend's credentials and the enrolment token.
-        if is_scoped && !self.store.project(name.as_str()).await?.iter().any(crate::telemetry::has_collector)
-        {
-            return Err(refuse(TelemetryRefusal::Scoped));
+        let project = owning_project(name);
+        let Settings { shared, mut own } = Settings::load(self).await?;
+        if let Some(own) = own.remove(project) {
+            return Ok(own);
         }
-        let settings = crate::telemetry::settings(self).await?;
-        settings.ok_or_else(|| refuse(TelemetryRefusal::NoBackend))
+        // Anyone who can exec into the Collector can read the backend's credentials and the enrolment token. A project that
+        // has a Collector has the shared ones already.
+        if is_in_scope(self, project).await?
+            && !self.store.project(name.as_str()).await?.iter().any(has_collector)
+        {
+            return Err(refuse(TelemetryRefusal::Scoped { project: project.to_owned() }));
+        }
+        shared.ok_or_else(|| refuse(TelemetryRefusal::NoBackend))
     }
 
     /// Returns warnings if the ingress would not export all requests.

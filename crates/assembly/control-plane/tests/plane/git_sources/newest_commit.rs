@@ -53,6 +53,10 @@ async fn a_commit_that_needs_a_variable_deploys_once_it_is_set() {
     let change = json!({ "redeploy": { "variables": { "KEY": "set" } } });
     let (_, plan) = api.call("POST", "/projects/shop/plan", Some(change)).await;
     assert!(!plan["warnings"].to_string().contains("do not use"), "{plan}");
+    assert!(
+        plan["warnings"].to_string().contains(&format!("then deploys commit {}", &commit[..12])),
+        "{plan}"
+    );
     set_variable(&api, "KEY", "set").await;
     until_phase(&api, &commit, "synced").await;
     assert_eq!(api.service("web").await.image, "web:2-set");
@@ -107,6 +111,32 @@ async fn a_build_starts_again_if_one_of_its_arguments_is_set() {
     assert_outcome(&api, &commit, "synced", "").await;
     until_first_build_is_cancelled(&api, &host).await;
     assert_eq!(host.observed.lock().unwrap().builds[1].recipe.args["API_URL"].expose(), "/api");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_secret_build_argument_waits_for_a_person_once() {
+    simulate();
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = builder_whose_first_build_hangs(&server, &api).await;
+    set_variable(&api, "STRIPE_KEY", "sk_live_51Habc9Xyz").await;
+    let push = |tag: u32| {
+        repository.commit(&[BUILT, ("app/Dockerfile", &format!("FROM web:{tag}\nARG STRIPE_KEY"))])
+    };
+    let first = push(1);
+    let secret = set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &first, "waiting", "STRIPE_KEY looks secret").await;
+    assert!(host.observed.lock().unwrap().builds.is_empty());
+    api.call("POST", "/sources/shop/approve", Some(json!({ "commit": first }))).await;
+    until_phase(&api, &first, "building").await;
+    // The first of these follows a commit that never ran.
+    for tag in [2, 3] {
+        let commit = push(tag);
+        call_hook(&server, "x-gitlab-token", &secret).await;
+        assert_outcome(&api, &commit, "synced", "").await;
+    }
     server.stop().await;
 }
 

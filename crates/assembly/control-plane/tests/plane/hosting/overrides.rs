@@ -2,6 +2,7 @@
 
 mod commits;
 mod random;
+mod rolled_back;
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
 //! Logs of removed containers: which ones the server asks a host for.
 
+mod masking;
+
 use host_proto::id::ReplicaId;
 use host_proto::message::{EndReason, LOG_ARCHIVE, LogLine, LogLines, LogStream, LogsEnded, LogsResult};
 use host_proto::{ToAgent, ToServer};

@@ -2,7 +2,7 @@
 //! operator's overrides. Every change stores a new version, which can be exported and deployed again. Project variables
 //! override those of the request. The store and the API call it the project's source.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compose::SecretSource;
 use hosting_api::services::source::{Commit, ProjectSource};
@@ -44,6 +44,9 @@ pub struct ProjectIntent {
     /// The deployment that the files started, in a version that only changed overrides.
     #[serde(default)]
     pub(super) first_deployment: Option<DeploymentId>,
+    /// The project variables that this version changed, if it was an edit.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) edited_variables: BTreeSet<String>,
     /// The project variables that change when this version is stored.
     #[serde(skip)]
     pub(super) variable_changes: VariableChanges,
@@ -151,6 +154,11 @@ impl ProjectIntent {
             }
         }
     }
+}
+
+/// Whether a request changes what runs. Any other says what the whole project is to run.
+pub(super) fn is_edit(body: &Deploy) -> bool {
+    body.redeploy.as_ref().is_some_and(|redeploy| !redeploy.reset && redeploy.deployment.is_none())
 }
 
 /// Exports a stored version, without the contents of secrets.

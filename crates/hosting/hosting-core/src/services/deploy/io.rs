@@ -8,10 +8,12 @@ mod copy;
 mod intent;
 mod kind;
 mod review;
+mod rolled_back;
 
 use host_proto::id::{ReleaseId, ServiceId};
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 pub use intent::{current_request, origin};
+pub use rolled_back::stays_rolled_back;
 use server_base::clock;
 use store::StoreError;
 

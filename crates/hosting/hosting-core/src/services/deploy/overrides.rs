@@ -76,6 +76,12 @@ impl Overrides {
         self.replace(service, vec![Override { kind, commit, is_project_wide: false }]);
     }
 
+    /// Gives a service another override, before those that it has.
+    fn add(&mut self, service: &str, kind: OverrideKind, commit: Option<Commit>) {
+        let own = self.0.entry(service.to_owned()).or_default();
+        own.insert(0, Override { kind, commit, is_project_wide: false });
+    }
+
     fn mark_project_wide(&mut self, service: &str) {
         for entry in self.0.get_mut(service).into_iter().flatten() {
             entry.is_project_wide = true;

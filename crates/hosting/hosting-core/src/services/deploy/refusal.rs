@@ -31,6 +31,11 @@ pub enum PlanRefusal {
     FilesNotKept { project: String },
     #[error("{project}/{service} is stopped; start it with muster services start {project}/{service}")]
     Stopped { project: String, service: String },
+    #[error(
+        "{service} runs a release with host access that its files lack, so it cannot take this change; deploy \
+         corrected files, or end its rollback with muster projects redeploy {project} --reset"
+    )]
+    EditNeedsHostAccess { project: String, service: String },
     #[error("x-muster.telemetry: {0}")]
     Telemetry(TelemetryRefusal),
 
@@ -236,8 +241,10 @@ pub enum TelemetryRefusal {
     ReservedName { prefix: &'static str, name: String },
     #[error("adopt the project without it, and then deploy with it")]
     Adoption,
-    #[error("an operator without a scope must deploy the project with it once")]
-    Scoped,
+    #[error(
+        "a team's project needs credentials of its own; an admin sets them with muster telemetry set --project {project}"
+    )]
+    Scoped { project: String },
     #[error("no backend is set; run muster telemetry set --endpoint URL")]
     NoBackend,
 }

@@ -74,21 +74,28 @@ impl Shop {
     }
 
     fn deploy_with(&mut self, body: &Deploy, variables: BTreeMap<String, String>) -> DeploymentPlan {
+        self.try_deploy(body, variables).unwrap()
+    }
+
+    fn try_deploy(
+        &mut self,
+        body: &Deploy,
+        variables: BTreeMap<String, String>,
+    ) -> Result<DeploymentPlan, DeployError> {
         let stored =
             StoredSource { deployment: None, complete: true, text: self.intent.to_store().unwrap().text };
         let inputs = RequestInputs {
-            snapshot: Some(self.snapshot.clone()),
+            snapshot: Some(&self.snapshot),
             current: Some(ProjectIntent::parse(&stored).unwrap()),
             redeployed: Some(stored),
             variables,
-            has_pending_commit: false,
+            ..RequestInputs::default()
         };
         let request = validate_deployment("shop", body, inputs).unwrap();
         let draft =
-            draft(self.snapshot.clone(), &request, &Files::new(), &DraftInputs::default(), &mut self.ids)
-                .unwrap();
+            draft(self.snapshot.clone(), &request, &Files::new(), &DraftInputs::default(), &mut self.ids)?;
         self.intent = request.intent.without_ended_overrides(&draft.plan);
-        self.finish(draft)
+        Ok(self.finish(draft))
     }
 
     fn draft_rollback(&mut self, to: Option<u32>) -> Result<Draft, DeployError> {
@@ -206,5 +213,5 @@ fn set_variable(value: &str) -> Deploy {
 fn push(number: u32, changed: &[&str]) -> Deploy {
     let commit = Commit { id: number.to_string(), subject: String::new() };
     let changed = changed.iter().map(ToString::to_string).collect();
-    Deploy { push: Some(Push { commit, changed }), ..version(number) }
+    Deploy { push: Some(Push { commit, changed, rolled_back: [].into() }), ..version(number) }
 }

@@ -9,11 +9,12 @@ use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::states::OverrideKind;
 use hosting_store::project_sources::{StoredSource, VariableChanges};
 
-use super::intent::Variables;
+use super::intent::{Variables, is_edit};
 use super::overrides::{self, Overrides, Resolution, is_removed};
+use super::rejected::{self, RejectedVariables};
 use super::{
-    DeployError, PlanRefusal, PlanWarning, ProjectIntent, ValidatedDeployment, build_arguments, host_access,
-    missing_inputs,
+    DeployError, PendingCommit, PlanRefusal, PlanWarning, ProjectIntent, ValidatedDeployment,
+    build_arguments, host_access, missing_inputs,
 };
 
 /// Maximum number of variables per project.
@@ -22,26 +23,29 @@ const MAX_VARIABLES: usize = 1000;
 const MAX_VARIABLE_BYTES: usize = 1 << 20;
 
 /// What is stored about the project of a request.
-pub(crate) struct RequestInputs {
-    pub(crate) snapshot: Option<ProjectSnapshot>,
+#[derive(Default)]
+pub(crate) struct RequestInputs<'a> {
+    pub(crate) snapshot: Option<&'a ProjectSnapshot>,
     pub(crate) current: Option<ProjectIntent>,
     /// The version of the intent that a redeploy request refers to.
     pub(crate) redeployed: Option<StoredSource>,
     pub(crate) variables: Variables,
-    /// Whether a newer commit is to get the variables that the request sets.
-    pub(crate) has_pending_commit: bool,
+    /// Loaded for an edit.
+    pub(crate) rejected_variables: RejectedVariables,
+    /// Loaded if the request sets variables or names a deployment.
+    pub(crate) pending_commit: Option<PendingCommit>,
 }
 
 pub(crate) fn validate_deployment(
     project: &str,
     body: &Deploy,
-    inputs: RequestInputs,
+    inputs: RequestInputs<'_>,
 ) -> Result<ValidatedDeployment, DeployError> {
     let mut intent = requested_intent(project, body, inputs.redeployed.as_ref())?;
     intent.project_variables = apply_variable_changes(inputs.variables, &intent.variable_changes)?;
     let mut previous = inputs.current.unwrap_or_default();
     // A removed project returns as a whole.
-    let was_removed = inputs.snapshot.as_ref().is_some_and(is_removed);
+    let was_removed = inputs.snapshot.is_some_and(is_removed);
     if was_removed {
         previous.overrides = Overrides::default();
     }
@@ -49,19 +53,23 @@ pub(crate) fn validate_deployment(
     if !was_removed && body.redeploy.is_none() && body.push.is_none() {
         keep_additions(project, &previous, &mut intent, &mut warnings);
     }
-    let resolution = overrides::resolve(project, body, &previous, &mut intent);
-    let mut parsed =
-        parse_keeping_access(project, intent.effective(), inputs.snapshot.as_ref(), &resolution)?;
+    intent.edited_variables.clear();
+    if is_edit(body) {
+        rejected::hold_variables(project, &inputs.rejected_variables, &previous, &mut intent, &mut warnings);
+        intent.edited_variables = rejected::differing(&previous.project_variables, &intent.project_variables);
+    }
+    let pending = inputs.pending_commit.as_ref();
+    let resolution = resolve_commit(project, body, pending, &previous, &mut intent, &mut warnings);
+    let mut parsed = parse_keeping_access(project, intent.effective(), inputs.snapshot, &resolution)?;
     intent.note_secret_variables(&parsed.compose);
     intent.pass_variables(&mut parsed.compose);
 
-    build_arguments::pass(&intent, &mut parsed.compose, &mut warnings);
+    build_arguments::pass(&intent, &mut parsed.compose);
     if body.redeploy.is_none() {
         warn_about_overridden_variables(&intent, &mut warnings);
     }
     warn_about_shadowed_variables(&intent, &parsed.compose, &mut warnings);
-    if !inputs.has_pending_commit && !parsed.compose.services.iter().any(|service| service.project_variables)
-    {
+    if pending.is_none() && !parsed.compose.services.iter().any(|service| service.project_variables) {
         warn_about_unused_variables(&intent, &parsed.compose, &mut warnings);
     }
     for (service, own) in intent.overrides.iter() {
@@ -73,7 +81,37 @@ pub(crate) fn validate_deployment(
         let stored = &intent.project_variables;
         parsed.risks = missing_inputs::in_request(project, body, &parsed.absent, stored, &previous);
     }
+    parsed.risks.extend(build_arguments::new_secrets(project, &intent, &parsed.compose, &previous));
     Ok(ValidatedDeployment { intent, resolution, warnings, ..parsed })
+}
+
+/// Resolves the overrides, and names any commit that the request leads to.
+fn resolve_commit(
+    project: &str,
+    body: &Deploy,
+    pending: Option<&PendingCommit>,
+    previous: &ProjectIntent,
+    next: &mut ProjectIntent,
+    warnings: &mut Vec<PlanWarning>,
+) -> Resolution {
+    let names_deployment = body.redeploy.as_ref().is_some_and(|redeploy| redeploy.deployment.is_some());
+    let other_commit = next.commit.clone().filter(|_| names_deployment && next.commit != previous.commit);
+    let is_retry = body.files.is_empty() && pending.is_some_and(|pending| pending.is_commit_of(next));
+    let resolution = overrides::resolve(project, body, previous, next);
+    let Some(commit) = other_commit else {
+        if !next.variable_changes.is_empty() {
+            warnings.extend(pending.and_then(|pending| pending.outlook(previous, next)));
+        }
+        return resolution;
+    };
+    // These are the repository's newest files, and no edit of them.
+    if is_retry {
+        next.commit = Some(commit.clone());
+        next.overrides = Overrides::default();
+        next.is_edited = false;
+    }
+    warnings.push(PlanWarning::DeploysCommit { commit });
+    resolution
 }
 
 fn requested_intent(

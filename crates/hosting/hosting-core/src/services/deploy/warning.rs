@@ -1,6 +1,7 @@
 //! Every warning of a plan, with its text. To add one, add a variant here and push it where it is detected.
 
 use host_proto::desired::Domain;
+use hosting_api::services::source::Commit;
 use hosting_model::service::Port;
 use hosting_model::service::shared_volumes_warning;
 use hosting_model::states::OverrideKind;
@@ -33,11 +34,6 @@ pub enum PlanWarning {
         "what was added to the project on the server stays; to change it, see compose.app.yaml in muster projects export"
     )]
     KeepsAdditions,
-    #[error(
-        "{service}: these project variables enter the image, because its Dockerfile declares them with ARG: {}",
-        .names.join(", ")
-    )]
-    BuildArguments { service: String, names: Vec<String> },
 
     // Overrides
     #[error("{service} then differs from the repository; the edit lasts until a commit changes {service}")]
@@ -47,10 +43,28 @@ pub enum PlanWarning {
     #[error("{service} differs from the files and is left as it is{}", explain_overrides(.project, .overrides))]
     LeftAsItIs { project: String, service: String, overrides: Vec<OverrideKind> },
     #[error(
-        "{service} differs from the files and takes only the new settings{}",
+        "{service} differs from the files and takes only this change{}",
         explain_overrides(.project, .overrides)
     )]
-    TakesOnlySettings { project: String, service: String, overrides: Vec<OverrideKind> },
+    TakesOnlyEdit { project: String, service: String, overrides: Vec<OverrideKind> },
+    #[error(
+        "{name} stays as it runs, because deployment {number}, which changed it, was rolled back; to try that again, \
+         repeat it, or run muster projects redeploy {project} --reset"
+    )]
+    VariableStaysRolledBack { project: String, name: String, number: i64 },
+    #[error(
+        "{service} keeps its value of the secret {secret}, because the newest was rolled back; to try that again: \
+         muster projects redeploy {project} --reset"
+    )]
+    SecretStaysRolledBack { project: String, service: String, secret: String },
+    #[error("this deploys {commit}")]
+    DeploysCommit { commit: Commit },
+    #[error("with these variables, the Git source {git_source} then deploys {commit}")]
+    CommitFollows { git_source: String, commit: Commit },
+    #[error(
+        "{commit} stays rolled back; to deploy it with these variables: muster sources sync {git_source}"
+    )]
+    CommitStaysRolledBack { git_source: String, commit: Commit },
 
     // Hosts
     #[error("{service}: {warning}")]

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::id::{HostId, ReleaseId, ReplicaId};
 use host_proto::message::{LOG_ARCHIVE, LOG_ARCHIVE_PERIOD, LOG_IGNORE_CASE};
 use hosting_core::services::logs::{LogSelection, ReplicaNames};
+use hosting_core::services::secret_values::SecretValues;
 use hosting_model::hosting::{DeploymentId, ProjectSnapshot, Replica};
 use hosting_store::past_replicas::PastReplica;
-use model::RunningTime;
+use model::{Role, RunningTime};
 use server_base::clock;
+use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::Parameters;
 
@@ -25,6 +27,7 @@ pub(super) struct Selection {
 
 pub(super) async fn select(
     context: &Context,
+    caller: &Caller,
     project: &str,
     name: &str,
     parameters: &Parameters,
@@ -51,7 +54,15 @@ pub(super) async fn select(
             })
     });
     let since = parameters.parse("since", "an RFC 3339 timestamp", clock::parse)?;
+    // An operator can read the values anyway, in the project's variables or in a container.
+    let mut masked = SecretValues::default();
+    if caller.role() < Role::Operator {
+        // A service can also print what it was sent by another.
+        let releases = replicas.iter().map(|replica| &replica.release_id).chain(snapshot.releases.keys());
+        masked = context.services.secret_values(&snapshot.project.name, releases.cloned().collect()).await?;
+    }
     let mut all = LogSelection {
+        masked,
         replicas: BTreeMap::new(),
         names: BTreeMap::new(),
         since_us: since.map(|at| u64::try_from(at.0).unwrap_or(0).saturating_mul(1000)),

@@ -28,7 +28,7 @@ async fn a_deployment_cannot_name_what_belongs_to_another_scope() {
         (web(network, "networks: {net: {name: proxy}}"), "may belong to another scope"),
         (web(volume, "volumes: {v: {name: zebra-shop_data}}"), "may belong to another scope"),
         (web(volume, "volumes: {v: {external: true}}"), "may belong to another scope"),
-        (web("", "x-muster: {telemetry: true}"), "without a scope must deploy"),
+        (web("", "x-muster: {telemetry: true}"), "needs credentials of its own"),
         (web("privileged: true", ""), "without a scope"),
         (web("volumes: ['/srv:/srv']", ""), "without a scope"),
         (web("network_mode: 'container:zebra-shop-web-1'", ""), "without a scope"),

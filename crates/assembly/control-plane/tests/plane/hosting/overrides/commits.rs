@@ -127,8 +127,15 @@ async fn a_first_commit_that_crashed_is_synced_once_a_variable_makes_it_run() {
     let commit = repository.commit(&[("app/compose.yaml", "services: {web: {image: 'web:${KEY:-crash}'}}")]);
     set_source(&api, &repository, "project").await;
     assert_outcome(&api, &commit, "failed", "rolled back").await;
+    let (_, plan) = api
+        .call("POST", "/projects/shop/plan", Some(json!({ "redeploy": { "variables": { "KEY": "1" } } })))
+        .await;
+    assert!(
+        plan["summary"].as_str().unwrap().contains(&format!("deploys commit {}", &commit[..12])),
+        "{plan}"
+    );
     for (name, outcome, state) in [("WRONG", "rolled back", "failed"), ("KEY", "done", "synced")] {
-        let redeploy = json!({ "redeploy": { "variables": { name: "1" } } });
+        let redeploy = json!({ "redeploy": { "deployment": "1", "variables": { name: "1" } } });
         let (_, started) = api.call("POST", DEPLOY, Some(redeploy)).await;
         assert_eq!(api.outcome(&started["id"]).await.state, outcome);
         let source = assert_outcome(&api, &commit, state, "").await;

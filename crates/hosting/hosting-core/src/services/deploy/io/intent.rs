@@ -10,8 +10,9 @@ use hosting_store::Store;
 use hosting_store::project_sources::{StoredSource, VariableChanges};
 use store::StoreError;
 
+use super::rolled_back::values;
 use crate::services::Services;
-use crate::services::deploy::intent::{self, MAX_HISTORY, Variables};
+use crate::services::deploy::intent::{self, MAX_HISTORY, Variables, is_edit};
 use crate::services::deploy::overrides::legacy::{self, LegacyHistory};
 use crate::services::deploy::overrides::{self, DecisionInputs};
 use crate::services::deploy::validate::{self, RequestInputs};
@@ -82,24 +83,28 @@ impl Services {
             }
             _ => None,
         };
-        let variables = self.stored_variables(project).await?;
+        let saved = self.store.project_variables(project.to_owned()).await?;
         let current = match &snapshot {
             Some(snapshot) => current_intent(&self.store, snapshot).await?,
             None => None,
         };
-        let sets_variables = body.redeploy.as_ref().is_some_and(|redeploy| !redeploy.variables.is_empty());
-        let has_pending_commit = sets_variables && self.store.has_pending_commit(project).await?;
-        validate::validate_deployment(
-            project,
-            body,
-            RequestInputs { snapshot, current, redeployed, variables, has_pending_commit },
-        )
-    }
-
-    /// Whether a project has files to redeploy.
-    pub async fn has_files(&self, project: &str) -> Result<bool, StoreError> {
-        let Some(snapshot) = self.store.project(project).await? else { return Ok(false) };
-        Ok(self.store.project_source(snapshot.project.id, None).await?.is_some())
+        let mut inputs = RequestInputs { redeployed, variables: values(&saved), ..RequestInputs::default() };
+        if let Some(redeploy) = &body.redeploy
+            && (!redeploy.variables.is_empty() || redeploy.deployment.is_some())
+        {
+            inputs.pending_commit = self.pending_commit(project).await?;
+        }
+        if let Some((snapshot, current)) = snapshot.as_ref().zip(current.as_ref())
+            && is_edit(body)
+        {
+            inputs.rejected_variables = self.rejected_variables(snapshot, current, &saved).await?;
+        }
+        let inputs = RequestInputs { snapshot: snapshot.as_ref(), current, ..inputs };
+        let mut request = validate::validate_deployment(project, body, inputs)?;
+        if let Some(snapshot) = &snapshot {
+            self.resolve_secrets(snapshot, &mut request, is_edit(body)).await?;
+        }
+        Ok(request)
     }
 
     /// Validates `changes` and returns the project's variables with them applied.
@@ -108,7 +113,10 @@ impl Services {
         project: &str,
         changes: &VariableChanges,
     ) -> Result<Variables, DeployError> {
-        validate::apply_variable_changes(self.stored_variables(project).await?, changes)
+        validate::apply_variable_changes(
+            values(&self.store.project_variables(project.to_owned()).await?),
+            changes,
+        )
     }
 
     /// Exports the files of a deployment, or the current ones, without the contents of secrets.
@@ -140,11 +148,6 @@ impl Services {
             }
         }
         Ok(Some(overrides::record_decision(plan, snapshot, DecisionInputs { current, origins })))
-    }
-
-    async fn stored_variables(&self, project: &str) -> Result<Variables, StoreError> {
-        let stored = self.store.project_variables(project.to_owned()).await?;
-        Ok(stored.into_iter().map(|variable| (variable.name, variable.value)).collect())
     }
 
     /// The intent of a deployment, or the current one.

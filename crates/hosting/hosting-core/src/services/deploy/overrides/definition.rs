@@ -24,6 +24,10 @@ pub(super) struct Definition {
 pub(super) type Definitions = BTreeMap<String, Definition>;
 
 impl Definition {
+    pub(super) fn has_code_of(&self, other: &Self) -> bool {
+        self.build == other.build && self.spec.container.image == other.spec.container.image
+    }
+
     pub(super) fn differs_only_in_build(&self, other: &Self) -> bool {
         self.build != other.build && self.spec == other.spec && self.files == other.files
     }

@@ -1,17 +1,19 @@
-//! Plans a service that may have an override: as its files say, as it runs, or as it runs with new settings.
+//! Plans a service that may have an override: as its files say, as it runs, or as it runs with an edit.
 
 use hosting_model::hosting::{ProjectSnapshot, Release};
-use hosting_model::service::ServiceSpec;
-use store::StoreError;
+use hosting_model::service::{Mount, ServiceSpec, SharedResources};
 
 use super::Override;
-use super::merge::{self, Outcome};
-use super::resolution::{Keep, SettingsChange};
+use super::merge::{self, Edit, Outcome};
+use super::resolution::{Edited, Keep};
 use crate::services::deploy::draft::service::ServicePlanner;
 use crate::services::deploy::plan::Target;
+use crate::services::deploy::rejected::SecretChanges;
 use crate::services::deploy::releases::{Diff, desired_release, is_being_deployed};
 use crate::services::deploy::request::Files;
-use crate::services::deploy::{Change, PlanWarning, ServicePlan, ValidatedDeployment};
+use crate::services::deploy::{
+    Change, DeployError, PlanRefusal, PlanWarning, ServicePlan, ValidatedDeployment,
+};
 
 /// Plans a service that the files define. `None` if it stays removed.
 pub(crate) fn plan_or_keep(
@@ -20,10 +22,13 @@ pub(crate) fn plan_or_keep(
     requested: &compose::Service,
     files: &Files,
     warnings: &mut Vec<PlanWarning>,
-) -> Result<Option<ServicePlan>, StoreError> {
+) -> Result<Option<ServicePlan>, DeployError> {
     let snapshot = planner.snapshot;
     let service = requested.name.clone();
-    let as_written = planner.plan(requested, files)?;
+    let secrets = request.resolution.secrets.get(&service).cloned().unwrap_or_default();
+    let mut files = files.clone();
+    files.extend(secrets.held.clone());
+    let as_written = planner.plan(requested, &files)?;
     let Some(keep) = request.resolution.kept.get(&service) else {
         let overrides = request.resolution.ended.kinds(&service);
         if as_written.change != Change::Unchanged && !overrides.is_empty() {
@@ -36,26 +41,32 @@ pub(crate) fn plan_or_keep(
         return Ok(Some(ServicePlan { ends_override: is_provisional, ..as_written }));
     }
 
-    let patched = match (keep, desired_release(snapshot, &service)) {
-        (Keep::WithSettings(settings), Some(running)) => {
-            apply_settings(running, request.intent.overrides.of(&service), settings, &requested.spec, files)
-        }
-        (Keep::Untouched, _) | (_, None) => None,
-    };
     let project = snapshot.project.name.clone();
     let overrides = request.intent.overrides.kinds(&service);
-    let Some(Patched { spec, files, outcome }) = patched else {
+    let edited = match keep {
+        Keep::WithEdit(edited) => Some(edited),
+        Keep::Unedited(edited) if !secrets.rotated.is_empty() => Some(edited),
+        Keep::Unedited(_) | Keep::Untouched => None,
+    };
+    let Some((edited, running)) = edited.zip(desired_release(snapshot, &service)) else {
         warnings.push(PlanWarning::LeftAsItIs { project, service, overrides });
         return Ok(leave_as_it_is(snapshot, &requested.name));
     };
+    // The caller's rights were checked only for what the files ask.
+    if running.spec.host_access && !requested.spec.host_access {
+        return Err(PlanRefusal::EditNeedsHostAccess { project, service }.into());
+    }
+    let (spec, outcome) = edit_spec(running, request.intent.overrides.of(&service), edited, &requested.spec);
+    let files = edit_files(running, edited, &secrets, files);
     let mut planned =
         planner.plan(&compose::Service { spec, explicit_order: true, ..requested.clone() }, &files)?;
-    // The rollback of a bad variable is over once that variable is corrected. Edited files still differ from the
-    // repository.
-    let is_corrected = outcome == Outcome::Corrected && !request.intent.is_edited;
-    planned.ends_override = (is_provisional || is_corrected) && run_the_same(&planned, &as_written);
-    if !planned.ends_override {
-        warnings.push(PlanWarning::TakesOnlySettings { project, service, overrides });
+    if run_the_same(&planned, &as_written) {
+        // The rollback of a bad value is over once that value is corrected. Edited files still differ from the
+        // repository.
+        let is_corrected = outcome == Outcome::Corrected || !secrets.rotated.is_empty();
+        planned.ends_override = is_provisional || (is_corrected && !request.intent.is_edited);
+    } else {
+        warnings.push(PlanWarning::TakesOnlyEdit { project, service, overrides });
     }
     Ok(Some(planned))
 }
@@ -86,31 +97,19 @@ fn run_the_same(first: &ServicePlan, second: &ServicePlan) -> bool {
     first.files == second.files && comparable == second.spec
 }
 
-/// The running release with new settings.
-struct Patched {
-    spec: ServiceSpec,
-    files: Files,
-    outcome: Outcome,
-}
-
-/// `planned` and `files` are the new definition as the server would run it. `None` if the settings do not fit the
-/// running release.
-fn apply_settings(
+/// The running release with the edit. `planned` is the new definition as the server would run it.
+fn edit_spec(
     running: &Release,
     overrides: &[Override],
-    SettingsChange { old, new }: &SettingsChange,
+    edited: &Edited,
     planned: &ServiceSpec,
-    files: &Files,
-) -> Option<Patched> {
-    // The caller's rights were checked only for what the files ask.
-    if running.spec.host_access && !planned.host_access {
-        return None;
-    }
+) -> (ServiceSpec, Outcome) {
+    let Edited { before, with_new_files, after } = edited;
     let mut spec = running.spec.clone();
-    let outcome =
-        merge::service(merge::Field { running: &mut spec, old: &old.spec, new: &new.spec, planned });
-    if outcome == Outcome::Conflict {
-        return None;
+    let mut outcome = Outcome::Clean;
+    for (old, new, edit) in [(before, with_new_files, Edit::Files), (with_new_files, after, Edit::Settings)] {
+        let field = merge::Field { running: &mut spec, old: &old.spec, new: &new.spec, planned, edit };
+        outcome = outcome.max(merge::service(field));
     }
     if overrides.iter().any(Override::is_scale) {
         spec.scale = running.spec.scale;
@@ -118,12 +117,32 @@ fn apply_settings(
     if spec.container.image != running.spec.container.image {
         spec.image_pins.clear();
     }
-    let mut files = files.clone();
+    complete(&mut spec, &running.spec, planned);
+    (spec, outcome)
+}
+
+/// Gives a merged specification what its mounts and attachments need, from whichever side they came.
+fn complete(spec: &mut ServiceSpec, running: &ServiceSpec, planned: &ServiceSpec) {
+    let sides = [&*spec, running, planned];
+    let networks: Vec<_> = sides.iter().flat_map(|side| side.shared.networks.clone()).collect();
+    let volumes: Vec<_> = sides.iter().flat_map(|side| side.shared.volumes.clone()).collect();
+    let paths = spec.container.mounts.iter().filter_map(Mount::bind_subpath);
+    let archives =
+        paths.filter_map(|path| sides.iter().find_map(|side| side.container.uploads.get_key_value(path)));
+    let uploads = archives.map(|(path, archive)| (path.clone(), archive.clone())).collect();
+    spec.container.uploads = uploads;
+    spec.shared = SharedResources::of(&spec.container, &networks, &volumes);
+    spec.host_access |= planned.host_access && !spec.needed_host_access().is_empty();
+}
+
+/// The versions of secrets and configs that run, apart from those with new content.
+fn edit_files(running: &Release, edited: &Edited, secrets: &SecretChanges, mut files: Files) -> Files {
     for (key, version) in &running.files {
-        let has_new_content = new.files.iter().any(|file| file.key() == *key && !old.files.contains(file));
-        if !has_new_content {
+        let is_edited =
+            edited.after.files.iter().any(|file| file.key() == *key && !edited.before.files.contains(file));
+        if !is_edited && !secrets.rotated.contains(key) {
             files.insert(key.clone(), version.clone());
         }
     }
-    Some(Patched { spec, files, outcome })
+    files
 }

@@ -1,8 +1,8 @@
-//! Applies a change of settings to a release that differs from its files.
+//! Applies an edit to a release that differs from its files.
 //!
-//! A field that the settings do not change stays as it runs. A field that runs as the files said follows them. Where
-//! both the override and the settings have changed a field, its rule decides. Every struct is destructured in full, so a
-//! new field does not compile until it has a rule.
+//! A field that the edit does not change stays as it runs. A field that runs as the files said follows them. Where both
+//! the override and the edit have changed a field, its rule decides. Every struct is destructured in full, so a new
+//! field does not compile until it has a rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
@@ -12,19 +12,28 @@ use hosting_model::service::canary::CanarySpec;
 use hosting_model::service::image_update::ImageUpdates;
 use hosting_model::service::{
     Check, ContainerSpec, EngineOverrides, Health, JobSpec, Logging, Placement, Reservation, Resources,
-    Security, ServiceSpec, Stop, Ulimit, Update,
+    Security, ServiceSpec, SharedResources, Stop, Ulimit, Update,
 };
 use serde_json::Value;
 
 /// The four versions of one value.
 pub(super) struct Field<'a, T> {
     pub(super) running: &'a mut T,
-    /// What the files say under the old settings.
+    /// What the files say before the edit.
     pub(super) old: &'a T,
-    /// What they say under the new settings.
+    /// What they say after it.
     pub(super) new: &'a T,
     /// `new` as the server would run it, with built images and assigned ports.
     pub(super) planned: &'a T,
+    pub(super) edit: Edit,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Edit {
+    /// A person has written the new value, so it holds even where the old one was rolled back.
+    Files,
+    /// A variable or a generated file has led to it. Where that lands in something that was rolled back, it has no effect.
+    Settings,
 }
 
 /// The outcome of a struct is the greatest of its fields' outcomes.
@@ -34,11 +43,9 @@ pub(super) enum Outcome {
     Clean,
     /// Such a value got a new one.
     Corrected,
-    /// The settings do not fit the release. The merged value must not be used.
-    Conflict,
 }
 
-/// Decides about a field that both the override and the settings have changed.
+/// Decides about a field that both the override and the edit have changed.
 type Rule<T> = fn(Field<'_, T>) -> Outcome;
 
 fn merge<T: Clone + PartialEq>(field: Field<'_, T>, rule: Rule<T>) -> Outcome {
@@ -63,6 +70,7 @@ macro_rules! by_field {
                 old: &$parent.old.$name,
                 new: &$parent.new.$name,
                 planned: &$parent.planned.$name,
+                edit: $parent.edit,
             };
             outcome = outcome.max(merge(field, $rule));
         )+
@@ -83,20 +91,29 @@ fn service_fields(field: Field<'_, ServiceSpec>) -> Outcome {
             scale: variant,
             placement: placement,
             update: update,
-            ports: replace,
-            domains: replace,
-            depends_on: replace,
-            // The release's own mounts and attachments need the networks and volumes that it defines.
-            shared: |_| Outcome::Conflict,
+            ports: |ports| items(ports, |port| (port.container, port.protocol)),
+            domains: |domains| items(domains, |domain| (domain.name.clone(), domain.path.clone())),
+            depends_on: |dependencies| items(dependencies, |dependency| dependency.service.clone()),
+            shared: shared,
             one_shot: replace,
             host_access: replace,
             image_pins: by_key,
             jobs: |jobs| entries(jobs, |entry| optional(entry, job)),
-            canary: |section| policy(section, canary),
+            canary: |section| optional(section, canary),
             image_updates: image_updates,
-            backup: |section| policy(section, backup_policy),
+            backup: |section| optional(section, backup_policy),
             rehearse: replace,
             preview_password: replace,
+        }
+    )
+}
+
+fn shared(field: Field<'_, SharedResources>) -> Outcome {
+    by_field!(
+        field,
+        SharedResources {
+            networks: |networks| items(networks, |network| network.name.clone()),
+            volumes: |volumes| items(volumes, |volume| volume.name.to_string()),
         }
     )
 }
@@ -115,9 +132,9 @@ fn container(field: Field<'_, ContainerSpec>) -> Outcome {
             hostname: replace,
             env: by_key,
             labels: by_key,
-            mounts: list,
+            mounts: |mounts| items(mounts, |mount| mount.target.clone()),
             networks: list,
-            extra_hosts: list,
+            extra_hosts: |hosts| items(hosts, |host| host.name.clone()),
             health: |section| optional(section, health),
             resources: resources,
             ulimits: |limits| entries(limits, |entry| optional(entry, ulimit)),
@@ -128,8 +145,7 @@ fn container(field: Field<'_, ContainerSpec>) -> Outcome {
             security: security,
             init: replace,
             engine: engine,
-            // A mount that is kept needs its own archive.
-            uploads: |uploads| entries(uploads, |_| Outcome::Conflict),
+            uploads: by_key,
             telemetry: replace,
         }
     )
@@ -213,11 +229,12 @@ fn backup_policy(field: Field<'_, BackupPolicy>) -> Outcome {
         old: Scheduled(old),
         new: Scheduled(new),
         planned: Scheduled(planned),
+        edit,
     } = field
     else {
         return replace(field);
     };
-    backup(Field::<BackupSpec> { running, old, new, planned })
+    backup(Field::<BackupSpec> { running, old, new, planned, edit })
 }
 
 fn backup(field: Field<'_, BackupSpec>) -> Outcome {
@@ -263,11 +280,11 @@ fn health(field: Field<'_, Health>) -> Outcome {
 fn probe(field: Field<'_, Check>) -> Outcome {
     // A command is a list.
     if matches!((&*field.running, field.new), (Check::Exec { .. }, Check::Exec { .. })) {
-        return Outcome::Clean;
+        return rolled_back(field);
     }
     let versions = [&*field.running, field.old, field.new, field.planned].map(HttpProbe::of);
     let [Some(mut running), Some(old), Some(new), Some(planned)] = versions else { return variant(field) };
-    let http = Field { running: &mut running, old: &old, new: &new, planned: &planned };
+    let http = Field { running: &mut running, old: &old, new: &new, planned: &planned, edit: field.edit };
     let outcome = by_field!(
         http,
         HttpProbe { port: replace, path: replace, host_header: replace, headers: by_key, expect: list }
@@ -345,7 +362,7 @@ fn engine(field: Field<'_, EngineOverrides>) -> Outcome {
 /// Engine API options are passed to Docker as they are, so only their shape is known.
 fn engine_option(field: Field<'_, Option<Value>>) -> Outcome {
     if matches!(field.new, Some(Value::Array(_))) {
-        return Outcome::Clean;
+        return rolled_back(field);
     }
     let versions = [&*field.running, field.old, field.new, field.planned].map(|option| match option {
         None => Some(BTreeMap::new()),
@@ -353,32 +370,39 @@ fn engine_option(field: Field<'_, Option<Value>>) -> Outcome {
         Some(_) => None,
     });
     let [Some(mut running), Some(old), Some(new), Some(planned)] = versions else { return replace(field) };
-    let outcome =
-        entries(Field { running: &mut running, old: &old, new: &new, planned: &planned }, engine_option);
+    let members = Field { running: &mut running, old: &old, new: &new, planned: &planned, edit: field.edit };
+    let outcome = entries(members, engine_option);
     *field.running = Some(Value::Object(running.into_iter().collect()));
     outcome
 }
 
-/// The new setting wins.
+/// The edit wins.
 fn replace<T: Clone>(field: Field<'_, T>) -> Outcome {
     field.running.clone_from(field.planned);
     Outcome::Corrected
 }
 
-/// The override wins, unless the settings remove the list: a list such as the command would bring along all that was
-/// rolled back in it.
+/// For a new value that would bring along what was rolled back.
+fn rolled_back<T: Clone>(field: Field<'_, T>) -> Outcome {
+    match field.edit {
+        Edit::Files => replace(field),
+        Edit::Settings => Outcome::Clean,
+    }
+}
+
+/// For a list that means something only as a whole, such as the command.
 fn list<T: Clone + Default + PartialEq>(field: Field<'_, T>) -> Outcome {
     if *field.new == T::default() {
         return replace(field);
     }
-    Outcome::Clean
+    rolled_back(field)
 }
 
 /// For an enum: a setting within one variant means nothing to a release that runs another.
 fn variant<T: Clone>(field: Field<'_, T>) -> Outcome {
     let written = discriminant(field.new);
     if discriminant(field.old) == written && discriminant(&*field.running) != written {
-        return Outcome::Clean;
+        return rolled_back(field);
     }
     replace(field)
 }
@@ -388,21 +412,15 @@ fn optional<T: Clone + PartialEq>(field: Field<'_, Option<T>>, rule: Rule<T>) ->
     if *field.running == *field.new {
         return replace(field);
     }
-    match field {
-        Field { running: Some(running), old: Some(old), new: Some(new), planned: Some(planned) } => {
-            rule(Field { running, old, new, planned })
-        }
-        // The settings change a section that the release lacks, or add or remove one that it has its own version of.
-        _ => Outcome::Conflict,
-    }
-}
-
-/// For an optional section that no container depends on: a release without it still takes its other settings.
-fn policy<T: Clone + PartialEq>(field: Field<'_, Option<T>>, rule: Rule<T>) -> Outcome {
     if field.running.is_none() && field.new.is_some() {
-        return Outcome::Clean;
+        return rolled_back(field);
     }
-    optional(field, rule)
+    let Field { running: Some(running), old: Some(old), new: Some(new), planned: Some(planned), edit } =
+        field
+    else {
+        return replace(field);
+    };
+    rule(Field { running, old, new, planned, edit })
 }
 
 /// For a map of single values, such as the environment.
@@ -410,8 +428,29 @@ fn by_key<T: Clone + PartialEq>(field: Field<'_, BTreeMap<String, T>>) -> Outcom
     entries(field, replace)
 }
 
-fn entries<T: Clone + PartialEq>(map: Field<'_, BTreeMap<String, T>>, rule: Rule<Option<T>>) -> Outcome {
-    let keys: BTreeSet<&String> = map.old.keys().chain(map.new.keys()).collect();
+/// For a list whose items stand alone, such as the mounts.
+fn items<T: Clone + PartialEq, K: Clone + Ord>(field: Field<'_, Vec<T>>, key: fn(&T) -> K) -> Outcome {
+    let [mut running, old, new, planned] =
+        [&*field.running, field.old, field.new, field.planned].map(|list| {
+            let mut groups = BTreeMap::<K, Vec<T>>::new();
+            for item in list {
+                groups.entry(key(item)).or_default().push(item.clone());
+            }
+            groups
+        });
+    let groups = Field { running: &mut running, old: &old, new: &new, planned: &planned, edit: field.edit };
+    let outcome = entries(groups, |group| optional(group, replace));
+    // In another order, it would differ from the files for ever.
+    *field.running =
+        if running == planned { field.planned.clone() } else { running.into_values().flatten().collect() };
+    outcome
+}
+
+fn entries<K: Clone + Ord, T: Clone + PartialEq>(
+    map: Field<'_, BTreeMap<K, T>>,
+    rule: Rule<Option<T>>,
+) -> Outcome {
+    let keys: BTreeSet<&K> = map.old.keys().chain(map.new.keys()).collect();
     let mut outcome = Outcome::Clean;
     for key in keys {
         let mut running = map.running.remove(key);
@@ -420,6 +459,7 @@ fn entries<T: Clone + PartialEq>(map: Field<'_, BTreeMap<String, T>>, rule: Rule
             old: &map.old.get(key).cloned(),
             new: &map.new.get(key).cloned(),
             planned: &map.planned.get(key).cloned(),
+            edit: map.edit,
         };
         outcome = outcome.max(merge(entry, rule));
         if let Some(value) = running {

@@ -1,6 +1,7 @@
-//! Decides which overrides survive a request, and which begin with it. Files that change a service deploy it anew.
-//! Otherwise it keeps what it runs, and takes only the new *settings*: the project's variables, and the files that are
-//! generated for its databases and domain.
+//! Decides which overrides survive a request, and which begin with it. New code, or a commit that changes a service,
+//! deploys it anew. Otherwise it keeps what it runs, and takes only the *edit*: what a person has changed in the stored
+//! files, and the new *settings*, which are the project's variables and the files that are generated for its databases,
+//! volumes and domain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,8 @@ use hosting_model::states::OverrideKind;
 
 use super::definition::{Definition, Definitions};
 use super::{Override, Overrides};
+use crate::services::deploy::intent::is_edit;
+use crate::services::deploy::rejected::SecretChanges;
 use crate::services::deploy::{ProjectIntent, ValidatedDeployment};
 
 /// What a request does to the project's overrides.
@@ -20,6 +23,8 @@ pub(crate) struct Resolution {
     pub(super) ended: Overrides,
     /// The services whose override ends if they turn out as their files say.
     pub(super) provisional: BTreeSet<String>,
+    /// By service.
+    pub(crate) secrets: BTreeMap<String, SecretChanges>,
     /// The services whose override ends only because the files of their build changed.
     rebuilt: BTreeSet<String>,
     /// The images that were built for the previous version.
@@ -28,18 +33,25 @@ pub(crate) struct Resolution {
 
 pub(super) enum Keep {
     Untouched,
-    WithSettings(Box<SettingsChange>),
+    /// It changes only if one of its secrets has a new value.
+    Unedited(Box<Edited>),
+    WithEdit(Box<Edited>),
 }
 
-/// A service's definition in the same files, under the old and the new settings.
-pub(super) struct SettingsChange {
-    pub(super) old: Definition,
-    pub(super) new: Definition,
+/// A service's definition before an edit, with its new files, and with its new settings too.
+pub(super) struct Edited {
+    pub(super) before: Definition,
+    pub(super) with_new_files: Definition,
+    pub(super) after: Definition,
 }
 
 impl Resolution {
     pub(crate) fn is_untouched(&self, service: &str) -> bool {
-        matches!(self.kept.get(service), Some(Keep::Untouched))
+        matches!(self.kept.get(service), Some(Keep::Untouched | Keep::Unedited(_)))
+    }
+
+    pub(crate) fn keeps(&self, service: &str) -> bool {
+        self.kept.contains_key(service)
     }
 }
 
@@ -79,30 +91,40 @@ pub(crate) fn resolve(
     next.is_edited = false;
 
     let bypasses_git = next.commit.is_some() && body.push.is_none();
+    let rolled_back = body.push.as_ref().map(|push| push.rolled_back.clone()).unwrap_or_default();
+    let keeps_services = !body.keep_services.is_empty() || !rolled_back.is_empty();
     // A comparison parses the files three more times, which most deployments do not need.
-    if bypasses_git || !previous.overrides.is_empty() {
-        let comparison = Comparison {
-            body,
-            previous,
-            before: previous.definitions(project),
-            with_old_settings: next.definitions_with_settings_of(previous, project),
-            after: next.definitions(project),
-            changes_variables: next.project_variables != previous.project_variables,
-        };
-        comparison.carry_over(next, &mut resolution);
-        if bypasses_git {
-            comparison.record_edits(project, next, &resolution.ended);
-        }
+    if !bypasses_git && !keeps_services && previous.overrides.is_empty() {
+        return resolution;
     }
-    for service in &body.keep_services {
-        resolution.kept.insert(service.clone(), Keep::Untouched);
+    let comparison = Comparison {
+        body,
+        previous,
+        before: previous.definitions(project),
+        with_old_settings: next.definitions_with_settings_of(previous, project),
+        after: next.definitions(project),
+        changes_variables: next.project_variables != previous.project_variables,
+    };
+    comparison.carry_over(next, &mut resolution);
+    if bypasses_git {
+        comparison.record_edits(project, next, &resolution.ended);
+    }
+    for service in body.keep_services.iter().chain(&rolled_back) {
         if let Some(own) = resolution.ended.remove(service) {
             next.overrides.replace(service, own);
         }
-        // A Git source keeps the services whose deployment was aborted.
-        if body.push.is_some() && next.overrides.of(service).is_empty() {
-            next.overrides.set(service, OverrideKind::RolledBack, previous.commit.clone());
+        if body.push.is_none() {
+            resolution.kept.insert(service.clone(), Keep::Untouched);
+            continue;
+        }
+        // A Git source keeps the services whose commit was aborted or has rolled back, as if a person had rolled them back.
+        resolution.kept.insert(service.clone(), comparison.how_to_keep(service));
+        if next.overrides.of(service).iter().all(Override::is_scale) {
+            next.overrides.add(service, OverrideKind::RolledBack, previous.commit.clone());
             resolution.provisional.insert(service.clone());
+        }
+        if rolled_back.contains(service) {
+            next.overrides.mark_project_wide(service);
         }
     }
     resolution
@@ -137,7 +159,11 @@ impl Comparison<'_> {
             if !self.after.contains_key(service) && !own.iter().any(Override::changes_code) {
                 continue;
             }
-            next.overrides.replace(service, own.clone());
+            let mut own = own.clone();
+            if self.edits_count(service) {
+                own.retain(|entry| !entry.is_scale());
+            }
+            next.overrides.replace(service, own);
             resolution.kept.insert(service.clone(), self.how_to_keep(service));
             if self.body.push.is_some() && !next.overrides.has(service, OverrideKind::RolledBack) {
                 resolution.provisional.insert(service.clone());
@@ -174,15 +200,28 @@ impl Comparison<'_> {
             return !push.changed.contains(service);
         }
         // A full set of files, a reset and an earlier deployment each say what the whole project is to run.
-        let Some(redeploy) = &self.body.redeploy else { return false };
-        if redeploy.reset || redeploy.deployment.is_some() {
+        if !is_edit(self.body) {
             return false;
         }
         // Scripts start stopped services with a redeployment that changes nothing.
         if own.iter().all(Override::is_scale) && self.changes_nothing() {
             return false;
         }
-        self.with_old_settings.get(service) == self.before.get(service)
+        let (old, new) = (self.before.get(service), self.with_old_settings.get(service));
+        let Some((old, new)) = old.zip(new) else { return old == new };
+        // Whoever edits a removed service wants it back.
+        if own.iter().any(|entry| entry.kind == OverrideKind::Removed) {
+            return old == new;
+        }
+        if own.iter().all(Override::is_scale) && self.edits_count(service) {
+            return false;
+        }
+        new.has_code_of(old)
+    }
+
+    fn edits_count(&self, service: &str) -> bool {
+        let count = |definitions: &Definitions| definitions.get(service).map(|written| written.spec.scale);
+        is_edit(self.body) && count(&self.before) != count(&self.with_old_settings)
     }
 
     fn changes_nothing(&self) -> bool {
@@ -203,13 +242,17 @@ impl Comparison<'_> {
     }
 
     fn how_to_keep(&self, service: &str) -> Keep {
-        let Some(old) = self.with_old_settings.get(service) else { return Keep::Untouched };
-        let Some(new) = self.after.get(service) else { return Keep::Untouched };
-        // A forced deployment replaces the containers even if no setting changes.
-        if old == new && !self.body.force {
-            return Keep::Untouched;
-        }
-        Keep::WithSettings(Box::new(SettingsChange { old: old.clone(), new: new.clone() }))
+        let Some(with_new_files) = self.with_old_settings.get(service) else { return Keep::Untouched };
+        let Some(after) = self.after.get(service) else { return Keep::Untouched };
+        // What a commit's files change for a service that is kept is what was rolled back.
+        let before = self.before.get(service).filter(|_| is_edit(self.body)).unwrap_or(with_new_files);
+        let edited = Box::new(Edited {
+            before: before.clone(),
+            with_new_files: with_new_files.clone(),
+            after: after.clone(),
+        });
+        // A forced deployment replaces the containers even if nothing changes.
+        if before == after && !self.body.force { Keep::Unedited(edited) } else { Keep::WithEdit(edited) }
     }
 
     /// These files are not the repository's, so its next commit must know which services they changed.
@@ -221,16 +264,16 @@ impl Comparison<'_> {
         }
         next.is_edited = self.previous.is_edited;
         for service in self.before.keys().chain(self.after.keys()) {
-            // Any other override that holds already says that the service does not run the commit.
-            if !next.overrides.of(service).iter().all(Override::is_scale) {
-                continue;
-            }
             let is_edited_now = with_old_variables.get(service) != self.before.get(service);
             let returns_to_edit =
                 self.previous.is_edited && ended.of(service).iter().any(Override::changes_code);
-            if is_edited_now || returns_to_edit {
-                next.overrides.set(service, OverrideKind::Edited, None);
-                next.is_edited = true;
+            if !is_edited_now && !returns_to_edit {
+                continue;
+            }
+            next.is_edited = true;
+            // Any other override that holds already says that the service does not run the commit.
+            if next.overrides.of(service).iter().all(Override::is_scale) {
+                next.overrides.add(service, OverrideKind::Edited, None);
             }
         }
     }

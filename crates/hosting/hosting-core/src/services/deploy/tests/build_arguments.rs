@@ -1,32 +1,57 @@
-//! Which builds get project variables, and what their plans say.
+//! Which project variables enter an image, and which of them a person must approve.
 
 use hosting_api::builds::{BuildFiles, BuildInputs};
 use hosting_api::services::Deploy;
 
 use super::{RequestInputs, files, validate_deployment};
-use crate::services::deploy::render;
+use crate::services::deploy::{ProjectIntent, ValidatedDeployment};
 
-fn warnings(options: &str) -> Vec<String> {
-    let web = BuildFiles { dockerfile: "FROM nginx\nARG API_URL\n".to_owned(), ..BuildFiles::default() };
+const TAKES_ALL: &str = "build: ., x-muster: {project_variables: true}";
+const VARIABLES: [(&str, &str); 8] = [
+    ("API_URL", "https://api.shop.test/v1"),
+    ("DATABASE_URL", "postgres://app:open-sesame@db/app"),
+    ("GIT_SHA", "9f8e7d6c5b4a39281706f5e4d3c2b1a098765432"),
+    ("NEXT_PUBLIC_STRIPE_KEY", "pk_live_51Habc9Xyz"),
+    ("NODE_VERSION", "24.1.0"),
+    ("NPM_TOKEN", "npm_0123456789abcdef"),
+    ("STRIPE_KEY", "sk_live_51Habc9Xyz"),
+    ("VITE_MAPS_API_KEY", "AIza0123456789"),
+];
+
+fn validate(options: &str, arguments: &str, current: Option<ProjectIntent>) -> ValidatedDeployment {
+    let web = BuildFiles { dockerfile: format!("FROM nginx\nARG {arguments}\n"), ..BuildFiles::default() };
     let build = Some(BuildInputs { services: [("web".to_owned(), web)].into(), ..BuildInputs::default() });
-    let variables = ["API_URL", "PASSWORD"].map(|name| (name.to_owned(), "value".to_owned())).into();
-    let inputs = RequestInputs {
-        snapshot: None,
-        current: None,
-        redeployed: None,
-        variables,
-        has_pending_commit: false,
-    };
-    render(&validate_deployment("shop", &Deploy { build, ..files(options) }, inputs).unwrap().warnings)
+    let variables = VARIABLES.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let inputs = RequestInputs { current, variables, ..RequestInputs::default() };
+    validate_deployment("shop", &Deploy { build, ..files(options) }, inputs).unwrap()
+}
+
+fn held(request: &ValidatedDeployment) -> Vec<&str> {
+    request.risks.iter().map(|risk| risk.subject[1].as_str()).collect()
 }
 
 #[test]
-fn the_plan_names_the_variables_that_enter_an_image() {
+fn public_values_enter_an_image_without_a_word() {
+    let request =
+        validate(TAKES_ALL, "API_URL GIT_SHA NEXT_PUBLIC_STRIPE_KEY NODE_VERSION VITE_MAPS_API_KEY", None);
+    assert_eq!(request.compose.services[0].build.as_ref().unwrap().recipe.args.len(), 5);
+    assert!(held(&request).is_empty() && request.warnings.is_empty(), "{:?}", request.risks);
+}
+
+#[test]
+fn each_secret_that_enters_an_image_is_held_once() {
+    let first = validate(TAKES_ALL, "STRIPE_KEY DATABASE_URL", None);
+    assert_eq!(held(&first), ["DATABASE_URL", "STRIPE_KEY"]);
+    assert!(first.risks[0].text.contains("--mount=type=secret"));
     assert_eq!(
-        warnings("build: ., x-muster: {project_variables: true}"),
-        [
-            "web: these project variables enter the image, because its Dockerfile declares them with ARG: API_URL"
-        ]
+        held(&validate(TAKES_ALL, "STRIPE_KEY DATABASE_URL NPM_TOKEN", Some(first.intent))),
+        ["NPM_TOKEN"]
     );
-    assert!(warnings("build: .").is_empty(), "a local Compose file means what it does under Compose");
+}
+
+#[test]
+fn a_local_compose_file_passes_only_its_own_arguments() {
+    assert!(held(&validate("build: .", "STRIPE_KEY", None)).is_empty());
+    let renamed = validate("build: {context: ., args: {AUTH: 'Bearer ${NPM_TOKEN}'}}", "AUTH", None);
+    assert_eq!(held(&renamed), ["NPM_TOKEN"]);
 }
