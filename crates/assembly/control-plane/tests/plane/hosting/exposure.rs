@@ -3,7 +3,8 @@
 use std::sync::Mutex;
 
 use serde_json::json;
-use testkit::{SimHostState, until_async};
+use testkit::sim_host::SimHostState;
+use testkit::until_async;
 
 use super::guard::write_store;
 use super::hosts::{Api, deploy_ok, files, start_host};
