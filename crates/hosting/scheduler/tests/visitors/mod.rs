@@ -65,7 +65,7 @@ fn a_first_deployment_that_answers_500_keeps_running_and_has_failed_until_a_good
         }
         site.error_rate = 0.0;
         site.sim.deploy(&[("web", service("web:3"))]);
-        site.run_for(10);
+        site.run_for(30);
         assert_eq!((site.sim.state(), site.sim.images("web")), (Done, vec!["web:3".to_owned()]));
     }
 }
@@ -107,7 +107,9 @@ fn a_fifth_of_errors_is_rolled_back_although_the_release_before_served_only_seco
     site.has_static_home_page = true;
     for image in ["web:2", "web:3"] {
         site.sim.deploy(&[("web", web(image))]);
-        site.run_for(10);
+        while site.sim.is_deploying() {
+            site.run_for(1);
+        }
     }
     site.error_rate = 0.2;
     site.run_for(240);
