@@ -68,7 +68,8 @@ async fn join(server: &TestServer, api: &Api<'_>, name: &str, works: Works) -> M
                 continue;
             }
             if let ToAgent::VolumeCheck(check) = &frame.body {
-                let checked = VolumeChecked { check_id: check.check_id, ..VolumeChecked::default() };
+                let checked =
+                    VolumeChecked { check_id: check.check_id, bytes: Some(1), ..VolumeChecked::default() };
                 host.send(ToServer::VolumeChecked(checked)).await;
                 continue;
             }
