@@ -46,6 +46,7 @@ WITH_DATA_SETS = surface.RELEASES[5:]
 WITH_PREVIEWS = surface.RELEASES[6:]
 # The test of the backups opens the databases of all releases. Running their containers too takes minutes for each.
 WITH_CONTAINERS = surface.RELEASES if FULL else [surface.RELEASES[0], surface.RELEASES[-1]]
+STARTED_AT = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
 
 
 def for_releases(releases):
@@ -97,7 +98,7 @@ def start_server(world, ground, expected, *flags):
     equal(plane.first, {}, "newly generated credentials")
     plane.first = expected["credentials"]
     # The server checks its volume backups in the background.
-    wait_for("the stored objects", lambda: equal(inventory(plane, expected["inventory"]), expected["inventory"], "stored objects") or True, 60)
+    wait_for("the stored objects", lambda: has_inventory(plane, expected["inventory"]), 60)
     if "data_sets" in expected:
         same_data_sets(plane, expected)
     if "previews" in expected:
@@ -109,9 +110,32 @@ def start_server(world, ground, expected, *flags):
     return plane
 
 
+def new_backups(plane):
+    """The IDs of those that the default schedules have started, which they may do at any time."""
+    return {it["id"] for it in plane.api("GET", "/api/v1/backups")["items"] if it["created_at"] > STARTED_AT}
+
+
+def has_inventory(plane, released):
+    found = inventory(plane, released)
+    if "backups" in found:
+        new = new_backups(plane)
+        found["backups"] = [it for it in found["backups"] if it[0] not in new]
+    for noun, items in released.items():
+        equal(found[noun], items, f"the stored {noun}")
+    return True
+
+
+def has_data_sets(plane, expected):
+    found = data_sets.identities(plane)
+    for backup in new_backups(plane):
+        found["backups"].pop(backup, None)
+    equal(found, expected["data_sets"], "the data sets")
+    return True
+
+
 def same_data_sets(plane, expected):
     """The server learns those of unknown backup files in the background."""
-    wait_for("the data sets", lambda: equal(data_sets.identities(plane), expected["data_sets"], "the data sets") or True, 60, pause=0.3)
+    wait_for("the data sets", lambda: has_data_sets(plane, expected), 60, pause=0.3)
 
 
 def without_backup_files(expected):
@@ -151,7 +175,7 @@ def check_proofs(plane, host, expected):
     wait_for("the missing stamp", lambda: "substituted" in data_sets.reasons(plane, "swapped"), 120, pause=0.3)
     for name in ("own", "stamped"):
         equal(data_sets.reasons(plane, name) & {"substituted", "not_found"}, set(), f"the faults of {name}")
-    equal(data_sets.identities(plane), expected["data_sets"], "the data sets after the host's report")
+    has_data_sets(plane, expected)
     # An agent that no longer knew the marker of `shop/data` would have written another by now.
     volume = data_sets.volumes(plane, "shop")["data"]["id"]
     found = [it.name for it in host.path(data_sets.MARKERS).glob(f"*{volume}*")]
@@ -178,6 +202,22 @@ def check_access(plane, host, expected):
     check("KEY" in plane.must("env", "list", previews.PRODUCTION, "--previews"), "the variables of previews")
 
 
+def check_exposure_hold(plane, host):
+    """One answer closes both ports, and gives the staging production's login."""
+    [hold] = [it for it in plane.table("holds", "list") if it["kind"] == "exposure"]
+    for service, port in (("open/db", 5432), ("forum/web", 8090)):
+        check(any(service in it and f"port {port}" in it for it in hold["effects"]), str(hold))
+    check(any(previews.STAGING in it for it in hold["effects"]), str(hold))
+    check(not any("shop/" in it for it in hold["effects"]), str(hold))
+    plane.must("approve", hold["id"], "--yes")
+    for url in ("open.test:5432", "forum.test:8090"):
+        until_status(host, url, 0)
+    equal(host.run("curl", "--silent", "--noproxy", "*", "http://127.0.0.1:5432/")[1], "v1\n", "the database's answer on its host")
+    for url in ("forum.test", "staging.forum.test"):
+        until_status(host, url, 401)
+        until_status(host, url, 200, previews.LOGIN)
+
+
 def check_preview_removal(plane, host):
     plane.must("previews", "rm", previews.PREVIEW, "--yes")
     wait_for("the preview's removal", lambda: previews.PREVIEW not in host.run("docker", "ps", "--all")[1], 120, pause=0.5)
@@ -191,7 +231,8 @@ def check_volumes(plane, host, expected):
 
     plane.must("services", "scale", "site/box=1", "--yes")
     equal(read("site", "box", "/page.txt"), [stores.PAGE], "the uploaded file")
-    plane.must("volumes", "restore", "shop/data", "--yes")
+    [backup] = [backup for backup, project, volume, *_ in expected["inventory"]["backups"] if (project, volume) == ("shop", "data")]
+    plane.must("volumes", "restore", backup, "--yes")
     equal(read("shop", "db", "/data/id"), [expected["volume_content"]], "the restored volume")
 
 
@@ -328,6 +369,7 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     equal([secret(worker) for worker in workers], [projects.PASSWORD] * 2, "the secret from the database")
     if release in WITH_PREVIEWS:
         check_access(plane, host, expected)
+        check_exposure_hold(plane, host)
     check(before <= replicas(), "the upgraded server replaces no container")
     check_sealed(plane, host)
     released = set((surface.FIXTURES / release / "metrics.txt").read_text().splitlines())
