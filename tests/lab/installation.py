@@ -36,6 +36,8 @@ def web(version: str, options: Json, **more: object) -> Json:
 class Installation(Cluster):
     """`shop` spans both hosts and has a domain. `page` is on h1 alone and has a port."""
 
+    postgres = databases.POSTGRES
+
     def __init__(self, world: World, program: pathlib.Path, collectors: int) -> None:
         super().__init__(world, 2, joined=False)
         self.replace_plane(program)
@@ -63,7 +65,7 @@ class Installation(Cluster):
         version, environment = f"v{2 - self.releases % 2}", {"RELEASE": str(self.releases)}
         client = {"image": "lab/busybox:1", "command": ["sleep", "inf"], "x-muster": {"placement": {"host": "h1"}}}
         front = web(version, {"domains": {"name": DOMAIN, "port": 80, "https": False}}, deploy={"mode": "global"}, environment=environment)
-        self.plane.deployed("shop", *databases.project({"db": databases.POSTGRES}, web=front, client=client))
+        self.plane.deployed("shop", *databases.project({"db": self.postgres}, web=front, client=client))
         page = web(version, {"placement": {"host": "h1"}}, ports=[f"{PORT}:80"], environment=environment)
         self.plane.deployed("page", json.dumps({"services": {"web": page, "client": client}}))
         for project in ("shop", "page"):

@@ -1,18 +1,22 @@
 """Upgrades a running installation of an earlier release: first the server, which its CLI, host agents and supervisors must go on
 working with, then the host agents. No container or Collector may restart, no request may fail, and no record may be lost.
+A client of a published database port must keep its connection.
 Then it restores the earlier release's backups, destroys the server and the hosts, and recovers them with that release's recovery file."""
 
 import argparse
+import dataclasses
 import json
 import os
 import pathlib
 from collections.abc import Iterable
 
+import databases
 import wire
 from cluster import Json
 from continuous import PATIENCE, Shop
 from installation import DOMAIN, INSTALLED, Installation, say
 from muster import binary
+from trial_database_port import PORT, OutsideClient
 from trial_offsite import NIGHTLY, ROWS, Ledger, Offsite
 from world import World, check, descendants, equal, stays, wait_for
 
@@ -30,9 +34,12 @@ WATCH_SECONDS = 40
 
 
 class Upgrade(Installation):
+    postgres = dataclasses.replace(databases.POSTGRES, settings=databases.POSTGRES.settings | {"ports": [f"{PORT}:{PORT}"]})
+
     def __init__(self, world: World, old: pathlib.Path) -> None:
         super().__init__(world, old, collectors=2)
         self.shop = Shop(self, 15)
+        self.outside_client = OutsideClient(self.world, self.host_of("shop", "db"))
         self.offsite = Offsite(self)
         self.schedule_dumps("*/2 * * * *")
         self.local_dump = self.dump("server")
@@ -109,7 +116,9 @@ class Upgrade(Installation):
         wait_for("hosts and agents to reconnect", self.is_connected, 180, pause=1)
         stays("the same containers and Collectors", lambda: self.processes() == processes, WATCH_SECONDS, pause=2)
         equal(sorted(records - self.records()), [], "lost records")
-        equal(len(self.items("holds")), 1, "holds")
+        holds = self.items("holds")
+        exposed = [effect for it in holds if it["kind"] == "exposure" for effect in it["effects"]]
+        check(len(holds) == 2 and any("shop/db" in it for it in exposed), f"the old hold, and one for the database's port: {holds}")
         say(f"{len(processes)} containers and Collectors kept running, and {len(records)} records are unchanged")
 
     def work(self) -> None:
@@ -125,6 +134,15 @@ class Upgrade(Installation):
             check(self.plane.table(noun, "list"), f"the CLI lists no {noun}")
         self.fleet.ends("done")
         say("deployments, a rollout, a Git sync, a backup and a restore test of the old backup succeeded")
+
+    def close_database_port(self) -> None:
+        """Until here the hold had no answer, and the same Compose file was deployed again."""
+        self.outside_client.check_unbroken()
+        processes = self.processes()
+        self.plane.must("approve", "exposure:server", "--yes")
+        wait_for("the port to close", lambda: not self.outside_client.connects(), PATIENCE, pause=1)
+        equal(self.processes(), processes, "the containers and Collectors")
+        say("one answer has closed the database's port")
 
     def restore_old_dump(self) -> None:
         # No scheduled dump may overlap the restore or the loss of the server.
@@ -162,7 +180,7 @@ class Upgrade(Installation):
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="trial upgrade", description=__doc__)
-    parser.add_argument("old", type=pathlib.Path, help="the binary of build 74554535 or later; tools/build-released COMMIT builds it")
+    parser.add_argument("old", type=pathlib.Path, help="the binary of a build from 74554535 to 48271e30; tools/build-released COMMIT builds it")
     old = parser.parse_args().old.resolve()
     if not old.is_file():
         parser.error(f"{old} is not a file")
@@ -178,6 +196,7 @@ def main() -> None:
             site.ledger.check_unbroken(after_upgrade)
             site.offsite.until_server_backed_up(after_upgrade.at)
         say(f"alerts so far: {[(it['rule'], it['state']) for it in site.items('alerts/history')]}")
+        site.close_database_port()
         site.check_clients()
         site.held.lost_nothing()
         # Restores restart the databases, so they come last. The first replays a log that both releases wrote.
