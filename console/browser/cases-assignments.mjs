@@ -51,7 +51,7 @@ export const assignmentCases = [
     await page.getByLabel('Batch size (% of agents)').fill('25');
     await summary(page, 'in 4 batches of 5.');
     await page.getByText('CLI and API').click();
-    await page.getByText('muster rollouts create node --selector tier=worker --batch-percent 25 --soak 0s --on-failure rollback').waitFor();
+    await page.getByText('muster rollouts create node --selector tier=worker --batch-percent 25 --soak 0s').waitFor();
     const slow = onNthOffer(server.workers, 1, { stalled: true });
     await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
     await summary(page, /^In progress\./);

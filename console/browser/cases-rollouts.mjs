@@ -5,7 +5,7 @@ import { choose, confirm, look, open, press, summary, uidOf, unfold, write } fro
 
 async function lateFailure(page, server) {
   await server.api('POST', '/assignments', { config: 'node', revision: 1, selector: 'tier=worker', batch_percent: 100 });
-  await server.waitFor('/assignments/5', ({ progress }) => progress.applied === 20);
+  await server.waitFor('/assignments/5', ({ settled_revision }) => settled_revision === 1);
   const revisionOf = (agent) => (Object.values(agent.state.files).join().includes('10s') ? 2 : 1);
   await signInTo(page, server, '/assignments/5?roll=2');
   assert.equal(await page.getByLabel('On failure').inputValue(), 'rollback');

@@ -52,17 +52,14 @@ async function firstCollector(page, server, endpoint, connect) {
 async function withSimulatedCollector(page, server) {
   await firstCollector(page, server, 'https://otlp.example.net', async (token) => {
     await server.addAgent({ n: 1, name: 'otelcol-contrib', token, capabilities: ALL_CAPABILITIES });
-    // Unlike Muster's supervisor, this agent must be told where to send its metrics.
     const report = async () => {
-      await press(page, 'Show throughput');
-      await confirm(page, 'Assign and restart');
       await page.getByText("Waiting for the Collector's metrics.").waitFor();
       await fillRates(page);
     };
     return { report };
   });
   assert.match(server.agent(1).state.files['collector.yaml'], /Authorization: "Bearer opensesame"/);
-  await server.waitFor('/assignments', ({ items }) => items.some(({ kind, progress }) => kind === 'telemetry' && progress.applied === 1));
+  assert.match(server.agent(1).state.connectionSettings.ownMetrics.destinationEndpoint, /\/v1\/opamp\/metrics$/);
 }
 
 export const onLinux = (page, token) => installCollector(async (archive) => {

@@ -11,7 +11,7 @@ export async function arrange(sandbox, count) {
   const versions = ['0.149.0', '0.149.0', '0.147.0', '0.142.0'];
   const workers = await addWorkers(sandbox, count, (n) => ({ name: 'otelcol-edge', version: versions[n % 4], host: `edge-${n}.eu.example.net` }));
   onNthOffer(workers, count / 2, { error: 'cannot start pipelines: listen tcp 0.0.0.0:4317: bind: address already in use' });
-  const { id } = await sandbox.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25, strategy: { soak_seconds: 0 } }, 'operator');
+  const { id } = await sandbox.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 25, strategy: { soak_seconds: 0, on_failure: 'pause' } }, 'operator');
   await sandbox.waitFor(`/assignments/${id}`, ({ state }) => state === 'paused');
   await addOffers(sandbox);
   return { sandbox, paused: id };
@@ -237,7 +237,7 @@ export const SCREENS = [
   ['work-terminal', work('/services/blog/app/terminal', 'Open shell')],
   ['pipelines', async (page, { sandbox }) => {
     await sandbox.api('POST', '/configs', { name: 'edge', description: 'Samples traces and forwards all signals', message: 'First version', files: [{ name: 'collector.yaml', body: EDGE }] });
-    await sandbox.api('POST', '/assignments', { config: 'edge', selector: 'service.name=otelcol-vm', batch_percent: 100 });
+    await sandbox.api('POST', '/assignments', { config: 'edge', selector: 'service.name=otelcol-vm', batch_percent: 100, strategy: { on_failure: 'pause' } });
     await sandbox.waitFor(`/agents/${uidOf(10)}`, ({ config }) => config.state === 'in sync');
     await sandbox.waitFor('/configs/edge', ({ agents }) => agents === 1);
     await open(page, '/configs/edge');

@@ -102,7 +102,8 @@ export async function seedFleet(sandbox) {
       else await sandbox.api('POST', `/configs/${name}/revisions`, { message, files }, author);
     }
   }
-  for (const assignment of ASSIGNMENTS) await sandbox.api('POST', '/assignments', { ...assignment, batch_percent: 100 }, 'operator');
+  // Without a rollback they are settled before their agents exist, also for those that will fail.
+  for (const assignment of ASSIGNMENTS) await sandbox.api('POST', '/assignments', { ...assignment, batch_percent: 100, strategy: { on_failure: 'pause' } }, 'operator');
   await sandbox.waitFor('/assignments', ({ items }) => items.every(({ state }) => state === 'done'));
   for (const agent of AGENTS) await sandbox.addAgent(agent);
   for (const [n, labels] of Object.entries(LABELS)) await sandbox.api('PUT', `/agents/${uidOf(Number(n))}/labels`, { labels });

@@ -136,7 +136,7 @@ class Group(Operator):
 
     def assign(self) -> None:
         self.save_revision(self.config)
-        self.cli(f"assignments create {self.name} -l service.name={self.name} --batch 100 --yes")
+        self.cli(f"assignments create {self.name} -l service.name={self.name} --batch 100 --on-failure pause --yes")
         self.assignment = self.server.api("GET", f"/api/v1/assignments?config={self.name}")["items"][0]["id"]
 
     def start(self, count: int = 2, settings: Json | None = None, records: int = 60) -> None:

@@ -184,9 +184,6 @@ def measure(world: World, chosen: dict[str, edits.Edit], upstream: bool = False,
     """Rolls each edit out to two Collectors of its own, side by side."""
     server, starting = Muster(world), threading.Semaphore(2)
     groups = [(MetricNodes if name in edits.ON_METRICS else Nodes)(world, server, name) for name in chosen]
-    if upstream:
-        groups[0].cli("connections set metrics --metrics-to-server")
-        groups[0].cli("connections rollout metrics --all --batch 100 --yes")
 
     def run(nodes: Nodes) -> Result:
         with starting:

@@ -11,7 +11,7 @@ from world import World, check, equal, full_only, starts_first, wait_for
 
 PLAIN = "receivers: {nop: }\nexporters: {nop: }\nservice: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}\n"
 ORIGINAL = {"a": "original", "b": "original", "c": "original"}
-AT_ONCE = {"batch_percent": 100, "strategy": {"soak_seconds": 0}}
+AT_ONCE = {"batch_percent": 100, "strategy": {"soak_seconds": 0, "on_failure": "pause"}}
 WITH_ROLLBACK = {"batch_percent": 100, "strategy": {"soak_seconds": 3600, "on_failure": "rollback"}}
 
 

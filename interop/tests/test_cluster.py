@@ -35,7 +35,8 @@ def files(body):
 def assign(server, name="edge", selector="", **options):
     """Creates a configuration and assigns it. Returns the assignment's path."""
     server.api("POST", "/api/v1/configs", {"name": name, "files": files(f"{name}: 1\n")})
-    made = server.api("POST", "/api/v1/assignments", {"config": name, "selector": selector, "batch_percent": 100, **options})
+    strategy = {"on_failure": "pause", **options.pop("strategy", {})}
+    made = server.api("POST", "/api/v1/assignments", {"config": name, "selector": selector, "batch_percent": 100, "strategy": strategy, **options})
     return f"/api/v1/assignments/{made['id']}"
 
 
@@ -271,7 +272,7 @@ def test_cluster_download_waits_for_an_assignment_that_its_server_has_not_loaded
     front, server = cluster.front, cluster.servers[1]
     (world.folder / "tool").write_bytes(b"content")
     Operator(world, front).cli("packages upload tool 1.0 tool")
-    assignment = {"config": "package/tool", "selector": "", "batch_percent": 100}
+    assignment = {"config": "package/tool", "selector": "", "batch_percent": 100, "strategy": {"on_failure": "pause"}}
     first = front.api("POST", "/api/v1/assignments", assignment)["id"]
     agent = PackageAgent("poller", front.enrolment)
     path, credential = wait_for("a package offer", lambda: agent.poll(front) == 200 and agent.download)

@@ -32,7 +32,7 @@ class Configured:
             self.server.until(name, "to be healthy", lambda agent: agent["healthy"], 120)
         self.server.until(name, "to be connected", lambda agent: agent["state"] == "connected", 120)
         self.server.api("POST", "/api/v1/configs", {"name": name, "message": "first", "files": [good]})
-        new = {"config": name, "selector": f"service.name={name}", "strategy": {"soak_seconds": 0}}
+        new = {"config": name, "selector": f"service.name={name}", "strategy": {"soak_seconds": 0, "on_failure": "pause"}}
         made = self.server.api("POST", "/api/v1/assignments", new)
         self.assignment = f"/api/v1/assignments/{made['id']}"
 

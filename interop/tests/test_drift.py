@@ -39,7 +39,7 @@ class Supervised:
         # A supervisor can lose an offer that arrives before it has started its first Collector.
         self.uid = self.server.until(name, "to be healthy", lambda agent: agent["healthy"], 120)["instance_uid"]
         self.overlay.write_text(local)
-        new = {"config": name, "selector": f"service.name={name}", "strategy": {"soak_seconds": 0}}
+        new = {"config": name, "selector": f"service.name={name}", "strategy": {"soak_seconds": 0, "on_failure": "pause"}}
         self.server.api("POST", "/api/v1/assignments", new)
 
     def until(self, state: str, paths: list[str]) -> str:

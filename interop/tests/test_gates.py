@@ -63,7 +63,7 @@ class Supervisors(Operator):
         self.until_delivering()
         self.save(json.dumps(merged(self.config, changes)))
         self.revision += 1
-        line = f"assignments set-revision otel {self.revision} --batch 50 --soak 5s --on-failure rollback"
+        line = f"assignments set-revision otel {self.revision} --batch 50 --soak 5s"
         return self.cli(f"{line} --dry-run") + self.cli(f"{line} --yes --wait", code)
 
 

@@ -109,7 +109,7 @@ def test_collectors_run_a_base_and_two_layers_and_a_bad_layer_is_rolled_back_alo
     # Valid, so it reaches both Collectors, which cannot start: the backend has the port.
     listener = "receivers:\n  otlp/shop: {protocols: {http: {endpoint: '127.0.0.1:PORT'}}}\n"
     save("shop", LAYER.replace("receivers:\n", listener).replace("receivers: [", "receivers: [otlp/shop, "))
-    operator.cli("assignments set-revision shop 2 --batch 100 --on-failure rollback --yes --wait", code=5)
+    operator.cli("assignments set-revision shop 2 --batch 100 --yes --wait", code=5)
     (shop,) = server.api("GET", "/api/v1/assignments?config=shop")["items"]
     equal((shop["stage"]["reverted"], shop["gates"]["validation"]), (2, 1), "agents that returned, and that validated the merged files")
     everything_is_delivered()

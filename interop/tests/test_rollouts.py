@@ -75,7 +75,7 @@ class Operator:
 
 
 class Fleet(Operator):
-    """Two Collectors that deliver to a backend and send their own metrics to a server with TLS."""
+    """Two Collectors that deliver to a backend and are asked for their own metrics by a server with TLS."""
 
     def __init__(self, world: World, env: dict[str, str], server: Muster | None = None) -> None:
         super().__init__(world, server or Muster(world, tls=True))
@@ -90,8 +90,6 @@ class Fleet(Operator):
             env = {**env, "NAME": name, "SSL_CERT_FILE": self.server.ca}
             world.start(name, [BIN / "opampsupervisor", "--config", config], env=env, stop=signal.SIGINT)
         self.uids = [self.server.until(name, "connected", lambda it: it["state"] == "connected", 90)["instance_uid"] for name in NAMES]
-        self.cli("connections set metrics --metrics-to-server")
-        self.cli("connections rollout metrics --all --batch 100 --yes --wait")
         self.save(CONFIG.replace("PORT", str(self.backend.server_port)))
         self.cli("assignments create otel --all --batch 100 --yes --wait")
         self.backend.wait_for_everybody()
@@ -108,7 +106,7 @@ class Fleet(Operator):
             dead.bind(("127.0.0.1", 0))
             self.save(CONFIG.replace("PORT", str(dead.getsockname()[1])))
             revision = self.server.api("GET", "/api/v1/configs/otel")["revision"]
-            said = self.cli(f"assignments set-revision otel {revision} --batch 50 --on-failure rollback --yes --wait {options}", code=5)
+            said = self.cli(f"assignments set-revision otel {revision} --batch 50 --yes --wait {options}", code=5)
         check("rolled back: telemetry: it stopped delivering" in said, said)
         (one,) = self.server.api("GET", "/api/v1/assignments?config=otel")["items"]
         equal((one["stage"]["number"], one["stage"]["reverted"], one["settled_revision"]), (1, 1, revision - 1), "the rollback")
@@ -131,7 +129,7 @@ def test_rollout_to_a_dead_endpoint_is_stopped_by_the_telemetry_gate_and_rolled_
     check("/v1/opamp/metrics" in detail and f"{fleet.uids[0]}." not in detail, f"the credential is masked: {detail}")
 
     fleet.save(CONFIG.replace("PORT", str(fleet.backend.server_port)).replace("100ms", "150ms"))
-    fleet.cli("assignments set-revision otel 2 --batch 50 --soak 5s --on-failure rollback --yes --wait")
+    fleet.cli("assignments set-revision otel 2 --batch 50 --soak 5s --yes --wait")
     fleet.dead_endpoint_is_rolled_back("--soak 8s")
 
 
@@ -148,7 +146,7 @@ def test_rollout_stages_are_approved_from_the_cli_and_a_refused_revision_is_roll
     wait_for("the agents", lambda: len(server.agents()) == len(NAMES))
     cli = Operator(world, server)
     cli.save("level: info\n")
-    options = "--canary service.name=two --stages 100 --soak 1s --approval first --on-failure rollback"
+    options = "--canary service.name=two --stages 100 --soak 1s --approval first"
     check("Agents per stage: 1, 1" in cli.cli(f"assignments create otel --all {options} --dry-run"), "the plan")
     cli.cli(f"assignments create otel --all {options} --yes")
     wait_for("the canary", lambda: "stage 1 awaiting approval" in cli.cli("assignments show otel"), pause=0.3)

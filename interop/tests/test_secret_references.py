@@ -25,7 +25,7 @@ VALUES = ["Zq8Xw: 'a' \"b\" #c \\n $1 $$ ${env:HOME} é😀\t$", "Zq8Xw\n  - ${s
 
 
 def store(value: str) -> None:
-    server.get().api("PUT", "/api/v1/config-secrets/NOTE", {"content": base64.b64encode(value.encode()).decode()})
+    server.get().api("PUT", "/api/v1/config-secrets/NOTE?at_once=true", {"content": base64.b64encode(value.encode()).decode()})
 
 
 def test_collector_runs_with_the_exact_value_of_a_rotated_secret(world: World) -> None:

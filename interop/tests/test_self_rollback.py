@@ -32,7 +32,7 @@ def test_supervisor_that_rolls_itself_back_stays_failed_until_a_retry(world: Wor
         return [{"name": "collector.yaml", "body": BODY % (receiver, options, receiver)}]
 
     muster.api("POST", "/api/v1/configs", {"name": name, "files": files("nop", "")})
-    new = {"config": name, "selector": f"service.name={name}", "strategy": {"soak_seconds": 0}}
+    new = {"config": name, "selector": f"service.name={name}", "strategy": {"soak_seconds": 0, "on_failure": "pause"}}
     made = muster.api("POST", "/api/v1/assignments", new)
     path = f"/api/v1/assignments/{made['id']}"
     until("in sync", 1)

@@ -35,7 +35,7 @@ class Fleet:
         self.cli("certificates", "policy", *policy)
         # Otherwise an offered credential sets the polling interval to 30 seconds.
         self.cli("connections", "set", "quick", "--heartbeat", "1s")
-        self.cli("connections", "rollout", "quick", "--all", "--batch-percent", "100", "--yes")
+        self.cli("connections", "rollout", "quick", "--all", "--batch-percent", "100", "--on-failure", "pause", "--yes")
 
     def cli(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(self.server.command(*words), env=os.environ | self.env, stdin=subprocess.DEVNULL,
@@ -82,7 +82,7 @@ def switched(one: Json) -> bool:
 
 def test_trust_on_first_use_and_csr_then_ca_rotation_and_revocation(world: World) -> None:
     fleet = Fleet(world, "--trust-on-first-use")
-    fleet.cli("assignments", "create", "all", "--all", "--batch-percent", "100", "--yes")
+    fleet.cli("assignments", "create", "all", "--all", "--batch-percent", "100", "--on-failure", "pause", "--yes")
     fleet.start()
     fleet.start("--csr", suffix="-csr")
     fleet.until("the queue", lambda one: one["state"] == "pending" and bool(one["csr_fingerprint"]) == one["name"].endswith("csr"))

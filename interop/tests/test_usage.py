@@ -295,8 +295,6 @@ def test_usage_counting_is_private_and_never_disturbs_a_pipeline(world):
 
 class Upstream(Counted, Nodes):
     def start_supervisors(self, count, settings):
-        self.cli("connections set metrics --metrics-to-server")
-        self.cli("connections rollout metrics --all --batch 100 --yes")
         self.connect_upstream(count)
 
 

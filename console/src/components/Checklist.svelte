@@ -8,16 +8,13 @@
   import { quoted } from '../lib/complete';
   import { isFlowing, editHref, type Graph } from '../lib/pipelines';
   import { agentHref, assignmentHref, router } from '../lib/router.svelte';
-  import { session } from '../lib/session.svelte';
   import { can } from '../lib/states';
   import { oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
-  import ActButton from './ActButton.svelte';
   import Arrivals from './Arrivals.svelte';
   import ConnectGuide from './ConnectGuide.svelte';
   import Fault from './Fault.svelte';
   import Icon from './Icon.svelte';
-  import OwnMetricsDialog from './OwnMetricsDialog.svelte';
   import PipelineGraph from './PipelineGraph.svelte';
   import Prose from './Prose.svelte';
   import StatusMark from './StatusMark.svelte';
@@ -55,7 +52,6 @@
   const selector = $derived(Object.entries({ 'service.name': agent?.name, 'host.name': agent?.host }).flatMap(([key, value]) => (value ? [`${key}=${quoted(value)}`] : [])).join(','));
   /** Stays open when the agent arrives, because it holds the only copy of the token. */
   let guide = $state(checklist.agent === null);
-  let asking = $state(false);
 </script>
 
 {#snippet step(position: number, title: string, done: boolean)}
@@ -100,7 +96,8 @@
           {:else if telemetry}
             <p role="status">Waiting for the Collector's metrics. <a href={assignmentHref(telemetry.assignment)}>{telemetry.config}</a> must send them to this server.</p>
             {#if telemetry.reason}<p class="muted"><bdi><Prose text={oneLine(telemetry.reason, 400)} /></bdi></p>{/if}
-          {:else}<p><ActButton look="primary" why={session.whyNot('operator')} onclick={() => (asking = true)}>Show throughput</ActButton></p>{/if}
+          {:else if can(watched.value.agent, 'ReportsOwnMetrics')}<p role="status">Waiting for the Collector's metrics.</p>
+          {:else}<p role="status">The agent does not report its own metrics. Set <code>capabilities.reports_own_metrics</code> in its supervisor.yaml.</p>{/if}
           {@const config = agent?.config.config}
           {#if graph.pipelines.length > 0}<PipelineGraph pipelines={graph.pipelines} onopen={config ? (node) => router.go(editHref(config, node)) : undefined} />{/if}
         {:else}<p class="muted">The pipeline graph shows how much each component receives and sends.</p>{/if}
@@ -108,8 +105,6 @@
     </li>
   </ol>
 </section>
-
-{#if asking}<OwnMetricsDialog {selector} ondone={() => watched.soon()} onclose={() => (asking = false)} />{/if}
 
 <style>
   section { padding: var(--u4); }

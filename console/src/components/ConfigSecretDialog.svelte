@@ -17,15 +17,15 @@
   let multiline = $state(false);
   const existing = $derived(secrets.find((secret) => secret.name === name.trim()));
   let inStages = $state(true);
-  const isStaged = $derived(inStages && (existing?.used_by.length ?? 0) > 0);
+  const atOnce = $derived(!inStages && (existing?.used_by.length ?? 0) > 0);
 
   async function save(): Promise<void> {
-    await (isStaged ? configSecrets.stage : configSecrets.set)(name.trim(), value);
+    await configSecrets.set(name.trim(), value, atOnce);
     ondone(name.trim());
   }
 </script>
 
-<ConfirmDialog title={initial ? `Replace ${initial}` : 'Add a secret'} action={existing ? 'Replace value' : 'Save secret'} command="muster configs secrets set {shellQuote(name.trim() || 'NAME')}{isStaged ? ' --stage' : ''}" act={save} {onclose}>
+<ConfirmDialog title={initial ? `Replace ${initial}` : 'Add a secret'} action={existing ? 'Replace value' : 'Save secret'} command="muster configs secrets set {shellQuote(name.trim() || 'NAME')}{atOnce ? ' --at-once' : ''}" act={save} {onclose}>
   <div class="form">
     <label>Secret name <input class="field" bind:value={name} required readonly={initial !== ''} maxlength="63" placeholder="BACKEND_API_KEY" autocomplete="off" spellcheck="false" /></label>
     <label>Value
@@ -35,6 +35,6 @@
     <label><input type="checkbox" bind:checked={multiline} /> Several lines, such as a PEM key</label>
     {#if existing?.used_by.length}<label><input type="checkbox" bind:checked={inStages} /> Roll it out in stages, and roll back if it fails</label>{/if}
   </div>
-  {#if existing?.used_by.length && !isStaged}<p><strong>All agents that run {existing.used_by.join(', ')} receive the new value at once, without batches.</strong></p>{/if}
+  {#if existing && atOnce}<p><strong>All agents that run {existing.used_by.join(', ')} receive the new value at once, without batches.</strong></p>{/if}
   <p class="muted">The value is stored encrypted and is never shown again.</p>
 </ConfirmDialog>

@@ -8,7 +8,7 @@
   import { configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
-  import { formOf, formProblem, PRESELECTED, strategyOf } from '../lib/strategy';
+  import { formOf, formProblem, strategyOf } from '../lib/strategy';
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
@@ -74,7 +74,7 @@
     percent = question === 'back' ? 100 : assignment.batch_percent;
     clear = assignment.layer === true;
     change = { selector: assignment.selector, priority: assignment.priority, percent: (['rolling', 'paused'].includes(assignment.state) ? assignment.rollout_batch_percent : null) ?? assignment.batch_percent };
-    form = formOf({ ...(question === 'roll' && PRESELECTED), ...assignment.strategy });
+    form = formOf(assignment.strategy ?? {});
     asking = question;
   }
 

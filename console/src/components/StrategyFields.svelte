@@ -37,7 +37,7 @@
       {/if}
       <label>Telemetry gate <select class="field" bind:value={form.telemetry_gate}><option value="true">On</option><option value="false">Off</option></select></label>
     </div>
-    <p class="small muted">{hasStages ? 'Growing stages replace the batch size. ' : ''}The telemetry gate watches Collectors that send their own metrics to this server.</p>
+    <p class="small muted">{hasStages ? 'Growing stages replace the batch size. ' : ''}The telemetry gate checks by their own metrics that Collectors deliver.</p>
   </details>
 </div>
 

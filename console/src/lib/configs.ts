@@ -47,8 +47,7 @@ const secretPath = (name: string): string => `/config-secrets/${encodeURICompone
 
 export const configSecrets = {
   list: async (): Promise<ConfigSecret[]> => (await api.get<Schema['ConfigSecretList']>('/config-secrets')).items,
-  set: (name: string, value: string) => api.write('PUT', secretPath(name), { content: base64(new TextEncoder().encode(value)) }),
-  stage: (name: string, value: string) => api.write('POST', `${secretPath(name)}/rollouts`, { content: base64(new TextEncoder().encode(value)) }),
+  set: (name: string, value: string, atOnce: boolean) => api.write('PUT', secretPath(name) + (atOnce ? '?at_once=true' : ''), { content: base64(new TextEncoder().encode(value)) }),
   remove: (name: string) => api.write('DELETE', secretPath(name)),
 };
 

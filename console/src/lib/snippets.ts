@@ -184,7 +184,6 @@ ${ca}storage:
       ...trustSteps(trust),
       { says: 'Save this supervisor configuration.', name: 'supervisor.yaml', text },
       { says: 'Start it.', name: 'command to start', text: 'opampsupervisor --config supervisor.yaml' },
-      { says: 'Once per server, ask Collectors for their own metrics, which show whether they deliver.', name: 'command to collect metrics', text: 'muster connections set metrics --metrics-to-server && muster connections rollout metrics --all' },
     ],
   };
 }

@@ -1,16 +1,17 @@
 // The rollout options: what a form sends, and how it reads back.
 import { expect, test } from 'vitest';
-import { formOf, formProblem, PRESELECTED, strategyFacts, strategyFlags, strategyOf } from './strategy';
+import { formOf, formProblem, strategyFacts, strategyFlags, strategyOf } from './strategy';
 
-test('an untouched form asks for rollback and leaves the rest to the server', () => {
-  expect(strategyOf(formOf(PRESELECTED))).toEqual({ on_failure: 'rollback' });
+test('an untouched form shows a rollback and leaves everything to the server', () => {
+  expect(formOf({}).on_failure).toBe('rollback');
+  expect(strategyOf(formOf({}))).toEqual({});
 });
 
 test('typed options become a strategy and CLI flags', () => {
-  const form = formOf(PRESELECTED, new URLSearchParams({ soak_seconds: '0', stages: '1%, 10 50', canary: ' env in (a, b) ', failure_budget: '5%', approval: 'first' }));
+  const form = formOf({}, new URLSearchParams({ on_failure: 'pause', soak_seconds: '0', stages: '1%, 10 50', canary: ' env in (a, b) ', failure_budget: '5%', approval: 'first' }));
   const strategy = strategyOf(form);
-  expect(strategy).toEqual({ soak_seconds: 0, stages: [1, 10, 50], canary: 'env in (a, b)', failure_budget: '5%', approval: 'first', on_failure: 'rollback' });
-  expect(strategyFlags(strategy)).toBe(" --soak 0s --stages 1,10,50 --canary 'env in (a, b)' --approval first --failure-budget 5% --on-failure rollback");
+  expect(strategy).toEqual({ soak_seconds: 0, stages: [1, 10, 50], canary: 'env in (a, b)', failure_budget: '5%', approval: 'first', on_failure: 'pause' });
+  expect(strategyFlags(strategy)).toBe(" --soak 0s --stages 1,10,50 --canary 'env in (a, b)' --approval first --failure-budget 5% --on-failure pause");
 });
 
 test('clearing a stored option sends its neutral value', () => {

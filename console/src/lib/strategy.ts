@@ -6,11 +6,8 @@ import { span } from './time';
 /** Every field as text, so that it can be typed and kept in a URL. Empty means the default. */
 export type StrategyForm = Record<Exclude<keyof Strategy, 'accept'>, string>;
 
-const DEFAULTS: StrategyForm = { soak_seconds: '', later_soak_seconds: '', stages: '', canary: '', approval: 'none', failure_budget: '', on_failure: 'pause', telemetry_gate: 'true' };
+const DEFAULTS: StrategyForm = { soak_seconds: '', later_soak_seconds: '', stages: '', canary: '', approval: 'none', failure_budget: '', on_failure: 'rollback', telemetry_gate: 'true' };
 const FIELDS = Object.keys(DEFAULTS) as (keyof StrategyForm)[];
-
-/** The console preselects rollback for new rollouts; the API's default is to pause. */
-export const PRESELECTED: Strategy = { on_failure: 'rollback' };
 
 export function formOf(strategy: Strategy, query = new URLSearchParams()): StrategyForm {
   return Object.fromEntries(FIELDS.map((field) => [field, query.get(field) ?? String(strategy[field] ?? DEFAULTS[field])])) as StrategyForm;

@@ -24,7 +24,7 @@
   import { assignmentHref, configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
-  import { changedFields, formOf, formProblem, PRESELECTED, strategyOf } from '../lib/strategy';
+  import { changedFields, formOf, formProblem, strategyOf } from '../lib/strategy';
   import { count, matching, number, oneLine, visible } from '../lib/text';
 
   const asked = new URLSearchParams(router.search);
@@ -32,9 +32,8 @@
     config: asked.get('config') ?? '', revision: Number(asked.get('revision')) || null, selector: asked.get('selector') ?? '', priority: Number(asked.get('priority')) || 0,
     batch_percent: Number(asked.get('batch')) || 10,
   });
-  let form = $state(formOf(PRESELECTED, asked));
-  // on_failure is always stored, so that later rollouts do not preselect rollback over a chosen pause.
-  const strategy = $derived<Strategy>(formProblem(form) ? {} : { ...strategyOf(form), on_failure: form.on_failure as Strategy['on_failure'] });
+  let form = $state(formOf({}, asked));
+  const strategy = $derived<Strategy>(formProblem(form) ? {} : strategyOf(form));
   const staged = $derived(Boolean(strategy.stages?.length || strategy.canary));
   let layer = $state(asked.get('layer') === 'true');
   /** The plan as the API takes it, which names a layer "layer/NAME". */
@@ -77,7 +76,7 @@
     clearTimeout(timer);
     timer = setTimeout(() => void look(question), 300);
     // The address holds the plan, so that a reload or a link gives it again.
-    const kept = new URLSearchParams(Object.entries({ config: plan.config, layer: layer ? 'true' : '', revision: plan.revision === null ? '' : String(plan.revision), selector: plan.selector, priority: plan.priority ? String(plan.priority) : '', batch: plan.batch_percent === 10 ? '' : String(plan.batch_percent), ...changedFields(form, PRESELECTED) }).filter(([, value]) => value));
+    const kept = new URLSearchParams(Object.entries({ config: plan.config, layer: layer ? 'true' : '', revision: plan.revision === null ? '' : String(plan.revision), selector: plan.selector, priority: plan.priority ? String(plan.priority) : '', batch: plan.batch_percent === 10 ? '' : String(plan.batch_percent), ...changedFields(form, {}) }).filter(([, value]) => value));
     untrack(() => router.go(`/new-assignment${kept.size ? `?${kept}` : ''}`, true));
   });
   $effect(() => {

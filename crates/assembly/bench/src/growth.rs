@@ -157,7 +157,7 @@ pub(super) async fn assign(
     selector: &str,
 ) -> anyhow::Result<()> {
     api.call("POST", "/api/v1/configs", json!({ "name": name, "files": files(name) })).await?;
-    let new = json!({ "config": format!("{prefix}{name}"), "selector": selector, "batch_percent": 100 });
+    let new = json!({ "config": format!("{prefix}{name}"), "selector": selector, "batch_percent": 100, "strategy": { "on_failure": "pause" } });
     api.call("POST", "/api/v1/assignments", new).await.map(drop)
 }
 

@@ -103,7 +103,7 @@ async fn measure(agents: u32, is_layered: bool) -> anyhow::Result<Cost> {
         let new = json!({ "name": parts[0], "files": files(parts, 0, value) });
         api.call("POST", "/api/v1/configs", new).await?;
         let config = format!("{}{}", if index == 0 { "" } else { "layer/" }, parts[0]);
-        let new = json!({ "config": config, "selector": "", "batch_percent": 100 });
+        let new = json!({ "config": config, "selector": "", "batch_percent": 100, "strategy": { "on_failure": "pause" } });
         api.call("POST", "/api/v1/assignments", new).await?;
         wait_for_delivery().await?;
     }

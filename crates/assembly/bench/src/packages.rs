@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use fleet_api::assignments::NewAssignment;
+use fleet_api::assignments::{NewAssignment, RolloutStrategy};
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message};
 use tokio::task::JoinSet;
 
@@ -121,6 +121,8 @@ async fn prepare_muster(server: &Server, path: &Path, agents: u32) -> anyhow::Re
         .create_assignment(&NewAssignment {
             config: "package/bench".into(),
             batch_percent: Some(100),
+            // Without a rollback the version is settled at once, so each agent's first response offers it.
+            strategy: RolloutStrategy { on_failure: Some("pause".into()), ..Default::default() },
             ..Default::default()
         })
         .await?;

@@ -110,7 +110,7 @@ impl Operator {
 
 async fn create_assignment(connection: &mut Connection, files: Value) -> anyhow::Result<String> {
     connection.call("POST", "/api/v1/configs", json!({ "name": "bench", "files": files })).await?;
-    let request = json!({ "config": "bench", "selector": "", "batch_percent": 100 });
+    let request = json!({ "config": "bench", "selector": "", "batch_percent": 100, "strategy": { "on_failure": "pause" } });
     let created = connection.call("POST", "/api/v1/assignments", request).await?;
     created["id"].as_str().map(str::to_owned).context("an assignment without an id")
 }

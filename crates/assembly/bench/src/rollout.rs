@@ -79,7 +79,7 @@ async fn measure(agents: usize) -> anyhow::Result<(usize, Duration)> {
     let mut api = Connection::open(Api::log_in(console, password, None).await?.target().clone()).await?;
     let files = |body: &str| json!([{ "name": "agent.yaml", "body": body }]);
     api.call("POST", "/api/v1/configs", json!({ "name": "bench", "files": files("good: 1\n") })).await?;
-    let new = json!({ "config": "bench", "selector": "", "batch_percent": 100 });
+    let new = json!({ "config": "bench", "selector": "", "batch_percent": 100, "strategy": { "on_failure": "pause" } });
     api.call("POST", "/api/v1/assignments", new).await?;
     until(&mut api, &mut tasks, |assignment| {
         assignment["state"] == "done" && assignment["progress"]["applied"] == agents

@@ -75,8 +75,9 @@ impl Model {
         let profile = json!({ "own_metrics": { "this_server": true } });
         api.call_ok("admin", "PUT", "/connections/metrics", profile).await;
         let upstream = "supervisor=Upstream";
-        let assignment =
-            json!({ "config": "connection/metrics", "selector": upstream, "batch_percent": 100 });
+        // These are settled before any agent exists.
+        let at_once = json!({ "on_failure": "pause" });
+        let assignment = json!({ "config": "connection/metrics", "selector": upstream, "batch_percent": 100, "strategy": at_once });
         api.call_ok("admin", "POST", "/assignments", assignment).await;
         for team in TEAMS {
             let config = format!("{team}-base");
@@ -84,8 +85,7 @@ impl Model {
             api.call_ok(team, "PUT", &format!("/config-secrets/{team}-key"), model.new_secret("valid")).await;
             let files = configs::files(&model.new_release(&config, "good"));
             api.call_ok(team, "POST", "/configs", json!({ "name": config, "files": files })).await;
-            let assignment =
-                json!({ "config": config, "selector": selector(team, "all"), "batch_percent": 100 });
+            let assignment = json!({ "config": config, "selector": selector(team, "all"), "batch_percent": 100, "strategy": at_once });
             api.call_ok(team, "POST", "/assignments", assignment).await;
         }
         for name in &AGENTS[..INITIAL_AGENTS] {

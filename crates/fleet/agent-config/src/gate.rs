@@ -12,6 +12,9 @@ use crate::{ConfigFiles, document, yaml};
 /// The longest buffering time or scrape interval that the gate waits for.
 pub const MAX_HOLD: Duration = Duration::from_secs(480);
 
+/// Where a Collector without readers serves its own metrics.
+const DEFAULT_ENDPOINTS: [&str; 4] = ["localhost:8888", "127.0.0.1:8888", "0.0.0.0:8888", "[::1]:8888"];
+
 /// A setting that makes components keep data back.
 struct Buffer {
     section: &'static str,
@@ -57,6 +60,9 @@ pub struct Effects {
     /// Under any supervisor but Muster's, its readers replace the one that reports to the server.
     pub has_readers: bool,
     pub disables_metrics: bool,
+    /// Whether it scrapes the Collector's default metrics endpoint, which any reader replaces.
+    #[serde(default)]
+    pub scrapes_itself: bool,
     /// Whether it has any section of a Collector's configuration, unlike an SDK's.
     #[serde(default)]
     pub is_for_collectors: bool,
@@ -74,6 +80,7 @@ impl Effects {
             hold: BUFFERS.iter().filter_map(|buffer| buffer.longest(root)).sum(),
             scrape: root.at(&["receivers"]).and_then(longest_scrape).unwrap_or_default().min(MAX_HOLD),
             has_readers: metrics("readers").is_some(),
+            scrapes_itself: root.at(&["receivers"]).is_some_and(has_default_endpoint),
             disables_metrics: metrics("level")
                 .and_then(Node::text)
                 .is_some_and(|it| it.eq_ignore_ascii_case("none")),
@@ -93,6 +100,12 @@ pub fn have_same_exporters(old: Option<&ConfigFiles>, new: Option<&ConfigFiles>)
         (Some(old), Some(new)) => old.is_equivalent(new),
         (old, new) => old.is_none() && new.is_none(),
     })
+}
+
+fn has_default_endpoint(node: &Node) -> bool {
+    let mut children = node.entries().iter().map(|entry| &entry.value).chain(node.items());
+    node.text().is_some_and(|text| DEFAULT_ENDPOINTS.contains(&text))
+        || children.any(|child| has_default_endpoint(child))
 }
 
 /// The longest scrape interval that is set anywhere in a node. Prometheus sets it per job.

@@ -2,13 +2,22 @@
 //! value.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 /// Response of `GET /config-secrets`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigSecretList {
     /// The secrets, by name.
     pub items: Vec<ConfigSecret>,
+}
+
+/// Query of `PUT /config-secrets/{name}`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct SetConfigSecret {
+    /// Whether all agents get the value at once, without stages, gates or a rollback. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_once: Option<bool>,
 }
 
 /// A secret without its value.

@@ -1,6 +1,7 @@
 //! Renders rollout strategies for the API and the audit log.
 
 use fleet_model::assignment::Strategy;
+use fleet_model::assignment::strategy::OnFailure;
 use fleet_model::finding::{Finding, Review};
 
 use crate::assignments::{RolloutFinding, RolloutStrategy};
@@ -20,7 +21,7 @@ pub fn json(strategy: &Strategy) -> RolloutStrategy {
     }
 }
 
-/// Like `json`, but fills in the defaults for a batch size of `percent`.
+/// Like `json`, but fills in what a rollout with this strategy and a batch size of `percent` does.
 pub fn with_defaults(strategy: &Strategy, percent: u8) -> RolloutStrategy {
     let soaks = strategy.soaks(percent);
     json(&strategy.clone().merged_over(&Strategy {
@@ -30,7 +31,7 @@ pub fn with_defaults(strategy: &Strategy, percent: u8) -> RolloutStrategy {
         canary: Some(String::new()),
         approval: Some(Default::default()),
         failure_budget: Some(strategy.budget()),
-        on_failure: Some(Default::default()),
+        on_failure: Some(OnFailure::Pause),
         telemetry_gate: Some(true),
         accepted_drop: None,
         accept: Vec::new(),

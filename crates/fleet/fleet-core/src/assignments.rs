@@ -55,6 +55,7 @@ impl Configs {
         let proposal = Proposal { id: None, slot: new.slot, selector: &new.selector, priority: new.priority };
         let eligible = self.eligible(proposal, new.revision).await?;
         let now = clock::now();
+        let rollout_strategy = new.strategy.for_new_rollout();
         let mut assignment = Assignment {
             id: AssignmentId(0),
             config: new.config,
@@ -62,13 +63,13 @@ impl Configs {
             selector: new.selector,
             priority: new.priority,
             state: AssignmentState::Rolling,
-            settled: new.strategy.is_immediate(new.batch_percent).then_some(new.revision),
+            settled: rollout_strategy.is_immediate(new.batch_percent).then_some(new.revision),
             target: Some(new.revision),
             batch_percent: new.batch_percent,
             rollout_percent: new.batch_percent,
             batch_size: batch_size(eligible, new.batch_percent),
             batches: 0,
-            rollout_strategy: new.strategy.clone(),
+            rollout_strategy,
             strategy: Strategy { accepted_drop: None, review: None, ..new.strategy },
             rollout_started: now,
             approval: ApprovalState::NotRequested,
@@ -325,9 +326,14 @@ impl Configs {
         clear: bool,
         audit: AuditEntry,
     ) -> Result<(), ChangeError> {
-        let _guard = self.change_lock.lock().await;
+        let guard = self.change_lock.lock().await;
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
+        // The value's other rollouts would take over the agents of this one.
+        if let Some(secret) = plan.staged_by(current) {
+            drop(guard);
+            return self.unstage_secret(server, secret, audit).await;
+        }
         if clear && current.state != AssignmentState::Clearing && !current.allows(Action::Clear) {
             return Err(ChangeError::State(Refusal::CannotWithdraw));
         }

@@ -14,6 +14,7 @@ pub mod config_tracker;
 mod damping;
 mod decide;
 pub mod error;
+pub(crate) mod gate_metrics;
 mod guard;
 pub mod ledger;
 pub(crate) mod live;

@@ -10,6 +10,7 @@ mod departures;
 mod drift;
 mod lifecycle;
 mod placements;
+mod rejection;
 mod release;
 mod render;
 mod rollback;
@@ -255,6 +256,7 @@ impl Rollouts {
     /// Advances every rollout by one step.
     async fn step_all(&mut self) -> Result<(), StoreError> {
         self.store_baselines().await?;
+        self.spread_rejections().await?;
         self.reopen_all().await?;
         let plan = self.configs.plan();
         let recovery = self.configs.recovery();
@@ -263,7 +265,10 @@ impl Rollouts {
                 continue;
             }
             match assignment.state {
-                AssignmentState::Rolling => self.step(assignment.id).await?,
+                AssignmentState::Rolling => {
+                    self.step(assignment.id).await?;
+                    self.spread_rejection(assignment.id).await?;
+                }
                 AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
                 AssignmentState::Clearing if self.is_synced(assignment) => self.clear(assignment).await?,
                 _ => {}

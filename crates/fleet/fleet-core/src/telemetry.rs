@@ -1,5 +1,5 @@
 //! The Collectors' own metrics: a window per agent, in memory, for the telemetry gate, the agents' conditions and the
-//! pipeline graph. The OTLP/HTTP endpoint is `configs::own_metrics`, because an assignment decides who may use it.
+//! pipeline graph. The OTLP/HTTP endpoint is `configs::own_metrics`, because the plan decides who may use it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -32,7 +32,7 @@ pub use desired::{Desired, DesiredSource, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
 pub use slot::Slot;
 pub use strategy::Strategy;
-use strategy::{RolloutRecord, Soaks, VolumeDrop};
+use strategy::{OnFailure, RolloutRecord, Soaks, VolumeDrop};
 
 /// Default batch size, as a percentage of the agents.
 pub const DEFAULT_BATCH_PERCENT: u8 = 10;
@@ -157,6 +157,11 @@ impl Assignment {
         matches!(self.state, Rolling | Paused | RollingBack | Clearing)
     }
 
+    /// Whether a gate has rejected its target, and its agents are back or on their way.
+    pub const fn is_rolled_back(&self) -> bool {
+        matches!(self.state, AssignmentState::RollingBack | AssignmentState::RolledBack)
+    }
+
     /// Whether its target can still be released to more agents.
     pub const fn is_open(&self) -> bool {
         use AssignmentState::{Done, Paused, Rolling};
@@ -168,6 +173,33 @@ impl Assignment {
         self.target.is_some()
             && self.settled == self.target
             && RolloutRecord::of(self).is_none_or(|record| !record.is_catch_up)
+    }
+
+    /// Whether a fault rolls its rollout back, instead of pausing it.
+    pub fn rolls_back_for(&self, fault: FaultKind) -> bool {
+        // A revision that is already settled has no previous one to return to.
+        if self.settled == self.target {
+            return false;
+        }
+        // No rollback reaches agents that have followed their new settings to another server.
+        if self.slot == Slot::Opamp && matches!(fault, FaultKind::Left | FaultKind::Disconnected) {
+            return false;
+        }
+        self.rollout_strategy.on_failure == Some(OnFailure::Rollback)
+    }
+
+    /// The assignment after another rollout has rejected its goal.
+    #[must_use]
+    pub fn rejected_by(&self, other: AssignmentId, fault: &Fault, now: RunningTime) -> Self {
+        let text = format!("in rollout {other}, which has the same revision: {}", fault.text);
+        Self {
+            state: AssignmentState::RollingBack,
+            settled: self.settled.filter(|settled| Some(*settled) != self.goal()),
+            target: self.goal(),
+            pause: Some(Fault { text, ..fault.clone() }),
+            updated_at: now,
+            ..self.clone()
+        }
     }
 
     /// The drop in volume that has stopped its rollout, if one has.
@@ -341,6 +373,16 @@ pub(crate) mod tests {
             updated_at: RunningTime(0),
             version: 1,
         }
+    }
+
+    #[test]
+    fn a_stored_rollout_without_a_choice_pauses_and_so_does_a_move_to_another_server() {
+        let stored = Assignment { target: Some(RevisionId(1)), slot: Slot::Opamp, ..assignment(1) };
+        assert!(!stored.rolls_back_for(FaultKind::Failed));
+        let new = Assignment { rollout_strategy: stored.strategy.for_new_rollout(), ..stored };
+        assert!(new.rolls_back_for(FaultKind::Failed));
+        assert!(!new.rolls_back_for(FaultKind::Left));
+        assert!(Assignment { slot: Slot::Config, ..new }.rolls_back_for(FaultKind::Left));
     }
 
     #[test]

@@ -120,7 +120,9 @@ pub struct Plan {
     pub compositions: Arc<Compositions>,
     has_layers: bool,
     has_variables: bool,
-    telemetry_off: Arc<Profile>,
+    pub telemetry_off: Arc<Profile>,
+    /// The own telemetry of a Collector to which no assignment gives any.
+    pub gate_metrics: Arc<Profile>,
     /// The slots that have assignments, except those of the configuration.
     offer_slots: Vec<Slot>,
     pub catalogue: Arc<Catalogue>,
@@ -153,6 +155,7 @@ impl Plan {
             has_layers: false,
             has_variables: false,
             telemetry_off: Arc::new(Profile::telemetry_off()),
+            gate_metrics: Arc::new(Profile::gate_metrics()),
             offer_slots: Vec::new(),
             catalogue: Arc::default(),
             rotations: Arc::default(),

@@ -49,6 +49,13 @@ impl Profile {
         Self { settings, digest: u64::MAX, metrics_to_server: false }
     }
 
+    /// Sends own metrics to this server, for the telemetry gate.
+    pub(crate) fn gate_metrics() -> Self {
+        let settings =
+            wire::ConnectionSettingsOffers { own_metrics: Some(Default::default()), ..Default::default() };
+        Self { settings, digest: u64::MAX >> 1, metrics_to_server: true }
+    }
+
     /// The heartbeat interval; 0 for none.
     pub fn heartbeat_seconds(&self) -> u64 {
         self.settings.opamp.as_ref().map_or(0, |opamp| opamp.heartbeat_interval_seconds)

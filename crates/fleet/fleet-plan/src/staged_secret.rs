@@ -28,12 +28,13 @@ impl LoadedRevision {
 }
 
 impl Plan {
+    /// The secret whose next value an assignment rolls out.
+    pub fn staged_by(&self, assignment: &Assignment) -> Option<&str> {
+        self.revision(assignment.goal()?)?.staged_secret()
+    }
+
     /// The rollouts of a secret's next value.
     pub fn staging(&self, secret: &str) -> Vec<&Assignment> {
-        let stages = |assignment: &&Assignment| {
-            let revision = assignment.goal().and_then(|id| self.revision(id));
-            revision.and_then(|revision| revision.staged_secret()) == Some(secret)
-        };
-        self.assignments().iter().filter(stages).collect()
+        self.assignments().iter().filter(|assignment| self.staged_by(assignment) == Some(secret)).collect()
     }
 }

@@ -43,6 +43,8 @@ pub(crate) type Refused = HashMap<InstanceUid, (Affected, String)>;
 pub(crate) struct ChangePlan {
     pub(crate) impact: Impact,
     pub(crate) refused: Refused,
+    /// Whether it changes an agent that rollouts can reach, unlike a pinned one.
+    pub(crate) changes_unpinned: bool,
     /// The drop in volume that its data effects name, which a rollout's telemetry gate then expects.
     pub(crate) drop: VolumeDrop,
     pub(crate) findings: Vec<Finding>,
@@ -202,6 +204,7 @@ impl Estimate {
         }
         let changes = [now, later].iter().any(|(old, new)| new.offer.is_some() && old.offer != new.offer);
         self.plan.impact.changed_agents += u64::from(changes);
+        self.plan.changes_unpinned |= changes && self.survey.before.pinned(agent.uid).is_none();
         let slot = if let Subject::Rollout { slot, .. } = self.survey.subject { Some(slot) } else { None };
         let known = if slot.is_some() { Vec::new() } else { old.conflicts(&self.survey.before, None) };
         for conflict in new

@@ -53,7 +53,7 @@ pub(super) async fn measure(agents: usize, rounds: u32) -> anyhow::Result<()> {
     api.call(
         "POST",
         "/api/v1/assignments",
-        json!({ "config": "bench", "selector": "", "batch_percent": 100 }),
+        json!({ "config": "bench", "selector": "", "batch_percent": 100, "strategy": { "on_failure": "pause" } }),
     )
     .await?;
     until(&mut api, &mut tasks, |assignment| assignment["state"] == "done").await?;

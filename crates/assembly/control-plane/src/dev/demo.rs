@@ -110,14 +110,14 @@ impl Group {
             // Its latest revision may be the bad one.
             Ok(_) => self.save(client, self.config, "Restore the demo's configuration").await?,
         };
-        // A single batch is settled from the start, so agents get it as they connect.
+        // A single batch without a rollback is settled from the start, so agents get it as they connect.
         let new = NewAssignment {
             config,
             revision: Some(revision),
             selector: self.selector(),
             priority: Some(PRIORITY),
             batch_percent: Some(100),
-            strategy: RolloutStrategy::default(),
+            strategy: RolloutStrategy { on_failure: Some("pause".to_owned()), ..RolloutStrategy::default() },
         };
         let id = client.create_assignment(&new).await?.id;
         poll(client, &id, |it| it.state != "rolling").await?;

@@ -49,9 +49,15 @@ struct Step {
     /// The ID under which exactly this was applied before.
     applied_as: Option<String>,
     needs_rollout: bool,
+    /// What a new assignment starts with, if the commit's revision was rolled back.
+    fallback: Option<u32>,
 }
 
 impl Step {
+    fn revision(&self) -> Option<u32> {
+        self.fallback.or(self.desired.revision)
+    }
+
     /// An operator may have edited the selector.
     fn selector(&self) -> &str {
         self.existing.as_ref().map_or(&self.desired.selector, |assignment| &assignment.selector)
@@ -60,7 +66,13 @@ impl Step {
 
 impl AppliedConfigs {
     /// Takes the step's assignment out of `unmatched`. With `retry`, a rollout that was aborted or rolled back restarts.
-    fn step(&mut self, mut desired: NewAssignment, unmatched: &mut Vec<Assignment>, retry: bool) -> Step {
+    fn step(
+        &mut self,
+        mut desired: NewAssignment,
+        all: &[Assignment],
+        unmatched: &mut Vec<Assignment>,
+        retry: bool,
+    ) -> Step {
         let is_same =
             |other: &NewAssignment| other.config == desired.config && other.selector == desired.selector;
         let known = self.assignments.iter().find(|(_, applied)| is_same(applied));
@@ -86,7 +98,19 @@ impl AppliedConfigs {
             && existing.as_ref().is_none_or(|assignment| {
                 self.needs_rollout(assignment, desired.revision) || declarations::answer(&desired, assignment)
             });
-        Step { desired, existing, applied_as, needs_rollout }
+        let is_new = existing.is_none() && applied_as.is_none() && !retry;
+        let fallback = all.iter().filter(|_| is_new).find_map(|other| self.rolled_back_to(other, &desired));
+        Step { desired, existing, applied_as, needs_rollout, fallback }
+    }
+
+    /// The older revision that an assignment runs, although an earlier commit gave it the desired one.
+    fn rolled_back_to(&self, assignment: &Assignment, desired: &NewAssignment) -> Option<u32> {
+        let applied = self.assignments.get(&assignment.id)?;
+        if applied.config != desired.config || applied.revision != desired.revision {
+            return None;
+        }
+        let running = if has_ended(assignment) { assignment.settled_revision? } else { assignment.revision };
+        (Some(running) < desired.revision).then_some(running)
     }
 
     fn needs_rollout(&self, existing: &Assignment, revision: Option<u32>) -> bool {
@@ -116,14 +140,16 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) ->
     for (name, config) in &mut configs {
         exists.push(check(api, name, &mut config.contents).await?);
     }
-    let (mut unmatched, mut steps) = (list_assignments(api).await?, Vec::new());
+    let all = list_assignments(api).await?;
+    let mut unmatched = all.clone();
+    let mut steps = Vec::new();
     for ((name, config), exists) in configs.into_iter().zip(exists) {
         let revision = Some(revision_for(attempt, &name, config.contents, exists).await?);
         for ManifestAssignment { selector, layer, priority, batch_percent, strategy } in config.assignments {
             let config = if layer { format!("layer/{name}") } else { name.clone() };
             let selector = narrowed(api.caller.scope(), selector);
             let desired = NewAssignment { config, revision, selector, priority, batch_percent, strategy };
-            steps.push(attempt.status.configs.step(desired, &mut unmatched, attempt.is_repeated));
+            steps.push(attempt.status.configs.step(desired, &all, &mut unmatched, attempt.is_repeated));
         }
     }
     let orphaned = unmatched.iter().filter(|assignment| assignment.created_by == api.caller.name());
@@ -259,7 +285,7 @@ async fn effects(
     let others =
         all.iter().filter(|other| other.needs_rollout && other.desired != *desired).map(|other| Companion {
             config: other.desired.config.clone(),
-            revision: other.desired.revision.unwrap_or_default(),
+            revision: other.revision().unwrap_or_default(),
             selector: other.selector().to_owned(),
             priority: other.desired.priority,
             assignment: other.existing.as_ref().map(|assignment| assignment.id.clone()),
@@ -267,7 +293,7 @@ async fn effects(
     let request = PreviewRequest {
         config: desired.config.clone(),
         revision: if step.needs_rollout {
-            desired.revision
+            step.revision()
         } else {
             existing.map(|assignment| assignment.revision)
         },
@@ -339,7 +365,8 @@ async fn preview(api: &LocalApi, request: &PreviewRequest) -> Result<Impact, Syn
 async fn roll_out(api: &LocalApi, step: &Step) -> Result<String, SyncError> {
     let (desired, revision) = (&step.desired, step.desired.revision.unwrap_or_default());
     let Some(existing) = &step.existing else {
-        return Ok(api.post::<Assignment>("/assignments", desired).await?.id);
+        let new = NewAssignment { revision: step.revision(), ..desired.clone() };
+        return Ok(api.post::<Assignment>("/assignments", &new).await?.id);
     };
     let (path, strategy) = (format!("/assignments/{}", existing.id), desired.strategy.clone());
     let (priority, batch_percent) = (desired.priority, desired.batch_percent);
@@ -386,6 +413,8 @@ pub(super) async fn outcome(
                 .first()
                 .filter(|condition| Health::of(&condition.health) > Some(Health::Inactive));
             caveats.extend(worst.map(|condition| format!("when its rollout ended: {}", condition.message)));
+        } else if state == Some(AssignmentState::RollingBack) {
+            is_running = true;
         } else if has_ended(&current) || state == Some(AssignmentState::Paused) {
             reasons.push(format!(
                 "the rollout of {} is {}; see muster rollouts show {id}",

@@ -2,6 +2,7 @@
 
 mod after_restore;
 pub(crate) mod agent_conditions;
+mod automatic_rollback;
 mod bridge;
 mod config_secrets;
 pub(crate) mod configs;
@@ -27,6 +28,7 @@ pub(crate) mod rollout_conditions;
 pub(crate) mod rollout_gates;
 mod rollout_status;
 pub(crate) mod samples;
+mod staged_secrets;
 mod stages;
 pub(crate) mod telemetry_gate;
 mod trust;

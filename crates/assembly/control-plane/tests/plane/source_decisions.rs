@@ -230,9 +230,8 @@ async fn a_rolled_back_configuration_is_offered_again_only_when_its_files_change
     assert_eq!(agent.offers().len(), 3);
 
     let broken = format!("{BASE}broken: {{}}\n");
-    sync(&api, &repository.commit(&[("app/base.yaml", &broken)]), "failed", "paused").await;
-    ok(&api, "POST", "/assignments/1/abort", json!({})).await;
-    sync(&api, &repository.commit(&[]), "failed", "aborted").await;
+    sync(&api, &repository.commit(&[("app/base.yaml", &broken)]), "failed", "rolled back").await;
+    sync(&api, &repository.commit(&[]), "failed", "rolled back").await;
     assert_eq!(agent.offers().iter().filter(|it| **it == broken).count(), 1);
 
     ok(&api, "DELETE", "/assignments/1", Value::Null).await;

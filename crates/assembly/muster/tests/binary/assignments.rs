@@ -28,7 +28,8 @@ fn waiting_commands_print_the_final_state() {
     // The demo agent rejects an unknown component: the paused state is printed, and the exit code reflects it.
     write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("debug", "nosuch"));
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
-    let bad_revision = ["assignments", "set-revision", id, "3", "--yes", "--wait", "-o", "json"];
+    let bad_revision =
+        ["assignments", "set-revision", id, "3", "--on-failure=pause", "--yes", "--wait", "-o", "json"];
     let (code, out, err) = run(&sandbox, &bad_revision);
     assert_eq!(code, 5, "{out} {err}");
     let paused: serde_json::Value = serde_json::from_str(&out).unwrap();
@@ -69,7 +70,7 @@ fn one_command_saves_and_rolls_out_and_only_a_rolled_back_revision_is_dismissed(
     assert_eq!(json(&sandbox, &roll_out)["settled_revision"], 2);
 
     write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("debug", "nosuch"));
-    assert_eq!(run(&sandbox, &with("--on-failure=rollback")).0, 5);
+    assert_eq!(run(&sandbox, &roll_out).0, 5);
     let shown = || run_ok(&sandbox, &["rollouts", "status", "otel"]);
     wait_until_some(shown, || shown().contains("Next: muster rollouts dismiss 1").then_some(()));
     let dismiss = ["rollouts", "dismiss", "1", "--yes", "--wait"];
@@ -208,7 +209,7 @@ fn rollback_defaults_to_the_settled_revision_and_retry_keeps_the_batch_size() {
     assert!(created.contains(" of 1 agents"), "{created}");
     assert!(run_err(&sandbox, &["assignments", "rollback", "1"], 1).contains("no earlier revision"));
     let shown = || json(&sandbox, &["assignments", "show", "1"]);
-    wait_until_some(|| shown().to_string(), || (shown()["progress"]["applied"] == 1).then_some(()));
+    wait_until_some(|| shown().to_string(), || (shown()["settled_revision"] == 1).then_some(()));
     assert_eq!(
         run(&sandbox, &["assignments", "set-revision", "1", "3", "--batch=10", "--yes", "--wait"]).0,
         5

@@ -80,7 +80,8 @@ async fn a_rollout_over_a_thousand_agents_survives_kill_9_and_a_bad_one_stops_at
 
     // A bad revision reaches one batch, regardless of server restarts.
     operator.call_ok("POST", "/configs/web/revisions", json!({ "files": files("broken: 2\n") })).await;
-    operator.call_ok("POST", &format!("{path}/revision"), json!({ "revision": 2 })).await;
+    let request = json!({ "revision": 2, "strategy": { "on_failure": "pause" } });
+    operator.call_ok("POST", &format!("{path}/revision"), request).await;
     let paused = operator.poll_until("the pause", &path, |body| body["state"] == "paused").await;
     assert_eq!((&paused["pause"]["kind"], &paused["pause"]["text"]), (&json!("failed"), &json!(FAILURE)));
     operator.poll_until("its figures", &path, |body| body["progress"]["failed"] == 100).await;
@@ -113,7 +114,7 @@ async fn a_rollout_over_a_thousand_agents_survives_kill_9_and_a_bad_one_stops_at
 
     // Automatic rollback, with the server killed as soon as it starts.
     operator.call_ok("POST", "/configs/web/revisions", json!({ "files": files("poison: 3\n") })).await;
-    let request = json!({ "revision": 3, "strategy": { "soak_seconds": 60, "on_failure": "rollback" } });
+    let request = json!({ "revision": 3, "strategy": { "soak_seconds": 60 } });
     operator.call_ok("POST", &format!("{path}/revision"), request).await;
     operator.poll_until("the rollback", &path, |body| body["state"] != "rolling").await;
     fixture.kill_and_restart();

@@ -147,7 +147,8 @@ pub(super) async fn unpin(world: &mut World, name: &'static str) {
 pub(super) async fn set_key(world: &mut World, team: &'static str, choice: &str) {
     select(world, team).await;
     let (path, body) = (format!("/config-secrets/{team}-key"), world.fleet.new_secret(choice));
-    change(world, (team, team), [("POST", &format!("{path}/preview")), ("PUT", &path)], body).await;
+    let at_once = format!("{path}?at_once=true");
+    change(world, (team, team), [("POST", &format!("{path}/preview")), ("PUT", &at_once)], body).await;
 }
 
 async fn command(world: &mut World, path: &str, target: &str) {

@@ -31,11 +31,11 @@ pub struct RolloutStrategy {
     /// How many agents may fail: a count such as `2`, or a share of the released agents such as `5%`. Default: `0`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure_budget: Option<String>,
-    /// `pause` (default) or `rollback`.
+    /// `rollback` (default) or `pause`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<states::OnFailure>)]
     pub on_failure: Option<String>,
-    /// Whether to watch the delivery of agents that send their own metrics to the server. Default: true.
+    /// Whether to check by their own metrics that Collectors deliver. Default: true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub telemetry_gate: Option<bool>,
     /// Up to 64 IDs of findings that are intended, such as `dropped/logs/service cart`. A final `*` stands for any text.

@@ -92,14 +92,18 @@ impl Client {
         self.send(Method::PUT, &format!("/config-secrets/{}", percent_encode(name)), Some(secret)).await
     }
 
-    /// `POST /config-secrets/{name}/rollouts`.
-    pub async fn stage_config_secret(
+    /// `PUT /config-secrets/{name}?at_once=true`.
+    pub async fn set_config_secret_at_once(
         &self,
         name: &str,
         secret: &SetSecret,
     ) -> Result<ConfigSecret, ClientError> {
-        self.send(Method::POST, &format!("/config-secrets/{}/rollouts", percent_encode(name)), Some(secret))
-            .await
+        self.send(
+            Method::PUT,
+            &format!("/config-secrets/{}?at_once=true", percent_encode(name)),
+            Some(secret),
+        )
+        .await
     }
 
     /// `POST /config-secrets/{name}/preview`.

@@ -70,7 +70,7 @@ pub(crate) enum ConfigSecretsVerb {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Create or rotate a secret; without --stage, all agents that use it get the new value at once
+    /// Create or rotate a secret; agents get a new value in stages, and it rolls back if a gate fails
     Set {
         /// Secret name, as in ${secret:NAME}
         #[arg(add = names(Noun::ConfigSecret))]
@@ -78,8 +78,11 @@ pub(crate) enum ConfigSecretsVerb {
         /// Read the value from this file instead of standard input or a prompt
         #[arg(long, value_name = "FILE")]
         from_file: Option<PathBuf>,
-        /// Roll the new value out in stages, and roll it back if a gate fails
+        /// Give all agents the new value at once, without gates or a rollback
         #[arg(long)]
+        at_once: bool,
+        /// Roll the new value out in stages, which is the default
+        #[arg(long, conflicts_with = "at_once")]
         stage: bool,
         /// Show what would change without setting it
         #[arg(long)]

@@ -13,6 +13,7 @@ use cli_base::output;
 use cli_base::output::sanitize;
 use fleet_api::Client;
 use fleet_api::config_secrets::ConfigSecret;
+use tokio::time::Instant;
 
 use super::{impact, rollout};
 use crate::args::configs::ConfigSecretsVerb;
@@ -23,7 +24,16 @@ pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), 
         ConfigSecretsVerb::List { output, connection } => {
             list(&client(&connection, global)?, output.format).await
         }
-        ConfigSecretsVerb::Set { name, from_file, stage, dry_run, waiting, output, connection } => {
+        ConfigSecretsVerb::Set {
+            name,
+            from_file,
+            at_once,
+            stage: _,
+            dry_run,
+            waiting,
+            output,
+            connection,
+        } => {
             let client = client(&connection, global)?;
             let limit = rollout::wait_timeout(&waiting)?;
             let new = request(&read_secret(&name, from_file.as_deref())?)?;
@@ -33,8 +43,8 @@ pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), 
             if !confirm_changes_as(confirmation, output.format, &preview, &plan)? {
                 return Ok(());
             }
-            let secret = match stage {
-                true => client.stage_config_secret(&name, &new).await?,
+            let secret = match at_once {
+                true => client.set_config_secret_at_once(&name, &new).await?,
                 false => client.set_config_secret(&name, &new).await?,
             };
             report(&client, secret, output.format, limit).await
@@ -84,10 +94,18 @@ async fn report(
         output::note(&format!(
             "config-secret/{name} takes the new value once it has passed on all its agents."
         ));
-        for id in &secret.rollouts {
-            rollout::finish(client, format, "created", client.assignment(id).await?.value, limit).await?;
+        if format == Format::Table {
+            for id in &secret.rollouts {
+                rollout::finish(client, format, "created", client.assignment(id).await?.value, limit).await?;
+            }
+            return Ok(());
         }
-        return Ok(());
+    }
+    // Programs get one document, whatever the number of rollouts.
+    if let Some(deadline) = limit.map(|limit| Instant::now() + limit) {
+        for id in &secret.rollouts {
+            rollout::wait_for_rollout(client, client.assignment(id).await?.value, deadline).await?.1?;
+        }
     }
     let usage_hint = match secret.used_by.is_empty() {
         true => format!("reference it as ${{secret:{name}}}"),

@@ -13,7 +13,7 @@ use cli_base::{conditions, output};
 use fleet_api::Client;
 use fleet_api::assignments::{Assignment, Pause, Progress};
 use fleet_model::assignment::actions::Action;
-use fleet_model::assignment::conditions::{NOT_JUDGED, NOT_REMOVED};
+use fleet_model::assignment::conditions::{NOT_CHECKED, NOT_JUDGED, NOT_REMOVED};
 use model::alert::Rule;
 use tokio::time::Instant;
 
@@ -104,6 +104,9 @@ pub(super) fn state_text(assignment: &Assignment) -> String {
         Some(worst) if worst.reason == NOT_JUDGED => {
             "is applied, with too little traffic to check its telemetry".to_owned()
         }
+        Some(worst) if worst.reason == NOT_CHECKED => {
+            "is applied, but its delivery was not checked".to_owned()
+        }
         Some(worst) => format!("has ended ({})", worst.reason.replace('_', " ")),
         None => format!("is {}", assignment.state),
     }
@@ -146,7 +149,7 @@ pub(super) async fn finish(
 }
 
 /// Polls until the rollout finishes or the deadline passes. Returns its last state and the command's result.
-async fn wait_for_rollout(
+pub(super) async fn wait_for_rollout(
     client: &Client,
     mut assignment: Assignment,
     deadline: Instant,

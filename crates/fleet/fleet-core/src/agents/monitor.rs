@@ -81,7 +81,7 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Readi
         connected_since: data.since(),
         connected_for: data.connected_for(),
         delivery: configs.telemetry.delivery(uid),
-        expects_metrics: !data.is_idle() && configs.collects_metrics_of(agent),
+        expects_metrics: !data.is_idle() && configs.expects_metrics_of(agent),
         is_unapplied: is_unapplied && capabilities.has(Bit::ReportsRemoteConfig),
         is_unhealthy: data.health() == Some(false),
         runs_pipelines: runs_pipelines(configs, agent),

@@ -47,6 +47,7 @@ impl Configs {
         }
         if relevant.into_iter().any(|part| changed.contains(part)) {
             self.handle_status(agent, report);
+            self.offer_gate_metrics(agent);
         }
     }
 
@@ -58,6 +59,7 @@ impl Configs {
     /// Matches an agent against the assignments of every slot.
     pub(super) fn decide(&self, agent: &Arc<LiveAgent>, report: Option<&StatusReport<'_>>) {
         self.decide_config(agent, report);
+        self.request_metrics(agent);
         self.update_offers(agent, report, true);
     }
 
@@ -134,6 +136,17 @@ impl Configs {
     /// Recomputes the desired configuration of an agent controlled by this assignment, after its revisions changed but
     /// its matching did not.
     pub(super) fn refresh(&self, agent: &Arc<LiveAgent>, id: AssignmentId) {
+        self.refresh_config(agent, id);
+        self.offer_gate_metrics(agent);
+    }
+
+    fn offer_gate_metrics(&self, agent: &LiveAgent) {
+        if self.request_metrics(agent) {
+            self.update_offers(agent, None, false);
+        }
+    }
+
+    fn refresh_config(&self, agent: &Arc<LiveAgent>, id: AssignmentId) {
         let mut slot = agent.data().config_tracker();
         let is_affected = |tracker: &&mut Box<ConfigTracker>| {
             tracker.winner == Some(id) || tracker.stack.as_ref().is_some_and(|stack| stack.has(id))
@@ -231,6 +244,7 @@ impl Configs {
             self.offer(agent, &plan, tracker, None);
             self.update_placement(agent, &plan, tracker);
         }
+        self.offer_gate_metrics(agent);
     }
 
     /// Handles a status report that does not change the desired configuration.

@@ -19,6 +19,7 @@ use opamp_proto::server::{ConnectionOffer, PackagesOffer};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::StatusReport;
 
+use super::gate_metrics::MetricsRequest;
 use super::{AgentUpdate, ConfigTracker, Configs, Plan};
 use crate::opamp::LiveAgent;
 
@@ -28,7 +29,7 @@ pub(crate) fn attributes(agent: &LiveAgent) -> model::Attributes {
     agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
 }
 
-/// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.
+/// Offer state of an agent that has such an assignment, a credential or a metrics request, or that reported a status.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     slots: Vec<AssignedSlot>,
@@ -37,6 +38,8 @@ pub(crate) struct Offers {
     settings: connection::Status,
     packages: packages::Statuses,
     pub(crate) credential: Option<Arc<OfferedCredential>>,
+    /// What came with its last new configuration in this session.
+    pub(super) metrics_request: Option<MetricsRequest>,
 }
 
 /// A slot that an assignment has won.

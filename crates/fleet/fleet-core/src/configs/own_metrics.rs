@@ -1,6 +1,6 @@
 //! Receives agents' own metrics over OTLP/HTTP on the OpAMP port. Each agent is offered its own credential, which is
-//! valid only for its own metrics and only while it is connected and assigned such a profile. Muster's supervisor needs
-//! no profile: it relays the same exports as custom messages.
+//! valid only for its own metrics and only while it is connected and no profile sends them elsewhere. Muster's supervisor
+//! needs no offer: it relays the same exports as custom messages.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -33,6 +33,9 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 /// A supervisor may start its Collector this long before it connects.
 const FIRST_EXPORT: Duration = Duration::from_secs(5);
 
+/// How long the metrics of an agent that was asked in an earlier session may take to arrive.
+const RESUME_TIMEOUT: Duration = Duration::from_mins(3);
+
 /// Serves the endpoint on the server's listeners.
 pub(crate) fn mount(server: &Server<Endpoint>) {
     server.set_upload(format!("{OPAMP_PATH}{PATH}"), MAX_EXPORT_BYTES, accept);
@@ -63,7 +66,16 @@ pub(super) fn destination(
 }
 
 impl Configs {
-    /// Whether an agent's metrics reach this server, directly or relayed.
+    /// Whether an agent's metrics should arrive. One that the server may ask has shown by them that it was asked.
+    pub(crate) fn expects_metrics_of(&self, agent: &LiveAgent) -> bool {
+        if !self.may_ask_for_metrics(agent) {
+            return self.collects_metrics_of(agent);
+        }
+        let has_reported = self.telemetry.read(agent.instance_uid(), |_, _| ()).is_some();
+        has_reported || agent.data().connected_for() < RESUME_TIMEOUT
+    }
+
+    /// Whether this server takes an agent's metrics, directly or relayed.
     pub(crate) fn collects_metrics_of(&self, agent: &LiveAgent) -> bool {
         agent.data().relays_metrics.load(Ordering::Relaxed) || self.offers_endpoint_to(agent)
     }
@@ -101,8 +113,11 @@ impl Configs {
         }
     }
 
-    /// Whether an agent is asked to send its metrics to this server.
+    /// Whether an agent may have been asked to send its metrics to this server.
     fn offers_endpoint_to(&self, agent: &LiveAgent) -> bool {
+        if self.may_ask_for_metrics(agent) {
+            return true;
+        }
         let desired = self.slot_status(agent, Slot::Telemetry).map(|slot_status| slot_status.desired);
         desired.is_some_and(|desired| {
             self.plan().profile(desired).is_some_and(|profile| profile.metrics_to_server)

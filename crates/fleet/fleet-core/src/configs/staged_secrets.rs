@@ -1,4 +1,4 @@
-//! Ends the staging of a secret's next value. Once its rollouts are done, the value becomes the secret's own. The
+//! Ends the staging of a secret's next value. Once its rollouts have passed, the value becomes the secret's own. The
 //! rollouts stay for a while to be looked at, and are then removed with their layer and the second secret.
 
 use std::time::Duration;
@@ -25,8 +25,8 @@ fn selectors<'a>(
 ) -> Vec<Selector> {
     let mut found = Vec::new();
     for assignment in assignments.filter(|assignment| assignment.slot.is_config()) {
-        let revisions =
-            assignment.settled.iter().chain(&assignment.target).filter_map(|id| plan.revision(*id));
+        let target = assignment.target.filter(|_| assignment.state != AssignmentState::RolledBack);
+        let revisions = assignment.settled.iter().chain(&target).filter_map(|id| plan.revision(*id));
         let mut files = revisions.filter_map(|revision| revision.files.as_ref());
         if files.any(|files| used_secrets(plan, files).contains(secret))
             && !found.contains(&assignment.selector)
@@ -52,6 +52,10 @@ impl Configs {
             let rollouts = plan.staging(name);
             let Some(ended) = rollouts.iter().map(|rollout| rollout.updated_at).max() else { continue };
             if rollouts.iter().any(|rollout| rollout.state != AssignmentState::Done) {
+                continue;
+            }
+            // Agents that are away would all get an untested value when they return.
+            if rollouts.iter().all(|rollout| rollout.settled.is_none()) {
                 continue;
             }
             // A rollout that has not started yet, or was removed after it failed, has not passed.

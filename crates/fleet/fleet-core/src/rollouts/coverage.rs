@@ -16,6 +16,7 @@ use server_base::clock;
 
 use super::super::preview::{Proposal, preview_query};
 use crate::configs::Configs;
+use crate::configs::gate_metrics::MetricsRequest;
 use crate::configs::offers::attributes;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::route;
@@ -39,7 +40,20 @@ pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations
         scrape: own.scrape,
         keeps_exporters: is_change && have_same_exporters(old, new),
         edit: revisions.map(|revisions| revisions.edit()).unwrap_or_default(),
+        has_pipelines: has_pipelines(plan, assignment),
     }
+}
+
+/// Whether an assignment's agents run pipelines. A layer may only set values for those of a base.
+fn has_pipelines(plan: &Plan, assignment: &Assignment) -> bool {
+    let defines = |one: &Assignment| {
+        let Some(goal) = one.goal().filter(|_| one.slot.is_config()) else { return false };
+        // Each resource of a Bridge is a Collector.
+        plan.contents(goal).is_some_and(|contents| !contents.resources.is_empty())
+            || plan.outline(goal).is_some_and(|outline| outline.has_pipelines())
+    };
+    let mut bases = plan.assignments().iter().filter(|other| other.slot == Slot::Config);
+    defines(assignment) || (assignment.slot.is_layer() && bases.any(defines))
 }
 
 /// Request for a server's gate coverage over the connected agents that a rollout would reach.
@@ -53,8 +67,8 @@ pub(crate) struct CoverageRequest {
 }
 
 impl Configs {
-    /// Returns an agent's delivery baseline, if its metrics will still arrive after the update.
-    pub(super) fn delivery(&self, agent: &LiveAgent, effects: Effects) -> Option<Baseline> {
+    /// Returns an agent's delivery baseline, if its metrics will arrive after the update.
+    pub(super) fn delivery(&self, agent: &LiveAgent, slot: Slot, effects: Effects) -> Option<Baseline> {
         let is_relayed = agent.data().relays_metrics.load(Ordering::Relaxed);
         let now = clock::now();
         let is_replaced = effects.has_readers && !is_relayed;
@@ -62,7 +76,17 @@ impl Configs {
             return None;
         }
         let baseline = self.telemetry.baseline(agent.instance_uid(), now);
-        baseline.or_else(|| is_relayed.then(|| Baseline::blank(now)))
+        if is_relayed {
+            return baseline.or(Some(Baseline::blank(now)));
+        }
+        if !self.collects_metrics_of(agent) {
+            return baseline;
+        }
+        match self.metrics_request(agent, slot, effects) {
+            Some(MetricsRequest::Send) => baseline.or(Some(Baseline::awaited(now))),
+            Some(MetricsRequest::Stop) if self.may_ask_for_metrics(agent) => None,
+            _ => baseline,
+        }
     }
 
     /// How many of the connected agents that would get a revision each gate could cover, and how it affects them.
@@ -115,8 +139,11 @@ impl Configs {
                         agents: 1,
                         health: (data.health() == Some(true)).into(),
                         components: (is_healthy && data.unhealthy_components().is_some()).into(),
-                        telemetry: (is_healthy && configs.delivery(agent, request.effects).is_some()).into(),
+                        telemetry: (is_healthy
+                            && configs.delivery(agent, request.slot, request.effects).is_some())
+                        .into(),
                         unjudged: 0,
+                        unseen: 0,
                         validation: data.validates.load(Ordering::Relaxed).into(),
                     });
                 }

@@ -117,8 +117,9 @@ impl Configs {
             let Some(agent) = server.agents().get(uid) else { continue };
             if selector.as_ref().is_none_or(|selector| plan.matches(selector, uid, &attributes(&agent))) {
                 let unhealthy = agent.data().unhealthy_components().unwrap_or(0);
-                let delivery =
-                    self.delivery(&agent, effects).map(|baseline| comparisons.enlist(&agent, baseline));
+                let delivery = self
+                    .delivery(&agent, assignment.slot, effects)
+                    .map(|baseline| comparisons.enlist(&agent, baseline));
                 let baseline = Baseline::with_components(delivery, unhealthy);
                 let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
                 let previous = previous.unwrap_or_else(|| {

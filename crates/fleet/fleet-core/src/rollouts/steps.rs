@@ -2,7 +2,7 @@
 
 use fleet_model::assignment::delivery::bit;
 use fleet_model::assignment::rollout::{APPLY_TIMEOUT, RESTART_LOOP, Status};
-use fleet_model::assignment::strategy::{OnFailure, VolumeDrop};
+use fleet_model::assignment::strategy::VolumeDrop;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
 use fleet_model::health::unhealthy_components;
 use fleet_model::{Assignment, AssignmentState};
@@ -46,9 +46,7 @@ impl Rollouts {
                 "; {failed} of {released} released agents failed, with a failure budget of {allowed}"
             );
         }
-        // A revision that is already settled has no previous one to return to.
-        let revert = assignment.rollout_strategy.on_failure == Some(OnFailure::Rollback)
-            && assignment.settled != assignment.target;
+        let revert = assignment.rolls_back_for(fault.kind);
         let state = if revert { AssignmentState::RollingBack } else { AssignmentState::Paused };
         let observed_drop = match rollout {
             Some(rollout) if fault.kind == FaultKind::Telemetry => {

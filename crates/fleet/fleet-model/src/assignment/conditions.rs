@@ -67,6 +67,8 @@ pub struct Reach {
 pub const NOT_REMOVED: &str = "not_removed";
 /// The reason of a rollout that was applied, but on agents with too little traffic for the telemetry gate.
 pub const NOT_JUDGED: &str = "not_judged";
+/// The reason of a rollout that was applied, but on Collectors whose own metrics the telemetry gate did not get.
+pub const NOT_CHECKED: &str = "not_checked";
 
 /// All that the server knows about an assignment.
 #[derive(Debug, Clone, Copy)]
@@ -344,7 +346,7 @@ impl Facts<'_> {
     /// `Succeeded` of an assignment that is done, and none of whose connected agents has a problem.
     fn outcome(&self) -> Condition {
         let Self { assignment, title, reach, .. } = *self;
-        let Coverage { unjudged, telemetry: judged, .. } =
+        let Coverage { unjudged, unseen, telemetry: judged, .. } =
             RolloutRecord::of(assignment).unwrap_or_default().coverage;
         let offline = format!("{} that did not get it will on reconnecting", agents(reach.offline));
         let review = assignment.rollout_strategy.review.clone().unwrap_or_default();
@@ -353,6 +355,15 @@ impl Facts<'_> {
         } else if review.open().next().is_some() && self.is_recent() {
             let message = format!("{title} changed the data, and its rollout was set to only report that.");
             self.pending("data_changed", message).detail(review.summary()).next_step(self.command("show"))
+        } else if unseen > 0 && self.is_recent() {
+            let message = format!(
+                "Whether {title} delivers was not checked on {}. The telemetry gate needs a Collector's own \
+                 metrics, and that it was healthy before.",
+                agents(unseen)
+            );
+            let condition =
+                Condition { is_expected: judged > 0, ..Condition::unknown(SUCCEEDED, NOT_CHECKED, message) };
+            condition.since(assignment.updated_at).next_step(self.command("agents"))
         } else if unjudged > 0 && self.is_recent() {
             let message = format!(
                 "The telemetry gate saw too little traffic to judge {title} on {}.",

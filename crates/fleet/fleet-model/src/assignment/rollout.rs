@@ -137,6 +137,8 @@ pub struct Coverage {
     pub telemetry: u64,
     /// Agents that the telemetry gate watches, but could not judge. `telemetry` does not count them.
     pub unjudged: u64,
+    /// Collectors that applied the revision while the telemetry gate got no metrics from them.
+    pub unseen: u64,
     /// In a plan, those that can validate the revision first. Later, those that did.
     pub validation: u64,
 }
@@ -151,6 +153,7 @@ impl Coverage {
             components: self.components + other.components,
             telemetry: self.telemetry + other.telemetry,
             unjudged: self.unjudged + other.unjudged,
+            unseen: self.unseen + other.unseen,
             validation: self.validation + other.validation,
         }
     }

@@ -33,7 +33,7 @@ pub struct Strategy {
     pub approval: Option<Approval>,
     /// How many agents may fail.
     pub failure_budget: Option<Budget>,
-    /// Action when the failure budget is exceeded.
+    /// Action when the failure budget is exceeded. A rollout [starts with one](Self::for_new_rollout), and pauses without.
     pub on_failure: Option<OnFailure>,
     /// Whether delivery is watched.
     pub telemetry_gate: Option<bool>,
@@ -93,10 +93,8 @@ impl RolloutRecord {
 
 stored_states! {
     /// The action to take when a gate fails.
-    #[derive(Default)]
     pub enum OnFailure {
         /// The rollout waits for an operator.
-        #[default]
         Pause = "pause",
         /// Each released agent returns to its previous revision.
         Rollback = "rollback",
@@ -167,6 +165,12 @@ impl Strategy {
             accept: self.accept,
             record: base.record,
         }
+    }
+
+    /// Returns the strategy for a rollout of a new revision, which rolls back unless an operator chose to pause.
+    #[must_use]
+    pub fn for_new_rollout(&self) -> Self {
+        Self { on_failure: self.on_failure.or(Some(OnFailure::Rollback)), ..self.clone() }
     }
 
     /// Returns the strategy for a rollout to an older revision. Nothing may delay it or bring the newer revision back.
@@ -291,6 +295,14 @@ mod tests {
             seconds(&Strategy { on_failure: Some(OnFailure::Rollback), ..default }, 100),
             (0, 0, false)
         );
+    }
+
+    #[test]
+    fn a_new_rollout_rolls_back_unless_told_to_pause() {
+        let pausing = Strategy { on_failure: Some(OnFailure::Pause), ..Strategy::default() };
+        assert_eq!(pausing.for_new_rollout(), pausing);
+        assert_eq!(Strategy::default().for_new_rollout().on_failure, Some(OnFailure::Rollback));
+        assert!(!Strategy::default().for_new_rollout().is_immediate(100));
     }
 
     #[test]

@@ -25,6 +25,7 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam};
 use server_base::http::version::{IfMatch, WithEtag};
+use store::Expected;
 
 use super::revisions::config_not_found as unknown_config;
 use super::{config_json, policy, strategy};
@@ -88,7 +89,7 @@ pub(super) async fn create(
     let text = if caller.scope().is_some() { selector.to_string() } else { text };
     let details = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
-        "strategy": fleet_api::strategy::with_defaults(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
+        "strategy": fleet_api::strategy::with_defaults(&parsed_strategy.for_new_rollout(), batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
     let rollout = NewRollout {
         config: row.config,
         slot,
@@ -239,7 +240,17 @@ pub(super) async fn retry(
         review.accept_within(review.tolerated.with(&signal, percent).map_err(invalid)?);
     }
     let batch_percent = percent(retry.batch_percent)?;
-    roll_out(&context, &caller, (found, version), revision, (batch_percent, requested)).await
+    let requested = (batch_percent, requested);
+    let response = roll_out(&context, &caller, (found, version), revision, requested.clone()).await?;
+    // The rollouts of a secret's next value were rolled back together, and the value needs all of them.
+    for other in plan.staged_by(found).map(|secret| plan.staging(secret)).unwrap_or_default() {
+        let is_in_scope = caller.scope().is_none_or(|scope| scope.allows_selector(&other.selector));
+        if other.id != found.id && other.is_rolled_back() && is_in_scope {
+            roll_out(&context, &caller, (other, IfMatch(Expected::default())), revision, requested.clone())
+                .await?;
+        }
+    }
+    Ok(response)
 }
 
 /// Plans and starts a rollout of an existing assignment, with a batch size and strategy that override its own.

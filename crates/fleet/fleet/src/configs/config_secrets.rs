@@ -12,13 +12,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fleet_api::assignments::RolloutStrategy;
-use fleet_api::config_secrets::{ConfigSecret, ConfigSecretList};
+use fleet_api::config_secrets::{ConfigSecret, ConfigSecretList, SetConfigSecret};
 use fleet_api::impact::Impact;
 use fleet_core::assignments::NewRollout;
 use fleet_core::preview::change::Change;
 use fleet_model::Slot;
-use fleet_model::assignment::DEFAULT_BATCH_PERCENT;
+use fleet_model::assignment::{DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_plan::Plan;
 use fleet_plan::staged_secret::{SUFFIX, layer_text, staged_name};
 use fleet_store::RevisionRow;
@@ -28,7 +27,7 @@ use serde_json::json;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{LargeBody, PathParam};
+use server_base::http::request::{LargeBody, Parameters, PathParam};
 
 use crate::context::Context;
 
@@ -48,19 +47,25 @@ pub(super) async fn list(
     Ok(Json(ConfigSecretList { items }))
 }
 
-/// Sets a secret to at most 64 KiB of UTF-8 text. All agents that use it are offered the new value at
-/// once. Requires the operator role.
+/// Sets a secret to at most 64 KiB of UTF-8 text. If agents use it, the value goes out in stages, with one rollout for
+/// each selector. If a gate fails, they all roll back; once they have passed, the value becomes the secret's. Requires
+/// the operator role.
 #[utoipa::path(put, path = "/config-secrets/{name}", operation_id = "set_config_secret", tag = "configs",
-    params(("name" = String, Path, description = "The secret's name.")), request_body = SetSecret,
+    params(("name" = String, Path, description = "The secret's name."), SetConfigSecret), request_body = SetSecret,
     responses((status = OK, description = "The secret, without its value.", body = ConfigSecret)))]
 pub(super) async fn set(
     State(context): State<Context>,
     caller: Caller,
     PathParam(name): PathParam,
+    parameters: Parameters,
     LargeBody(body): LargeBody<SetSecret>,
 ) -> Result<Json<ConfigSecret>, ApiError> {
     let value = checked_value(&caller, &name, &body)?;
-    set_at_once(&context, &caller, name, value).await.map(Json)
+    let parameters = parameters.only(&["at_once"])?;
+    if parameters.parse("at_once", "true or false", |text| text.parse().ok())?.unwrap_or(false) {
+        return set_at_once(&context, &caller, name, value).await.map(Json);
+    }
+    set_in_stages(&context, &caller, name, value).await.map(Json)
 }
 
 async fn set_at_once(
@@ -82,9 +87,7 @@ async fn unstage(context: &Context, caller: &Caller, name: &str) -> Result<(), A
     Ok(context.configs.unstage_secret(&context.server, name, entry).await?)
 }
 
-/// Rolls a secret's next value out in stages, with one rollout for each selector that uses the secret. They roll back
-/// if a gate fails. Once all are done, the value becomes the secret's. A secret that no rollout uses is set at once.
-/// Requires the operator role.
+/// Like `PUT /config-secrets/{name}` without `at_once`. Requires the operator role.
 #[utoipa::path(post, path = "/config-secrets/{name}/rollouts", operation_id = "stage_config_secret", tag = "configs",
     params(("name" = String, Path, description = "The secret's name.")), request_body = SetSecret,
     responses((status = OK, description = "The secret, with its rollouts.", body = ConfigSecret)))]
@@ -95,30 +98,47 @@ pub(super) async fn stage(
     LargeBody(body): LargeBody<SetSecret>,
 ) -> Result<Json<ConfigSecret>, ApiError> {
     let value = checked_value(&caller, &name, &body)?;
+    set_in_stages(&context, &caller, name, value).await.map(Json)
+}
+
+async fn set_in_stages(
+    context: &Context,
+    caller: &Caller,
+    name: String,
+    value: String,
+) -> Result<ConfigSecret, ApiError> {
     let selectors = context.configs.secret_selectors(&name);
     let plan = context.configs.plan();
     let Some((current, _)) =
         plan.secrets.get(&name).filter(|(_, old)| **old != value && !selectors.is_empty())
     else {
-        return set_at_once(&context, &caller, name, value).await.map(Json);
+        return set_at_once(context, caller, name, value).await;
     };
     if caller.scope().is_some_and(|scope| !selectors.iter().all(|selector| scope.allows_selector(selector))) {
         return Err(ApiError::forbidden(format!(
-            "a rollout that reaches beyond your scope uses {name}; ask an operator without a scope to stage it"
+            "a rollout that reaches beyond your scope uses {name}; ask an operator without a scope to set it"
         )));
     }
     let staged = staged_name(&name);
-    if !is_name(&staged) {
-        return Err(ApiError::parameter("name", format!("it is too long to be staged as {staged}")));
+    let earlier = plan.staging(&name);
+    let is_repeat = plan.secrets.get(&staged).is_some_and(|(_, next)| **next == value);
+    if is_repeat && !earlier.is_empty() && earlier.iter().all(|rollout| rollout.pause.is_none()) {
+        return describe(context, caller, current).await;
     }
-    // Refuses a value that a configuration could not take.
-    context.preview(&caller, Change::Secret(&name, &value)).await?;
-    unstage(&context, &caller, &name).await?;
+    // This also refuses a value that a configuration could not take.
+    let planned = context.plan_change(caller, Change::Secret(&name, &value), 0).await?;
+    // Agents that have an earlier staged value use the secret too, although the plan does not change them.
+    if !planned.changes_unpinned && earlier.is_empty() {
+        return set_at_once(context, caller, name, value).await;
+    }
+    if !is_name(&staged) {
+        let detail = format!("it is too long to be staged as {staged}; set it with --at-once");
+        return Err(ApiError::parameter("name", detail));
+    }
+    unstage(context, caller, &name).await?;
     let entry = caller.entry("secret.set", format!("config-secret/{staged}"));
     context.configs.set_secret(&context.server, staged.clone(), value.into(), entry).await?;
-    let row = staging_layer(&context, &caller, &name).await?;
-    let strategy = RolloutStrategy { on_failure: Some("rollback".to_owned()), ..RolloutStrategy::default() };
-    let strategy = super::strategy::parse(strategy)?;
+    let row = staging_layer(context, caller, &name).await?;
     let mut effects = Vec::new();
     for selector in selectors {
         let details = json!({ "config": staged, "selector": selector.to_string() });
@@ -129,12 +149,12 @@ pub(super) async fn stage(
             selector,
             priority: 0,
             batch_percent: DEFAULT_BATCH_PERCENT,
-            strategy: strategy.clone(),
+            strategy: Strategy::default(),
             author: caller.name(),
         };
-        effects.extend(super::assignments::start(&context, &caller, &row, rollout, details).await?.1);
+        effects.extend(super::assignments::start(context, caller, &row, rollout, details).await?.1);
     }
-    Ok(Json(ConfigSecret { effects, ..describe(&context, &caller, current).await? }))
+    Ok(ConfigSecret { effects, ..describe(context, caller, current).await? })
 }
 
 /// The revision that substitutes a secret's next value for it.

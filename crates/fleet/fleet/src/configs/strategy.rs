@@ -120,13 +120,14 @@ pub(super) async fn inherit(
         return Ok((percent, requested.merged_over(&assignment.strategy.for_revert(percent))));
     }
     let is_retry = assignment.target == Some(revision.id);
-    let base = if is_retry { &assignment.rollout_strategy } else { &assignment.strategy };
+    let base =
+        if is_retry { assignment.rollout_strategy.clone() } else { assignment.strategy.for_new_rollout() };
     // Another rollout of the current revision keeps the pace of the last one.
     let is_repeat = assignment.goal() == Some(revision.id);
     let keeps_batches =
         is_repeat && requested.stages.is_none() && assignment.rollout_strategy.stages().is_empty();
     let percent = percent.or(keeps_batches.then_some(assignment.rollout_percent));
-    Ok((percent.unwrap_or(assignment.batch_percent), with_batch(requested, percent).merged_over(base)))
+    Ok((percent.unwrap_or(assignment.batch_percent), with_batch(requested, percent).merged_over(&base)))
 }
 
 /// Returns a rollout's current stage. `status` is the latest status of its state machine.
@@ -183,7 +184,7 @@ const fn telemetry_gap(coverage: Coverage) -> Option<&'static str> {
     if coverage.agents == 0 || coverage.telemetry > 0 {
         return None;
     }
-    if coverage.unjudged > 0 {
+    if coverage.unjudged > 0 && coverage.unseen == 0 {
         return Some("the agents had too little traffic to judge");
     }
     // Only Muster's supervisor validates, and it passes on whatever metrics a Collector has.
@@ -194,7 +195,7 @@ const fn telemetry_gap(coverage: Coverage) -> Option<&'static str> {
     }
     Some(
         "lost data goes unnoticed; it takes a healthy Collector with service.telemetry.metrics on, and either \
-         `muster supervisor` or `muster connections set --metrics-to-server`",
+         `muster supervisor` or a supervisor with reports_own_metrics and a revision without metric readers",
     )
 }
 

@@ -113,7 +113,7 @@ pub(super) async fn preview(
     let (percent, requested) = (percent(batch_percent)?, strategy::parse(request.strategy)?);
     let (percent, effective_strategy) = match existing {
         Some(one) => strategy::inherit(&context, (one, row), percent, requested).await?,
-        None => (percent.unwrap_or(DEFAULT_BATCH_PERCENT), requested),
+        None => (percent.unwrap_or(DEFAULT_BATCH_PERCENT), requested.for_new_rollout()),
     };
     let priority = priority.or(existing.map(|one| one.priority)).unwrap_or(0);
     let limit = limit.unwrap_or(100).clamp(1, 500);

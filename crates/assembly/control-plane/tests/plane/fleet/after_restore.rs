@@ -56,7 +56,7 @@ impl Fleet {
 
     async fn set_secret(&self, value: &str) {
         self.operator
-            .call_ok("PUT", "/config-secrets/key", json!({ "content": STANDARD.encode(value) }))
+            .call_ok("PUT", "/config-secrets/key?at_once=true", json!({ "content": STANDARD.encode(value) }))
             .await;
     }
 

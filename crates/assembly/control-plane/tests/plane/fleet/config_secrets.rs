@@ -14,12 +14,14 @@ use crate::fixture::{self, TestServer, attribute, simulate, stored_text, uid};
 use crate::fleet::{first_admin, operator as log_in};
 
 /// No key here suggests a secret.
-const BODY: &str = "exporters:\n  otlp:\n    authority: ${secret:KEY}\n    endpoint: a:1\n";
+pub(super) const BODY: &str = "exporters:\n  otlp:\n    authority: ${secret:KEY}\n    endpoint: a:1\n";
 /// A substring of every secret value.
 const MARKER: &str = "Zq8Xw";
 
 async fn set(operator: &Operator, value: &str) -> Value {
-    operator.call_ok("PUT", "/config-secrets/KEY", json!({ "content": STANDARD.encode(value) })).await
+    operator
+        .call_ok("PUT", "/config-secrets/KEY?at_once=true", json!({ "content": STANDARD.encode(value) }))
+        .await
 }
 
 async fn assert_hidden(operator: &Operator, agent: &str) {
@@ -246,7 +248,7 @@ async fn a_scoped_operator_stages_no_value_for_the_agents_of_others() {
     admin.call_ok("POST", "/users", user).await;
     let ant = Operator::log_in(server.console, "ant", password).await;
     let value = json!({ "content": STANDARD.encode("Zq8Xw-2") });
-    let (status, refusal) = ant.call("POST", "/config-secrets/KEY/rollouts", value).await;
+    let (status, refusal) = ant.call("PUT", "/config-secrets/KEY", value).await;
     assert!(status == 403 && refusal.to_string().contains("beyond your scope"), "{refusal}");
     assert_eq!(admin.call_ok("GET", "/assignments", Value::Null).await["total"], 1);
     server.stop().await;

@@ -25,12 +25,14 @@ pub(crate) async fn revise(operator: &Operator, body: &str) {
 }
 
 /// Assigns the latest revision to all agents in one batch. Later batched rollouts do not soak either.
+/// Unless told otherwise it pauses on a failure, which settles a single batch at once and leaves failed agents to inspect.
 pub(crate) async fn assign(operator: &Operator, overrides: Value) -> String {
     let mut body =
         json!({ "config": "web", "selector": "", "batch_percent": 100, "strategy": { "soak_seconds": 0 } });
     for (key, value) in overrides.as_object().unwrap() {
         body[key] = value.clone();
     }
+    body["strategy"].as_object_mut().unwrap().entry("on_failure").or_insert("pause".into());
     operator.call_ok("POST", "/assignments", body).await["id"].as_str().unwrap().to_owned()
 }
 
@@ -397,7 +399,8 @@ async fn failure_pauses_rollout_after_disconnect_and_error_is_sanitized() {
     socket.round_trip(&report).await;
     operator.poll_until("the agent", "/overview", |response| response["agents"]["connected"] == 1).await;
     config(&operator, GOOD).await;
-    let created = operator.call_ok("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
+    let new = json!({ "config": "web", "selector": "", "strategy": { "on_failure": "pause" } });
+    let created = operator.call_ok("POST", "/assignments", new).await;
     let hash = socket.next().await.unwrap().message().remote_config.unwrap().config_hash;
     let failed = RemoteConfigStatus {
         last_remote_config_hash: hash,

@@ -561,7 +561,11 @@ async fn a_blocked_queue_is_given_up_for_a_release_or_a_fix_of_its_exporter() {
     let set_url = async |fleet: &Fleet, content| {
         fleet
             .operator
-            .call_ok("PUT", "/config-secrets/url", json!({ "content": STANDARD.encode(content) }))
+            .call_ok(
+                "PUT",
+                "/config-secrets/url?at_once=true",
+                json!({ "content": STANDARD.encode(content) }),
+            )
             .await
     };
     set_url(&fleet, "first-url").await;

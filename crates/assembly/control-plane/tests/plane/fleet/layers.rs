@@ -49,7 +49,11 @@ async fn label(operator: &Operator, number: u32, labels: Value) {
 
 async fn secret(operator: &Operator, name: &str, value: &str) {
     operator
-        .call_ok("PUT", &format!("/config-secrets/{name}"), json!({ "content": STANDARD.encode(value) }))
+        .call_ok(
+            "PUT",
+            &format!("/config-secrets/{name}?at_once=true"),
+            json!({ "content": STANDARD.encode(value) }),
+        )
         .await;
 }
 

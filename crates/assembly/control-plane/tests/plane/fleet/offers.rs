@@ -35,10 +35,10 @@ impl Poller {
     }
 }
 
-/// Assigns a revision to all agents without soak times, and returns the assignment's path.
+/// Assigns a revision to all agents without soak times or a rollback, and returns the assignment's path.
 pub(crate) async fn assign(operator: &Operator, resource: &str, revision: u32, percent: u32) -> String {
     let new = json!({ "config": resource, "revision": revision, "selector": "", "batch_percent": percent,
-        "strategy": { "soak_seconds": 0 } });
+        "strategy": { "soak_seconds": 0, "on_failure": "pause" } });
     format!("/assignments/{}", operator.call_ok("POST", "/assignments", new).await["id"].as_str().unwrap())
 }
 

@@ -243,6 +243,12 @@ async fn a_git_source_is_synced_only_if_its_rollout_succeeds_and_warns_if_it_lef
     let source = sync(&api, &commit, "synced", "").await;
     assert!(source["warnings"].to_string().contains("is not accepted by 1 of 2 agents"), "{source}");
     let commit = repository.commit(&[("app/web.yaml", "receivers: {otlp: {}, zipkin: {}, broken: {}}\n")]);
-    sync(&api, &commit, "failed", "is paused").await;
+    sync(&api, &commit, "failed", "is rolled back").await;
+
+    // A new selector is a new rollout, and must not bring the rejected revision back.
+    let edited = manifest.replace("host.name", "service.name");
+    sync(&api, &repository.commit(&[("app/muster.yaml", &edited)]), "superseded", "").await;
+    sync(&api, &repository.commit(&[("app/README.md", "unrelated")]), "superseded", "").await;
+    assert_eq!(operator.call_ok("GET", "/assignments/2", Value::Null).await["revision"], 3);
     server.stop().await;
 }

@@ -54,7 +54,7 @@ async fn until_phase(operator: &Operator, stage: u32, phase: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_soaks_by_default_and_a_late_failure_pauses_it_and_calls_the_webhook() {
+async fn a_batch_soaks_by_default_and_a_late_failure_rolls_it_back_and_calls_the_webhook() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let operator = first_admin(&server).await;
@@ -67,15 +67,17 @@ async fn a_batch_soaks_by_default_and_a_late_failure_pauses_it_and_calls_the_web
     let strategy = &created["rollout_strategy"];
     assert_eq!(
         json!([strategy["soak_seconds"], strategy["later_soak_seconds"], strategy["on_failure"]]),
-        json!([60, 15, "pause"])
+        json!([60, 15, "rollback"])
     );
     apply(&mut agent).await;
     assert!(until_phase(&operator, 1, "soaking").await["stage"]["soak_ends_at"].is_string());
     set_health(&mut agent, false).await;
-    assert_eq!(until_state(&operator, ASSIGNMENT, "paused").await["pause"]["kind"], "health lost");
+    assert_eq!(apply(&mut agent).await, "");
+    assert_eq!(until_state(&operator, ASSIGNMENT, "rolled back").await["pause"]["kind"], "health lost");
     let sent = operator.call_ok("GET", "/webhooks/ops/deliveries", Value::Null).await.to_string();
     assert!(
-        sent.contains("rollout.paused") && sent.contains("Rollout of web revision 1 paused: health lost"),
+        sent.contains("rollout.rolled_back")
+            && sent.contains("Rollout of web revision 1 rolled back: health lost"),
         "{sent}"
     );
 }

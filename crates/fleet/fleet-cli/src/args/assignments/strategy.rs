@@ -30,10 +30,10 @@ pub(crate) struct StrategyArgs {
     /// How many agents may fail: a count, or a percentage of the released agents [default: 0]
     #[arg(long, help_heading = HEADING, value_name = "COUNT|PERCENT%")]
     failure_budget: Option<Budget>,
-    /// What to do when more fail [default: pause]
+    /// What to do when more fail [default: rollback]
     #[arg(long, help_heading = HEADING, value_name = "ACTION", value_parser = ["pause", "rollback"])]
     on_failure: Option<String>,
-    /// Stop when updated Collectors stop delivering; needs `muster connections set --metrics-to-server` [default: on]
+    /// Stop when updated Collectors stop delivering [default: on]
     #[arg(long, help_heading = HEADING, value_name = "SWITCH", value_parser = ["on", "off"])]
     telemetry_gate: Option<String>,
     /// Do not stop this revision for an intended finding, such as 'dropped/logs/service cart'; repeatable

@@ -17,6 +17,7 @@ use opamp_proto::wire::{self, AgentCapabilities as Bit, ConnectionSettingsStatus
 use super::kept::Kept;
 use super::{Offers, Outcome, SharedOfferState};
 use crate::configs::config_tracker::sanitize_text;
+use crate::configs::gate_metrics::MetricsRequest;
 use crate::configs::{Plan, own_metrics};
 use crate::opamp::LiveAgent;
 
@@ -132,8 +133,12 @@ fn compose(
 ) -> Option<wire::ConnectionSettingsOffers> {
     let capabilities = agent.read(|session| session.capabilities());
     let profiles = SLOTS.map(|slot| {
-        plan.profile(offers.slots.iter().find(|assigned| assigned.slot == slot)?.slot_status.desired)
-            .filter(|profile| !kept.settings && !lacks_endpoint(agent, profile))
+        let assigned = offers.slots.iter().find(|assigned| assigned.slot == slot);
+        let profile = match assigned.and_then(|assigned| plan.profile(assigned.slot_status.desired)) {
+            None if slot == Slot::Telemetry => metrics_request(offers, plan, capabilities)?.profile(plan),
+            profile => profile?,
+        };
+        (!kept.settings && !lacks_endpoint(agent, profile)).then_some(profile)
     });
     // An agent that keeps its settings is offered only a new credential, under the segments that it reports.
     let slots = match kept.settings {
@@ -184,6 +189,13 @@ fn compose(
         }
     }
     Some(settings)
+}
+
+/// An agent that reports the request of an earlier session keeps it, or its hash would change for nothing.
+fn metrics_request(offers: &Offers, plan: &Plan, capabilities: AgentCapabilities) -> Option<MetricsRequest> {
+    let segment = plan.gate_metrics.segment(capabilities);
+    let is_reported = segment != 0 && offers.settings.hash.slots.contains(&segment);
+    offers.metrics_request.or(is_reported.then_some(MetricsRequest::Send))
 }
 
 /// The agent's own credential, with the successor of its enrolment token if that is being rotated.

@@ -14,6 +14,8 @@ const MAX_KNOWN: usize = 16;
 const ESTABLISHED_REPORTS: u32 = 12;
 /// The reporting interval of Muster's supervisor.
 const DEFAULT_INTERVAL_SECONDS: u16 = 10;
+/// An interval whose silence timeout covers the first report of a Collector that reports once a minute.
+const UNKNOWN_INTERVAL_SECONDS: u16 = 20;
 
 /// How a stream behaved, in the order of importance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -203,6 +205,11 @@ impl Baseline {
     /// The baseline of an agent that has no history, but will report once it runs a configuration.
     pub fn blank(now: RunningTime) -> Self {
         Self { taken: now, interval_seconds: DEFAULT_INTERVAL_SECONDS, is_blank: true, ..Self::default() }
+    }
+
+    /// Like [`Self::blank`], for a Collector that is asked to report to the server, at an interval of its own.
+    pub fn awaited(now: RunningTime) -> Self {
+        Self { interval_seconds: UNKNOWN_INTERVAL_SECONDS, ..Self::blank(now) }
     }
 
     /// Takes over the delivery from before a revision that failed. What that revision broke would otherwise count as

@@ -53,6 +53,8 @@ pub struct Expectations {
     /// Whether it leaves all exporters as they were, so that it cannot have made a backend unreachable.
     pub keeps_exporters: bool,
     pub edit: Edit,
+    /// Whether its agents run pipelines, so that there is a delivery to check.
+    pub has_pipelines: bool,
 }
 
 /// The circumstances of one agent's update.
@@ -197,6 +199,11 @@ impl Trial {
         }
         run.check_logged_losses(baseline, reading, &logged);
         run.take_comparison(baseline, reading, &update);
+    }
+
+    /// Whether the agent's metrics are overdue.
+    pub(crate) const fn is_silent(&self) -> bool {
+        self.silence.is_some()
     }
 
     /// Whether `judge` needs witnesses.

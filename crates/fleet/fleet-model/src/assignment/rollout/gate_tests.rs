@@ -316,7 +316,8 @@ fn the_status_counts_agents_and_what_each_gate_covers() {
     let mut sim =
         Simulation::new(agents, 100, Strategy { soak_seconds: Some(60), ..budget(Budget::Agents(2)) });
     assert_eq!(sim.run(10), None);
-    let coverage = Coverage { agents: 4, health: 3, components: 2, telemetry: 3, unjudged: 0, validation: 0 };
+    let coverage =
+        Coverage { agents: 4, health: 3, components: 2, telemetry: 3, unjudged: 0, unseen: 0, validation: 0 };
     let phase = Some(Phase::Soaking(RunningTime(62_000)));
     let expected =
         Status { phase, doubt: None, released: 4, healthy: 3, failed: 1, allowed: 2, measured: 3, coverage };

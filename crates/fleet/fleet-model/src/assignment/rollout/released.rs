@@ -239,6 +239,14 @@ impl Released {
         gates.soaks && gates.telemetry && self.was_healthy && had_metrics && !self.forgiven
     }
 
+    /// Whether it has applied the revision, and the telemetry gate has no metrics to judge it by.
+    pub(super) fn is_unseen(&self, gates: Gates) -> bool {
+        if self.forgiven || self.apply_status != ApplyStatus::Applied {
+            return false;
+        }
+        !self.is_measured(gates) || (self.verdict == Verdict::NotJudged && self.trial.is_silent())
+    }
+
     /// Whether its own metrics give it a verdict.
     pub(super) const fn is_judged(&self) -> bool {
         self.has_metrics && self.failure.is_none() && self.disconnected_at.is_none()

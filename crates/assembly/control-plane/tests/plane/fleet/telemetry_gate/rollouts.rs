@@ -2,6 +2,7 @@
 //! scrape every six seconds. A comment in a revision says how it behaves.
 
 mod content;
+mod upstream;
 
 use std::time::Duration;
 
@@ -25,21 +26,44 @@ struct Collector {
     /// Whether its requests get no answer.
     is_cut_off: bool,
     supervisor: Option<content::Supervisor>,
+    /// Set if it runs under the upstream supervisor, which relays no metrics.
+    upstream: Option<upstream::Supervisor>,
 }
 
 impl Collector {
+    fn new(agent: Poller, runs: &str) -> Self {
+        Self {
+            agent,
+            runs: runs.to_owned(),
+            started: 0,
+            counts: Default::default(),
+            is_cut_off: false,
+            supervisor: None,
+            upstream: None,
+        }
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.is_cut_off || self.runs.contains("closed port")
+    }
+
     async fn tick(&mut self, second: u64) {
+        let is_stalled = self.is_stalled();
         let is_scraping = (second - self.started) % SCRAPE_SECONDS == 1;
         let [logs, metrics] = &mut self.counts;
         if !self.runs.contains("idle") {
             logs[0] += 100;
             metrics[0] += 10 * u64::from(is_scraping);
         }
-        if !self.is_cut_off {
+        if !is_stalled {
             let kept =
                 [("sampled", 20), ("a third", 3)].into_iter().find(|(word, _)| self.runs.contains(word));
             logs[1] = logs[0] / kept.map_or(1, |(_, one_in)| one_in);
             metrics[if self.runs.contains("wrong key") { 2 } else { 1 }] = metrics[0];
+        }
+        if let Some(upstream) = &self.upstream {
+            upstream.upload(self.agent.address, &self.export(second), second - self.started).await;
+            return self.poll(second).await;
         }
         self.send("otlp", self.export(second), second).await;
         if let Some(notes) = self.supervisor.as_ref().map(|supervisor| supervisor.notes(&self.runs)) {
@@ -54,8 +78,15 @@ impl Collector {
             data: data.into(),
         };
         self.agent.state.custom_message = Some(message);
+        self.poll(second).await;
+    }
+
+    async fn poll(&mut self, second: u64) {
         let reply = self.agent.poll().await;
         self.agent.state.custom_message = None;
+        if let Some((upstream, offer)) = self.upstream.as_mut().zip(reply.connection_settings) {
+            upstream.receive(offer);
+        }
         if let Some((supervisor, request)) = self.supervisor.as_mut().zip(reply.custom_message) {
             supervisor.receive(&request.data, &self.runs);
         }
@@ -80,7 +111,11 @@ impl Collector {
                 ("receiver", format!("accepted_{items}"), accepted),
                 ("exporter", format!("sent_{items}"), sent),
                 ("exporter", format!("send_failed_{items}"), failed),
-                ("exporter", "in_flight_requests".to_owned(), u64::from(self.is_cut_off && accepted > sent)),
+                (
+                    "exporter",
+                    "in_flight_requests".to_owned(),
+                    u64::from(self.is_stalled() && accepted > sent),
+                ),
             ] {
                 let attribute = |(key, text): (&str, String)| {
                     let value = Some(AnyValue { value: Some(any_value::Value::StringValue(text)) });
@@ -132,15 +167,8 @@ impl Fleet {
             let mut capabilities = vec![METRICS_CAPABILITY.to_owned()];
             capabilities.extend(service.map(|_| COMPARE_CAPABILITY.to_owned()));
             agent.state.custom_capabilities = Some(wire::CustomCapabilities { capabilities });
-            let runs = comment.to_owned();
-            collectors.push(Collector {
-                agent,
-                runs,
-                started: 0,
-                counts: Default::default(),
-                is_cut_off: false,
-                supervisor: service.map(content::Supervisor::new),
-            });
+            let supervisor = service.map(content::Supervisor::new);
+            collectors.push(Collector { supervisor, ..Collector::new(agent, comment) });
         }
         config(&operator, &format!("{COLLECTOR}# {comment}\n")).await;
         assign(&operator, "web", 1, 100).await;
@@ -164,7 +192,7 @@ impl Fleet {
     }
 
     async fn until(&mut self, test: impl Fn(&Value) -> bool) -> Value {
-        let deadline = self.second + 120;
+        let deadline = self.second + 600;
         loop {
             let assignment = self.run_for(1).await;
             if test(&assignment) {
@@ -295,6 +323,18 @@ async fn a_finding_stops_the_first_stage_until_it_is_accepted() {
         let ended = fleet.until(|it| it["state"] != "rolling").await;
         assert!(ended["state"] == state && ended["stage"]["findings"][0]["accepted"] == accepts, "{ended}");
     }
+}
+
+#[tokio::test]
+async fn a_finding_that_was_rolled_back_passes_once_accepted() {
+    let mut fleet = Fleet::start("good").await;
+    fleet.operator.call_ok("PATCH", ASSIGNMENT, json!({ "strategy": { "on_failure": "rollback" } })).await;
+    fleet.roll_out_filter(2, "a third").await;
+    let stopped = fleet.until_ended().await;
+    assert_rolled_back(&stopped, "logs to otlp/logs fell from");
+    assert!(stopped["actions"].as_array().unwrap().contains(&json!("accept")), "{stopped}");
+    fleet.operator.call_ok("POST", "/assignments/1/retry", json!({ "accept_findings": true })).await;
+    assert_eq!(fleet.until_ended().await["settled_revision"], 2);
 }
 
 #[tokio::test]

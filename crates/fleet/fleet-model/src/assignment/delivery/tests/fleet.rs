@@ -102,7 +102,13 @@ impl Scenario {
             pipelines.iter().map(|it| (it.exporter, it.flaw.filter(|flaw| is_misconfigured(*flaw)))).collect()
         };
         let keeps_exporters = exporters(&self.before) == exporters(&self.after);
-        rollout.set_expectations(Expectations { hold, scrape, keeps_exporters, edit: self.edit });
+        rollout.set_expectations(Expectations {
+            hold,
+            scrape,
+            keeps_exporters,
+            edit: self.edit,
+            has_pipelines: true,
+        });
         rollout
     }
 

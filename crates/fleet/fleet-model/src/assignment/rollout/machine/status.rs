@@ -15,6 +15,7 @@ impl Rollout {
             return status;
         }
         let gates = self.gates();
+        let checks_delivery = gates.soaks && gates.telemetry && self.expectations.has_pipelines;
         let released = self.released.len() as u64;
         let mut status = Status {
             released,
@@ -40,6 +41,7 @@ impl Rollout {
             status.coverage.components += u64::from(agent.has_components);
             status.coverage.telemetry += u64::from(agent.has_metrics && !is_unjudged);
             status.coverage.unjudged += u64::from(is_unjudged);
+            status.coverage.unseen += u64::from(checks_delivery && !is_failed && agent.is_unseen(gates));
             if has_verdict && status.phase == Some(Phase::Verifying) {
                 match agent.verdict {
                     Verdict::Outage => status.doubt = Some(Doubt::Outage),
