@@ -84,13 +84,13 @@ def test_no_removal_rollback_label_or_restore_stops_a_pipeline_that_its_plan_did
     fleet.write("audit", ["audit"], {})
     fleet.cli("configs apply -f base.yaml -f shop.yaml -f audit.yaml")
     fleet.cli("labels apply --all audit=yes --yes")
-    fleet.cli("assignments create base --all --batch 100 --yes")
-    fleet.cli("assignments create shop --layer --all --batch 100 --yes --wait")
+    fleet.cli("assignments create base --all --batch 100 --on-failure pause --yes")
+    fleet.cli("assignments create shop --layer --all --batch 100 --on-failure pause --yes --wait")
     check("Validated by" in fleet.cli("configs check -f audit.yaml --on service.name=ours"), "a layer is checked as merged")
     fleet.cli(f"backup --data-dir {server.data} --to {backup}")
     fleet.write("base", ["main", "extra"], receivers)
     fleet.cli("configs apply -f base.yaml")
-    fleet.cli("assignments create audit --layer -l audit=yes --batch 100 --yes")
+    fleet.cli("assignments create audit --layer -l audit=yes --batch 100 --on-failure pause --yes")
     fleet.cli("assignments set-revision base 2 --batch 100 --yes --wait")
     running = {"main", "extra", "shop", "audit"}
     fleet.until_running(running)
@@ -152,7 +152,7 @@ def test_a_collector_keeps_its_queue_through_a_rollout_during_an_outage(world: W
     })
     log.write_text("start\n")
     operator.save(config)
-    operator.cli("assignments create otel --all --batch 100 --yes --wait")
+    operator.cli("assignments create otel --all --batch 100 --on-failure pause --yes --wait")
 
     backend.status = 503
     with log.open("a") as file:
