@@ -207,7 +207,11 @@ impl<'a> Declared<'a> {
         declared
     }
 
-    pub(super) fn by_default(snapshot: &'a ProjectSnapshot, mount: &DataMount<'a>, spec: &'a BackupSpec) -> Self {
+    pub(super) fn by_default(
+        snapshot: &'a ProjectSnapshot,
+        mount: &DataMount<'a>,
+        spec: &'a BackupSpec,
+    ) -> Self {
         let mut declared = Self { is_default: true, ..Self::for_volume(snapshot, mount.name(), spec) };
         // Any mount of a database's image may have its files, unless they are known to be in another.
         let is_elsewhere = database_volume(snapshot, declared.service).is_some_and(|own| own != mount.name());

@@ -361,7 +361,7 @@ async fn s11_agent_with_changed_attributes_is_offered_matching_config() {
     for name in ["prod", "dev"] {
         let files = file(&format!("{name}: 1\n"));
         operator.call_ok("POST", "/configs", json!({ "name": name, "files": files })).await;
-        let new = json!({ "config": name, "selector": format!("env={name}"), "batch_percent": 100 });
+        let new = json!({ "config": name, "selector": format!("env={name}"), "batch_percent": 100, "strategy": { "on_failure": "pause" } });
         let created = operator.call_ok("POST", "/assignments", new).await;
         let path = format!("/assignments/{}", created["id"].as_str().unwrap());
         operator.poll_until("nobody to wait for", &path, |one| one["state"] == "done").await;

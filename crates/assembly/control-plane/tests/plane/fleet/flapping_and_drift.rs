@@ -13,11 +13,11 @@ use crate::fleet::first_admin;
 const OFFERED: &str = "exporters: {otlp: {endpoint: \"a:1\"}}\n";
 const MANUALLY_EDITED: &str = "exporters: {otlp: {endpoint: \"b:2\"}}\n";
 
-/// Assigns a configuration to a selector and waits until the rollout is done.
+/// Settles a configuration for a selector before any agent matches it.
 async fn assign(operator: &Operator, name: &str, selector: &str, body: &str) {
     let files = json!([{ "name": "collector.yaml", "body": body }]);
     operator.call_ok("POST", "/configs", json!({ "name": name, "files": files })).await;
-    let new = json!({ "config": name, "selector": selector, "batch_percent": 100 });
+    let new = json!({ "config": name, "selector": selector, "batch_percent": 100, "strategy": { "on_failure": "pause" } });
     let created = operator.call_ok("POST", "/assignments", new).await;
     let path = format!("/assignments/{}", created["id"].as_str().unwrap());
     operator.poll_until("nobody to wait for", &path, |one| one["state"] == "done").await;
@@ -152,8 +152,7 @@ async fn lists_report_outranked_agents_and_recent_failures() {
         operator.call_ok("POST", "/configs", json!({ "name": name, "files": files(body) })).await;
     }
     let assign = async |config: &str, selector: &str, priority: i32| {
-        let new =
-            json!({ "config": config, "selector": selector, "priority": priority, "batch_percent": 100 });
+        let new = json!({ "config": config, "selector": selector, "priority": priority, "batch_percent": 100, "strategy": { "on_failure": "pause" } });
         operator.call_ok("POST", "/assignments", new).await["id"].as_str().unwrap().to_owned()
     };
     let catch_all = assign("web", "", 0).await;

@@ -43,11 +43,13 @@ async fn problems(api: &Api<'_>) -> Vec<String> {
     let status = api.call("GET", "/status", None).await.1;
     let volumes = api.call("GET", "/volumes", None).await.1;
     let awaits_default = |item: &Value| {
-        let mut by_default = volumes["items"].as_array().unwrap().iter().filter(|it| it["schedule"]["by_default"] == true);
+        let mut by_default =
+            volumes["items"].as_array().unwrap().iter().filter(|it| it["schedule"]["by_default"] == true);
         item["condition"]["reason"] == "awaiting_backup"
             && by_default.any(|it| item["subject"] == format!("shop/{}", it["name"].as_str().unwrap()))
     };
-    let items = status["items"].as_array().unwrap().iter().filter(|it| it["kind"] == "volume" && !awaits_default(it));
+    let items =
+        status["items"].as_array().unwrap().iter().filter(|it| it["kind"] == "volume" && !awaits_default(it));
     items
         .map(|it| {
             format!("{} {}", it["subject"].as_str().unwrap(), it["condition"]["reason"].as_str().unwrap())
