@@ -159,10 +159,20 @@ impl StatusBoard {
         if condition.status == Status::True {
             return None;
         }
-        let source =
-            lock(&self.sources).values().find(|source| source.rules.contains(&condition.rule)).cloned()?;
+        let source = self.source_of(condition.rule)?;
         let (status, since) = *lock(&source.first_seen).get(&(condition.rule, subject.to_owned()))?;
         (status == condition.status).then_some(since)
+    }
+
+    fn source_of(&self, rule: Rule) -> Option<Arc<ConditionSource>> {
+        lock(&self.sources).values().find(|source| source.rules.contains(&rule)).cloned()
+    }
+
+    /// Makes the next reader evaluate a rule again, so that it sees a change that was just stored.
+    pub async fn invalidate(&self, rule: Rule) {
+        if let Some(source) = self.source_of(rule) {
+            *source.latest.lock().await = None;
+        }
     }
 
     /// Every object with a condition that is not true, and the sources that could not be evaluated, with the error.

@@ -55,6 +55,10 @@ fn recover_needs_only_the_recovery_file_and_a_copy_of_the_servers_backups() {
     let sandbox = Sandbox::new();
     let server = sandbox.server(&["--insecure-http"]);
     assert!(sandbox.log_in(&server, &[]).status.success());
+    for (flag, is_listed) in [("--dismiss", false), ("--undismiss", true)] {
+        let status = text(&sandbox.run(&["status", flag, "recovery-file"]).stdout);
+        assert_eq!(status.contains("Nobody has saved"), is_listed, "{status}");
+    }
     let saved = sandbox.run(&["backups", "recovery-file"]);
     assert!(saved.status.success() && text(&saved.stderr).contains("the server's disk"), "{saved:?}");
     std::fs::write(sandbox.path("recovery.txt"), saved.stdout).unwrap();
