@@ -7,13 +7,20 @@ use std::collections::BTreeSet;
 use compose::app::COMMIT_VARIABLE;
 use compose::dockerfile::declared_arguments;
 use host_proto::Secret;
+use hosting_api::services::Deploy;
 use hosting_model::hosting::{Risk, RiskKind};
 
+use super::intent::Variables;
 use super::{ProjectIntent, ValidatedDeployment};
 use crate::services::secret_values::{is_credential, is_public_name};
 
 pub(super) fn pass(intent: &ProjectIntent, compose: &mut compose::Project) {
-    let Some(inputs) = &intent.request.build else { return };
+    pass_to(&intent.request, &intent.project_variables, compose);
+}
+
+/// `compose` is what `request` says.
+pub(super) fn pass_to(request: &Deploy, variables: &Variables, compose: &mut compose::Project) {
+    let Some(inputs) = &request.build else { return };
     for service in &mut compose.services {
         if !inputs.declared_arguments && !service.project_variables {
             continue;
@@ -22,8 +29,8 @@ pub(super) fn pass(intent: &ProjectIntent, compose: &mut compose::Project) {
             continue;
         };
         for name in declared_arguments(build.dockerfile_inline.as_ref().unwrap_or(&files.dockerfile)) {
-            let commit = intent.request.variables.get(&name).filter(|_| name == COMMIT_VARIABLE);
-            if let Some(value) = intent.project_variables.get(&name).or(commit) {
+            let commit = request.variables.get(&name).filter(|_| name == COMMIT_VARIABLE);
+            if let Some(value) = variables.get(&name).or(commit) {
                 build.recipe.args.entry(name).or_insert_with(|| Secret::new(value));
             }
         }

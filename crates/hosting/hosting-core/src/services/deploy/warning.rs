@@ -57,6 +57,8 @@ pub enum PlanWarning {
          muster projects redeploy {project} --reset"
     )]
     SecretStaysRolledBack { project: String, service: String, secret: String },
+    #[error("{service} keeps its image, with the build arguments that it was built with")]
+    ImageKeepsArguments { service: String },
     #[error("this deploys {commit}")]
     DeploysCommit { commit: Commit },
     #[error("with these variables, the Git source {git_source} then deploys {commit}")]

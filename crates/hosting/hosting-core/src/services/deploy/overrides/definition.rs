@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use server_base::secrets::Sealer;
 
 use crate::services::deploy::request::mounted_files;
-use crate::services::deploy::{DeployError, ProjectIntent, SuppliedFile, ValidatedDeployment};
+use crate::services::deploy::{
+    DeployError, ProjectIntent, SuppliedFile, ValidatedDeployment, build_arguments,
+};
 
 /// All that a request says about a service. Comments, formatting and other services do not count.
 #[derive(Clone, PartialEq)]
@@ -25,7 +27,11 @@ pub(super) type Definitions = BTreeMap<String, Definition>;
 
 impl Definition {
     pub(super) fn has_code_of(&self, other: &Self) -> bool {
-        self.build == other.build && self.spec.container.image == other.spec.container.image
+        self.has_build_of(other) && self.spec.container.image == other.spec.container.image
+    }
+
+    pub(super) fn has_build_of(&self, other: &Self) -> bool {
+        self.build == other.build
     }
 
     pub(super) fn differs_only_in_build(&self, other: &Self) -> bool {
@@ -77,6 +83,7 @@ impl ProjectIntent {
         request.variables.extend(self.project_variables.clone());
         let Ok(mut parsed) = ValidatedDeployment::parse(project, &request) else { return Definitions::new() };
         self.pass_variables(&mut parsed.compose);
+        build_arguments::pass_to(&request, &self.project_variables, &mut parsed.compose);
         parsed.definitions(&request)
     }
 

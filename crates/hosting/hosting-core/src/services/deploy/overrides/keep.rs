@@ -56,7 +56,19 @@ pub(crate) fn plan_or_keep(
     if running.spec.host_access && !requested.spec.host_access {
         return Err(PlanRefusal::EditNeedsHostAccess { project, service }.into());
     }
-    let (spec, outcome) = edit_spec(running, request.intent.overrides.of(&service), edited, &requested.spec);
+    let own = request.intent.overrides.of(&service);
+    // Only the code that the files name can be built.
+    if !edited.after.has_build_of(&edited.before) && own.iter().any(Override::changes_code) {
+        let has_no_effect = edited.after.differs_only_in_build(&edited.before);
+        if has_no_effect && !request.intent.edited_variables.is_empty() {
+            return Err(DeployError::Input(format!(
+                "{service} does not run what its files build, so it cannot take a new build argument; save that with \
+                 --no-deploy, and run muster projects redeploy {project} --reset"
+            )));
+        }
+        warnings.push(PlanWarning::ImageKeepsArguments { service: service.clone() });
+    }
+    let (spec, outcome) = edit_spec(running, own, edited, &requested.spec);
     let files = edit_files(running, edited, &secrets, files);
     let mut planned =
         planner.plan(&compose::Service { spec, explicit_order: true, ..requested.clone() }, &files)?;
@@ -110,6 +122,11 @@ fn edit_spec(
     for (old, new, edit) in [(before, with_new_files, Edit::Files), (with_new_files, after, Edit::Settings)] {
         let field = merge::Field { running: &mut spec, old: &old.spec, new: &new.spec, planned, edit };
         outcome = outcome.max(merge::service(field));
+    }
+    // A new build argument changes the image, but not its name in the files.
+    if !after.has_build_of(before) && overrides.iter().all(Override::is_scale) {
+        spec.container.image.clone_from(&planned.container.image);
+        spec.container.platform_images.clone_from(&planned.container.platform_images);
     }
     if overrides.iter().any(Override::is_scale) {
         spec.scale = running.spec.scale;

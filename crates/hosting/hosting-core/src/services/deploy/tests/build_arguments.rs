@@ -2,9 +2,10 @@
 
 use hosting_api::builds::{BuildFiles, BuildInputs};
 use hosting_api::services::Deploy;
+use hosting_store::project_sources::StoredSource;
 
-use super::{RequestInputs, files, validate_deployment};
-use crate::services::deploy::{ProjectIntent, ValidatedDeployment};
+use super::{DraftInputs, Files, RequestInputs, Shop, draft, files, set_variable, validate_deployment};
+use crate::services::deploy::{DeployError, ProjectIntent, ValidatedDeployment};
 
 const TAKES_ALL: &str = "build: ., x-muster: {project_variables: true}";
 const VARIABLES: [(&str, &str); 8] = [
@@ -54,4 +55,39 @@ fn a_local_compose_file_passes_only_its_own_arguments() {
     assert!(held(&validate("build: .", "STRIPE_KEY", None)).is_empty());
     let renamed = validate("build: {context: ., args: {AUTH: 'Bearer ${NPM_TOKEN}'}}", "AUTH", None);
     assert_eq!(held(&renamed), ["NPM_TOKEN"]);
+}
+
+/// Sets a variable that only the build gets, and returns the image that `web` would run.
+fn image_after_new_argument(mut shop: Shop) -> Result<String, DeployError> {
+    let text = shop.intent.to_store().unwrap().text;
+    let inputs = RequestInputs {
+        snapshot: Some(&shop.snapshot),
+        current: Some(shop.intent.clone()),
+        redeployed: Some(StoredSource { deployment: None, complete: true, text }),
+        ..RequestInputs::default()
+    };
+    let mut body = set_variable("0");
+    body.redeploy.as_mut().unwrap().variables.insert("API_URL".to_owned(), Some("/v2".to_owned()));
+    let mut request = validate_deployment("shop", &body, inputs)?;
+    request.compose.services[0].spec.container.image = "web:rebuilt".parse().unwrap();
+    let plan =
+        draft(shop.snapshot.clone(), &request, &Files::new(), &DraftInputs::default(), &mut shop.ids)?.plan;
+    Ok(plan.planned[0].release.as_ref().unwrap().spec.container.image.short())
+}
+
+#[test]
+fn a_new_argument_reaches_a_scaled_service_and_is_an_error_for_one_that_was_rolled_back() {
+    let built = |tag: u32| {
+        let web = BuildFiles { dockerfile: "FROM nginx\nARG API_URL\n".to_owned(), ..BuildFiles::default() };
+        let services = [("web".to_owned(), web)].into();
+        let build = Some(BuildInputs { services, declared_arguments: true, ..BuildInputs::default() });
+        Deploy { build, ..files(&format!("build: ., image: 'web:{tag}'")) }
+    };
+    let mut scaled = Shop::after(&[built(1)]);
+    scaled.scale(2);
+    assert_eq!(image_after_new_argument(scaled).unwrap(), "web:rebuilt");
+
+    let mut rolled_back = Shop::after(&[built(1), built(2)]);
+    rolled_back.roll_back(None);
+    assert!(matches!(image_after_new_argument(rolled_back), Err(DeployError::Input(_))));
 }
