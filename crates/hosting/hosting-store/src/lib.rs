@@ -21,6 +21,7 @@ pub mod ingress;
 pub mod join;
 mod json;
 mod kinds;
+pub mod lan_access;
 pub mod links;
 pub mod loads;
 pub mod mesh;

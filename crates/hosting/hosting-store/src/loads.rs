@@ -56,6 +56,8 @@ pub struct HostRows {
     pub trash: Vec<trash::Entry>,
     /// Every credential for a registry with its sealed password.
     pub registries: Vec<(RegistryCredential, SealedSecret)>,
+    /// By project, also those on other hosts.
+    pub lan_access: BTreeMap<String, crate::lan_access::LanAccess>,
 }
 
 impl Store {
@@ -99,6 +101,7 @@ impl Store {
                 projects,
                 trash: trash::on_host(view.conn, &id)?,
                 registries: files::registries(view.conn)?,
+                lan_access: crate::lan_access::all(view.conn)?,
             }))
         })
         .await

@@ -11,6 +11,7 @@ pub mod holds;
 mod hosts;
 mod image_updates;
 mod jobs;
+mod lan_access;
 mod mesh;
 pub mod metrics;
 mod records;

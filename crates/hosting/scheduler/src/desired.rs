@@ -3,6 +3,7 @@
 
 mod cache;
 mod isolation;
+pub mod lan;
 pub(crate) mod names;
 mod namespaces;
 mod part;

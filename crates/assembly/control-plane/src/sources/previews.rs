@@ -16,6 +16,7 @@ use hosting_api::services::git::{SetSource, SourceSettings};
 use hosting_api::services::previews::PreviewSettings;
 use hosting_model::hosting::{Risk, RiskKind};
 use hosting_store::git_sources::GitSourceRow;
+use hosting_store::lan_access::LanAccess;
 pub(super) use life::remove;
 use model::RunningTime;
 use model::scope::{PREVIEW_INFIX, Pattern, is_preview};
@@ -293,6 +294,11 @@ pub(super) async fn prepare(
 ) -> Result<(), ApiError> {
     let Some(preview) = &source.extensions.preview else { return Ok(()) };
     super::project::state_kind(sources, api, source).await?;
+    let name = &source.row.name;
+    if preview.is_fork && !sources.store.lan_access().await?.contains_key(name) {
+        let entry = AuditEntry::system(clock::now(), "project.lan-access", format!("project/{name}"));
+        api.hosting.set_lan_access(name, LanAccess::Closed, entry).await?;
+    }
     let Some(parent) = sources.find(&preview.parent).await? else { return Ok(()) };
     let (wanted, _) = sources.preview_inputs(&parent).await?;
     let stored = sources.store.project_variables(source.row.name.clone()).await?;

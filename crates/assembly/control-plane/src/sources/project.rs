@@ -415,6 +415,7 @@ async fn start(attempt: &Attempt<'_>, request: &Deploy) -> Result<Option<String>
     let confirms = |risk: &Risk| !needs_approval(attempt.source, risk) || risk.is_among(&attempt.approved);
     for _ in 0..MAX_ATTEMPTS {
         let validated = hosting.read_built_deployment(caller, project, request).await?;
+        hosting.decide_lan_access(caller, project, request).await.map_err(temporary)?;
         match hosting.services.deploy(project, &validated, &confirms, &caller.name(), &entry).await {
             Err(DeployError::Store(StoreError::Changed(_))) => {}
             started => return Ok(started?.map(|deployment| deployment.id.0.to_string())),

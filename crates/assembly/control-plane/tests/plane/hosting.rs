@@ -19,6 +19,7 @@ mod host_limits;
 mod host_protocol;
 pub(crate) mod hosts;
 mod kinds;
+pub(crate) mod lan_access;
 mod lost_hosts;
 mod mesh_cost;
 mod networks;

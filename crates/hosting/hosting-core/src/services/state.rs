@@ -16,7 +16,8 @@ use hosting_model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredentia
 use hosting_model::service::ServiceSpec;
 use hosting_store::HostRows;
 use hosting_store::host_holds::HostHold;
-use scheduler::desired::{HairpinCache, ProbeCache, ProjectCache};
+use hosting_store::lan_access::LanAccess;
+use scheduler::desired::{HairpinCache, ProbeCache, ProjectCache, lan};
 use scheduler::{FileContent, HostInputs};
 use sha2::{Digest, Sha256};
 use store::{SealedSecret, StoreError};
@@ -156,7 +157,8 @@ impl Services {
         id: &HostId,
         cache: &mut HostCache,
     ) -> Result<Option<(EncodedState, Pending)>, StoreError> {
-        let Some(HostRows { host, projects, trash, registries }) = self.store.host_rows(id.clone()).await?
+        let Some(HostRows { host, projects, trash, registries, lan_access }) =
+            self.store.host_rows(id.clone()).await?
         else {
             return Ok(None);
         };
@@ -189,6 +191,8 @@ impl Services {
         };
         let (mut state, mut shared) =
             cache.projects.state(&inputs, &remote, &topology, |host| self.live.is_reachable(host));
+        let is_closed = |project: &str| lan_access.get(project) == Some(&LanAccess::Closed);
+        lan::close(&mut state, &host, projects.iter().map(Arc::as_ref), is_closed, self.networks);
         state.retired_replica_ids = retired;
         for project in &projects {
             state.ready_ports.extend(scheduler::readiness::ready_ports(&ingress.domains_of(project), id));

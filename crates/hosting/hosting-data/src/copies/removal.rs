@@ -124,6 +124,7 @@ pub async fn remove_preview(context: &Context, name: &str, entry: &AuditEntry) -
         let entry = AuditEntry { action: "image.delete", ..entry.clone() };
         context.store.delete_image(repository.clone(), digest.clone(), entry).await?;
     }
+    context.store.put_lan_access(name, None, None).await?;
     context.hub.projects_changed([name.to_owned()]);
     Ok(true)
 }

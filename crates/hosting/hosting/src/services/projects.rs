@@ -137,6 +137,7 @@ async fn try_deploy(
         return deployment_response(context, None).await;
     }
     let validated = context.read_built_deployment(caller, &name, body).await?;
+    context.decide_lan_access(caller, &name, body).await?;
     let action = if body.adopt.is_some() { "project.adopt" } else { "project.deploy" };
     let entry = caller.entry(action, format!("project/{name}"));
     let deployment = context
