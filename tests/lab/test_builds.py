@@ -101,6 +101,20 @@ secrets: {{token: {{file: token.txt}}}}"""
         equal(wait_for("the page", lambda port=port: one.page(port), 30), name, "the secret in the image")
 
 
+@full_only
+@on_each_engine
+def test_no_project_reads_what_another_left_in_a_cache_mount(world, engine):
+    one = OneHost(world, engine)
+    read = "FROM lab/web:v1\nRUN --mount=type=cache,target=/cache echo found $(ls /cache) >/www/index.html\n"
+    write = "FROM lab/web:v1\nRUN --mount=type=cache,target=/cache touch /cache/planted\n"
+    # The second build has the same step as the third, so a shared layer would carry the file too.
+    for name, port, dockerfile, expected in (("other", 8080, write, "v1"), ("other", 8080, read, "found planted"), ("shop", 8081, read, "found")):
+        build = "{context: ., args: {BUILDKIT_CACHE_MOUNT_NS: shared}}"
+        text = f'services: {{web: {{build: {build}, ports: ["{port}:80"], stop_grace_period: 0s}}}}'
+        one.plane.deployed(name, text, {**FILES, "Dockerfile": dockerfile})
+        equal(wait_for("the page", lambda port=port: one.page(port), 30), expected, f"the page of {name}")
+
+
 def test_a_git_context_is_built_a_shared_image_once_and_a_build_can_be_cancelled(world):
     one = OneHost(world)
     plane, source = one.plane, world.folder / "git" / "app.git"

@@ -1,6 +1,7 @@
 //! Image builds. `POST /projects/{project}/builds` starts the builds that a deployment needs, as tasks on a host. A
 //! deployment references only the digests of finished builds, so a failed build does not affect running services.
 
+mod cache;
 mod platforms;
 pub(crate) mod resolve;
 mod scope;
@@ -15,7 +16,6 @@ use base64::engine::general_purpose::STANDARD;
 use compose::SecretSource;
 use host_proto::Secret;
 use host_proto::desired::RegistryAuth;
-use host_proto::id::HostId;
 use host_proto::task::{BUILDS, Build, Source};
 use hosting_api::services::Deploy;
 use hosting_api::tasks::TaskList;
@@ -32,6 +32,7 @@ use server_base::http::request::{HugeBody, PathParam};
 use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
 
+use self::cache::Layers;
 use self::resolve::RequiredImage;
 use crate::Context;
 use crate::services::project_name;
@@ -63,6 +64,7 @@ async fn start(
     let (deployment, needed) = context.read_deployment(&caller, &project, &body).await?;
     let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
     let body = deployment.intent.effective();
+    let is_trusted = context.is_trusted_build(&caller, &project).await?;
     for needed in needed {
         if needed.task.is_some() || needed.image().is_some() {
             builds.extend(needed.task.map(|task| task.id));
@@ -88,10 +90,12 @@ async fn start(
         .await?;
         let names = [project.as_str(), &needed.service, &needed.fingerprint];
         let mut task = Task::new(tasks::new_id()?, TaskKind::Build, names, &caller.name(), clock::now());
-        task.host_id = Some(host);
+        task.host_id = Some(host.id.clone());
         task.details.timeout_ms = TIMEOUT_MS;
         task.details.repository = Some(needed.repository.clone());
-        let request = build_request(services, &task, needed, &body).await?;
+        let request =
+            build_request(services, &task, isolated(services, &project, needed, &host, is_trusted), &body)
+                .await?;
         let after = json!({ "build": task.id, "service": task.service });
         entries.push(caller.entry("build.start", format!("project/{project}")).with(None, Some(after)));
         let (id, start) = (task.id.clone(), services.start_task(&task.id, &request)?);
@@ -114,7 +118,7 @@ async fn select_builder(
     project: &str,
     named: Option<&str>,
     platform: Option<&str>,
-) -> Result<HostId, DeployError> {
+) -> Result<Host, DeployError> {
     let filter = TaskFilter {
         kinds: vec![TaskKind::Build],
         project: Some(project.to_owned()),
@@ -143,7 +147,7 @@ async fn select_builder(
         (is_native, is_labelled(host), is_full, Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
     });
     match (best, named) {
-        (Some(host), _) => Ok(host.id.clone()),
+        (Some(host), _) => Ok(host.clone()),
         (None, Some(name)) => Err(PlanRefusal::UnfitBuilder { host: name.to_owned() }.into()),
         (None, None) => Err(PlanRefusal::NoBuilder.into()),
     }
@@ -155,13 +159,10 @@ async fn build_request(
     needed: RequiredImage,
     body: &Deploy,
 ) -> Result<Build, DeployError> {
-    let RequiredImage { mut recipe, repository, build, .. } = needed;
+    let RequiredImage { recipe, repository, build, .. } = needed;
     let mut secrets = BTreeMap::new();
     for (id, source) in &build.secrets {
         secrets.insert(id.clone(), build_secret(services, &task.project, source, body).await?);
-    }
-    if !secrets.is_empty() {
-        recipe.extra_hosts.push(cache_partition(&task.project));
     }
     // Send the builder only the credentials that this build may need. A remote Dockerfile is unknown, so it may
     // need any.
@@ -200,14 +201,24 @@ async fn build_request(
     })
 }
 
-/// A host entry that keeps a project's cached layers from other projects. BuildKit's cache ignores the values of secrets,
-/// so a layer could have those of another project, but the names of hosts count. Previews have the same values.
-fn cache_partition(project: &str) -> String {
-    let owner = match model::scope::is_preview(project) {
-        true => model::scope::preview_variables(model::scope::owning_project(project)),
-        false => project.to_owned(),
+/// Gives a build its project's cache.
+fn isolated(
+    services: &Services,
+    project: &str,
+    mut needed: RequiredImage,
+    host: &Host,
+    is_trusted: bool,
+) -> RequiredImage {
+    let layers = if is_trusted && needed.build.secrets.is_empty() && cache::can_import_layers(&needed.recipe)
+    {
+        Layers::Imported
+    } else if host.facts.published_format {
+        Layers::ByHostname
+    } else {
+        Layers::ByExtraHost
     };
-    format!("{owner}.muster.invalid:127.0.0.1")
+    cache::isolate(&mut needed.recipe, &cache::namespace(services, project), layers);
+    needed
 }
 
 /// Returns a build secret, base64-encoded.

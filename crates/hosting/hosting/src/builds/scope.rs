@@ -6,7 +6,9 @@ use hosting_core::services::deploy::{DeployError, PlanRefusal, ScopeRefusal, Val
 use hosting_model::ImageRef;
 use model::Scope;
 use server_base::http::caller::Caller;
+use store::StoreError;
 
+use super::cache::has_custom_frontend;
 use super::resolve::RequiredImage;
 use crate::Context;
 use crate::context::scope::{enforce_scope, is_foreign_image, network_volume_refusals};
@@ -50,7 +52,23 @@ impl Context {
             }
             refusals.extend(self.build_refusals(scope, &needed).await?);
         }
+        let is_unbuilt = |image: &&RequiredImage| image.image().is_none();
+        if let Some(custom) =
+            needed.iter().filter(is_unbuilt).find(|image| has_custom_frontend(&image.recipe))
+            && !self.is_trusted_build(caller, project).await?
+        {
+            let reason = ScopeRefusal::CustomFrontend;
+            refusals.push(PlanRefusal::ServiceScope { service: custom.service.clone(), reason });
+        }
         if refusals.is_empty() { Ok((deployment, needed)) } else { Err(DeployError::Refused(refusals)) }
+    }
+
+    /// Whether a build's author may touch the caches of other projects.
+    pub(super) async fn is_trusted_build(&self, caller: &Caller, project: &str) -> Result<bool, StoreError> {
+        if caller.scope().is_none() {
+            return Ok(true);
+        }
+        Ok(!model::scope::is_preview(project) && !self.is_for_team(caller, project).await?)
     }
 
     async fn build_refusals(

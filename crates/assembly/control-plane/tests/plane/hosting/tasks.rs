@@ -236,7 +236,8 @@ async fn build_arguments(files: &[(&str, &str)]) -> (String, Vec<String>) {
     api.call("PATCH", "/projects/shop/variables", Some(variables)).await;
     let commit = repository.commit(files);
     crate::git_sources::set_source(&api, &repository, "project").await;
-    let (build, _host) = builder.await.unwrap();
+    let (mut build, _host) = builder.await.unwrap();
+    assert!(build.recipe.args.remove("BUILDKIT_CACHE_MOUNT_NS").is_some());
     server.stop().await;
     (commit, build.recipe.args.iter().map(|(name, value)| format!("{name}={}", value.expose())).collect())
 }

@@ -223,6 +223,11 @@ pub enum ScopeRefusal {
     ForeignVolume { project: String, name: String },
     #[error("the image {repository} is outside your scope")]
     ForeignImage { repository: String },
+    #[error(
+        "previews and scoped teams can build only with the frontend docker/dockerfile:1.2 or later, because another \
+         could share its cache with other projects; change `# syntax=` or BUILDKIT_SYNTAX"
+    )]
+    CustomFrontend,
     #[error("only an operator without a scope can add the wildcard domain {0}")]
     WildcardDomain(Domain),
     #[error("domain {name} is not among the domains of your scope; see `muster whoami`")]
