@@ -4,6 +4,7 @@ import json
 import subprocess
 
 import database_images
+import databases
 import projects
 import sockets
 import wire
@@ -76,7 +77,7 @@ def test_a_pull_request_gets_a_preview_that_follows_it_and_leaves_nothing(world)
 
 
 SECRET, PERSON = "marked-secret-7c1e", "marked-person-7c1e"
-MASK = "psql -v ON_ERROR_STOP=1 -c \"UPDATE users SET email = id || '@masked.test'\""
+MASK = "psql -c \"UPDATE users SET email = id || '@masked.test'\""
 WITH_DATABASE = {
     "Dockerfile": "FROM lab/postgres:15\nCOPY --chmod=755 emails /www/cgi-bin/\nCOPY migrate.sql mask.sh /\n",
     "emails": "#!/bin/sh\nfirst=$(psql -Atc 'SELECT * FROM users WHERE id = 1') && printf 'Content-Type: text/plain\\n\\n%s' \"$first\"\n",
@@ -148,6 +149,13 @@ def test_a_preview_migrates_a_masked_copy_and_holds_no_byte_of_productions_secre
 
     # Production's own update stops `web` first, because of its volume.
     visitors.unbroken()
+    copying = "psql -c 'CREATE TABLE audit AS SELECT row_to_json(users) AS old FROM users WHERE id = 7'\n"
+    for mask, column in (("true", "users.email"), (copying + MASK, "audit.old")):
+        until(plane, "shop", gitea.push({"migrate.sql": WITH_DATABASE["migrate.sql"], "mask.sh": mask}), "synced")
+        commit = gitea.push({"migrate.sql": migration, "mask.sh": f"true {column}"}, "change")
+        shown = until_comment(f"{commit[:12]} has failed")
+        check(f"private values remain in {column} of db" in shown and PERSON not in shown + comments(), shown)
+        check(PREVIEW not in host.run("docker", "volume", "ls")[1], "an unmasked copy has given data")
     until(plane, "shop", gitea.push({"migrate.sql": WITH_DATABASE["migrate.sql"], "mask.sh": MASK}), "synced")
     visitors = ground.poll(8080, "/cgi-bin/emails", pause=0.2)
     commit = gitea.push({"migrate.sql": migration, "mask.sh": "true"}, "change")
@@ -199,3 +207,35 @@ def test_a_preview_migrates_a_masked_copy_and_holds_no_byte_of_productions_secre
         wait_for(f"docker {listing}", is_gone, 90, pause=1)
     visitors.unbroken()
     equal(set(visitors.texts()), {f"1|{PERSON}1"}, "production's answers")
+
+
+@full_only
+def test_the_check_names_the_unmasked_columns_of_mysql_mariadb_and_mongodb(world):
+    ground = OneHost(world)
+    plane, gitea = ground.plane, Gitea(ground)
+    engines = {"maria": databases.MARIADB, "mysql": databases.MYSQL, "mongo": databases.MONGO}
+    database_images.load(ground.lab, *(database.image for database in engines.values()))
+    extension = {"domains": [{"name": "shop.test", "port": 80, "https": False}], "jobs": {"mask": {"command": ["true"]}}}
+    text, files = databases.project(engines, backup=False, web={"image": "lab/web:v1", "x-muster": extension})
+    commit = gitea.push({**files, "compose.yaml": text})
+    flags = ("--git-ca", gitea.ca, "--forge-token-file", "-", "--previews", "pr-{number}.shop.test", "--preview-masking-job", "web/mask")
+    token = gitea.new_token("forge", "write:repository", "write:issue")
+    saved = json.loads(plane.must("sources", "set", "shop", gitea.url, *flags, "-o", "json", text=token))
+    gitea.add_hook(saved["source"]["hook_url"], saved["secret"])
+    until(plane, "shop", commit, "synced")
+    rows = """sql "CREATE TABLE users (id int, bio text, twice int AS (id * 2), last_name text, scan blob);
+        INSERT INTO users (id, bio, last_name, scan) VALUES (1, 'it''s (so), yes', 'Okafor', NULL), (2, '', NULL, 'ann@customer.test')" """
+    document = """echo '{"n": 1.5, "at": {"$date": "2020-01-02T00:00:00Z"}, "to": [{"text": "ann@customer.test"}]}' | notes mongoimport"""
+    for name, database in engines.items():
+        databases.Client(ground.host, "shop", name, database).when_up(document if name == "mongo" else rows)
+    gitea.push({"README.md": "Read me."}, "change")
+    gitea.api(f"/repos/{USER}/shop/pulls", {"title": "Change", "head": "change", "base": "main"})
+
+    def failure():
+        shown = plane.tool("previews", "show", PREVIEW)[1]
+        check("was not copied" in shown, shown)
+        return shown
+
+    shown = wait_for("the check", failure, 400, pause=1)
+    for columns in ("users.last_name, users.scan of maria", "notes.to of mongo", "users.last_name, users.scan of mysql"):
+        check(f"in {columns}" in shown, shown)

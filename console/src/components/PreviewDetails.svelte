@@ -42,7 +42,7 @@
   {#if source.deployment}<a href={deploymentHref(source.deployment)}>Deployment {source.deployment}</a>{/if}
   <CommitChecks checks={source.checks} />
 {/snippet}
-{#snippet copy()}{#if data}{data.is_masked ? 'Masked' : 'Unmasked'} copy of production, taken <Age time={data.taken_at} />{/if}{/snippet}
+{#snippet copy()}{#if data}{data.is_masked ? 'Masked' : data.masking_task ? 'Unchecked' : 'Unmasked'} copy of production, taken <Age time={data.taken_at} />{/if}{/snippet}
 {#snippet masking()}{#if data?.masking_task}<a href={taskPath(data.masking_task)}>Log of the masking job</a>{/if}{/snippet}
 {#snippet login()}{#if data}<PreviewLogin {name} user={data.user} password={data.password} />{/if}{/snippet}
 {#snippet migrations()}

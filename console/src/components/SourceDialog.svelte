@@ -24,13 +24,16 @@
   let maskingJobText = $state(storedPreviews?.masking_job ?? '');
   const maskingJob = $derived(previewData === 'masked' ? maskingJobText.trim() : null);
   const isDataChanged = $derived(previewData !== (storedPreviews?.data ?? 'empty') || maskingJob !== (storedPreviews?.masking_job ?? null));
+  const storedColumns = storedPreviews?.public_columns?.join(', ') ?? '';
+  let columnsText = $state(storedColumns);
   const ssh = $derived(/^(ssh:|[^/:]+@)/.test(form.url));
   const kept = $derived(form.url === stored?.url ? 'unchanged' : '');
 
   /** The server replaces all preview settings at once, so a change carries the stored ones too. Null if unchanged. */
   function changedPreviews(): Schema['PreviewSettings'] | null {
     // Without a domain the data fields are hidden, and may be incomplete.
-    if (previewDomain && isDataChanged) return { ...storedPreviews, domain: previewDomain, data: previewData, masking_job: maskingJob };
+    const columns = columnsText !== storedColumns && { public_columns: wordsOf(columnsText) };
+    if (previewDomain && (isDataChanged || columns)) return { ...storedPreviews, domain: previewDomain, data: previewData, masking_job: maskingJob, ...columns };
     if (previewDomain !== (storedPreviews?.domain ?? '')) return { ...storedPreviews, domain: previewDomain };
     return null;
   }
@@ -74,6 +77,8 @@
       </label>
       {#if previewData === 'masked'}
         <label>Masking job <input class="field" required pattern="\s*[^\/\s]+\/[^\/\s]+\s*" title="SERVICE/JOB, such as web/mask" bind:value={maskingJobText} placeholder="SERVICE/JOB" autocapitalize="none" spellcheck="false" /></label>
+        <label>Public columns <input class="field" bind:value={columnsText} placeholder="TABLE.COLUMN, …" autocapitalize="none" spellcheck="false" /></label>
+        <p class="muted small">A copy fails if any other column still has private values. <ManualLink to="guide/masking" /></p>
       {/if}
       <p class="muted small">
         Only PostgreSQL, MySQL, MariaDB and MongoDB databases are copied. Forks never get data.

@@ -130,6 +130,13 @@ test('another masking job resets previews too', async () => {
   expect((await save())?.previews).toEqual({ ...masked, masking_job: 'web/scrub' });
 });
 
+test('public columns are saved without a reset', async () => {
+  const { queryByText, fill, save } = open(source({ forge, previews: masked }));
+  await fill('Public columns', 'shops.email, staff.*');
+  expect(queryByText(RESET_WARNING)).toBeNull();
+  expect((await save())?.previews).toEqual({ ...masked, public_columns: ['shops.email', 'staff.*'] });
+});
+
 test('another domain keeps the data settings', async () => {
   const { queryByText, fill, save } = open(source({ forge, previews: masked }));
   await fill('Domain of previews', '{number}.example.org');

@@ -24,6 +24,7 @@ pub mod leave;
 mod link;
 mod logs;
 mod machine;
+mod masking;
 mod net;
 pub mod options;
 mod otlp;

@@ -41,6 +41,7 @@ pub(crate) struct TaskContext {
     link: LinkHandle,
     collector: Collector,
     copies: backup::sync::Copies,
+    samples: backup::masking::Samples,
 }
 
 impl TaskContext {
@@ -52,6 +53,7 @@ impl TaskContext {
             link: logs.link.clone(),
             collector,
             copies: backup::sync::Copies::default(),
+            samples: backup::masking::Samples::default(),
         }
     }
 }
@@ -194,6 +196,7 @@ async fn run(task: Task, request: ToAgent, builds: Arc<Semaphore>, done: Arc<Onc
             JobKind::Exchange { items } => backup::exchange::run(&task, &items).await,
             JobKind::Exec { replica_id, command } => backup::exec(&task, &replica_id, &command).await,
             JobKind::Schema { source } => backup::schema(&task, &source).await,
+            JobKind::CheckMask(check) => backup::masking::run(&task, &job.id, &check).await,
             JobKind::SyncSend(pass) => backup::sync::send(&task, &pass).await,
             JobKind::SyncReceive(pass) => backup::sync::receive(&task, &pass).await,
             JobKind::Unknown => unknown(),

@@ -4,6 +4,7 @@
 //! the agent runs a task once, keeps its log and result on disk, and sends them from the offset that the request names.
 
 pub mod backup;
+pub mod masking;
 mod quoting;
 pub mod schema;
 pub mod sync;
@@ -169,6 +170,8 @@ pub enum JobKind {
     Exec { replica_id: ReplicaId, command: Secret },
     /// Log the [`schema`] of the databases among the files of a volume or directory.
     Schema { source: backup::BackupLocation },
+    /// Sample the private values in databases, or search for such a sample.
+    CheckMask(masking::MaskCheck),
     /// Send the changes of volumes to another host.
     SyncSend(sync::SyncPass),
     /// Apply and verify what another host sends.

@@ -1,9 +1,10 @@
 //! Isolated copies, for rehearsals, restore tests and the data of previews. A copy is a hidden project that the controller
 //! runs and that restores fill. This task only takes it from step to step, and derives each action from the stored state.
 //!
-//! Reading order: [`steps`], [`data`], [`removal`], [`previews`], [`routes`].
+//! Reading order: [`steps`], [`data`], [`removal`], [`previews`], [`mask_check`], [`routes`].
 
 mod data;
+mod mask_check;
 pub(crate) mod previews;
 mod reasons;
 mod removal;

@@ -22,6 +22,7 @@ mod version;
 
 pub use app::AppDatabase;
 pub use detect::{embeds_database, holds_database, is_auxiliary, is_client, is_database};
+use host_proto::task::masking::DumpFormat;
 pub use libc::{LibcChange, is_libc_unknown, may_change_libc};
 use profile::Profile;
 pub use server::{Database, data_target, mount_at};
@@ -74,6 +75,16 @@ impl Engine {
     /// Whether its dump is an archive of a volume, which is unpacked and not loaded.
     pub const fn dumps_archive(self) -> bool {
         self.profile().dumps_archive
+    }
+
+    /// The format of its dump, if hosts can read rows from that.
+    pub const fn row_format(self) -> Option<DumpFormat> {
+        match self {
+            Self::Postgres => Some(DumpFormat::Postgres),
+            Self::MySql | Self::MariaDb => Some(DumpFormat::Mysql),
+            Self::MongoDb => Some(DumpFormat::Mongodb),
+            Self::Redis | Self::Valkey | Self::ClickHouse => None,
+        }
     }
 
     /// The oldest major version that can have continuous backups; `None` if none can.

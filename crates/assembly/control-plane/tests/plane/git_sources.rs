@@ -3,6 +3,7 @@
 mod additions;
 mod forges;
 mod newest_commit;
+mod preview_isolation;
 mod previews;
 
 use std::time::Duration;

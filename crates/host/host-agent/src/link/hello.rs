@@ -73,6 +73,7 @@ impl Machine {
                 host_proto::task::backup::DIRECTORIES,
                 host_proto::task::backup::LOADERS,
                 host_proto::task::backup::REPLAY,
+                host_proto::task::masking::FEATURE,
                 host_proto::task::schema::FEATURE,
                 host_proto::task::sync::FEATURE,
                 host_proto::records::FEATURE,

@@ -5,6 +5,7 @@ mod command;
 mod databases;
 pub(super) mod exchange;
 mod loader;
+pub(super) mod masking;
 mod postgres;
 mod replay;
 mod schema;

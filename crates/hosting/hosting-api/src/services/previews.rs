@@ -19,6 +19,9 @@ pub struct PreviewSettings {
     pub data: PreviewData,
     /// For masked data: `SERVICE/JOB`, a job of production's that masks an isolated copy.
     pub masking_job: Option<String>,
+    /// For masked data: the columns that may keep production's values, as `TABLE.COLUMN`. `*` stands for any text.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub public_columns: Vec<String>,
 }
 
 /// What the databases of a preview start with.
@@ -28,7 +31,7 @@ pub enum PreviewData {
     /// Nothing.
     #[default]
     Empty,
-    /// A copy of production's data that a job has masked.
+    /// A copy of production's data that a job has masked, and in which no private value was found.
     Masked,
     /// A copy of production's data as it is.
     Unmasked,
@@ -37,9 +40,9 @@ pub enum PreviewData {
 /// The copy of production's data in a preview.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewCopy {
-    /// Whether a job has masked it.
+    /// Whether a job has masked it, and the result has passed the check.
     pub is_masked: bool,
-    /// The ID of that job's run, whose log says what it did.
+    /// The ID of the masking job's run, whose log says what it did.
     #[schema(required)]
     pub masking_task: Option<String>,
     /// When it was taken (RFC 3339).
@@ -70,6 +73,7 @@ impl Default for PreviewSettings {
             expiry_hours: 72,
             data: PreviewData::Empty,
             masking_job: None,
+            public_columns: Vec::new(),
         }
     }
 }

@@ -75,6 +75,9 @@ pub struct PreviewFlags {
     /// Production's job that masks the copy, which implies --preview-data masked
     #[arg(long, value_name = "SERVICE/JOB", conflicts_with = "configs")]
     pub(crate) preview_masking_job: Option<String>,
+    /// Columns that the masking job may leave as they are, separated by commas; '' for none
+    #[arg(long, value_name = "TABLE.COLUMN", value_delimiter = ',', conflicts_with = "configs")]
+    pub(crate) preview_public_columns: Option<Vec<String>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

@@ -148,7 +148,11 @@ fn describe(preview: &Preview) -> String {
 }
 
 fn describe_copy(copy: &PreviewCopy) -> Vec<(&'static str, String)> {
-    let kind = if copy.is_masked { "masked" } else { "unmasked" };
+    let kind = match (copy.is_masked, &copy.masking_task) {
+        (true, _) => "masked",
+        (false, Some(_)) => "unchecked",
+        (false, None) => "unmasked",
+    };
     let mut lines = vec![("data", sanitize(&format!("{kind} copy of {}", copy.taken_at)))];
     if let Some(task) = &copy.masking_task {
         lines.push(("masking", sanitize(&format!("see muster jobs logs {task}"))));
@@ -166,7 +170,8 @@ fn describe_copy(copy: &PreviewCopy) -> Vec<(&'static str, String)> {
 pub(super) fn describe_settings(settings: &PreviewSettings) -> String {
     let data = match (settings.data, &settings.masking_job) {
         (PreviewData::Empty, _) => "empty data".to_owned(),
-        (_, Some(job)) => format!("data masked by {job}"),
+        (_, Some(job)) if settings.public_columns.is_empty() => format!("data masked by {job}"),
+        (_, Some(job)) => format!("data masked by {job}, except {}", settings.public_columns.join(", ")),
         (_, None) => "unmasked data".to_owned(),
     };
     sanitize(&format!("{}, with {data}", settings.domain))
@@ -193,7 +198,10 @@ pub(super) fn changed_settings(
         None if flags.preview_masking_job.is_some() => PreviewData::Masked,
         None => kept.data,
     };
+    let mut public_columns = flags.preview_public_columns.unwrap_or(kept.public_columns);
+    public_columns.retain(|column| !column.is_empty());
     Ok(Some(PreviewSettings {
+        public_columns,
         domain: if domain == "off" { String::new() } else { domain },
         limit: flags.preview_limit.unwrap_or(kept.limit),
         expiry_hours: hours.unwrap_or(kept.expiry_hours),

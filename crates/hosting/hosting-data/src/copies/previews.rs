@@ -1,5 +1,5 @@
-//! Copies production's databases into previews. An isolated copy is masked and then dumped, so that no old row survives in
-//! a table's files or its log. Previews load those dumps before their first deployment.
+//! Copies production's databases into previews. An isolated copy is masked, checked and then dumped, so that no old row
+//! survives in a table's files or its log. Previews load those dumps before their first deployment.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use store::{AuditEntry, StoreError};
 
 use super::reasons::Failure;
 use super::steps::{Next, Run};
-use super::{all_hosts, audit_entry, author, data, new_record, queue};
+use super::{all_hosts, audit_entry, author, data, mask_check, new_record, queue};
 use crate::volumes::backup::{self, Need, Trigger};
 use crate::volumes::records::{BackupRecord, RestoreRecord};
 use crate::volumes::restore;
@@ -54,13 +54,14 @@ pub async fn copy_for_previews(
     context: &Context,
     project: &str,
     masking_job: Option<String>,
+    public_columns: Vec<String>,
     created_by: &str,
 ) -> Result<String, ApiError> {
     let snapshot = context.services.project_or_empty(project).await?;
     let hosts = all_hosts(context, &snapshot).await?;
     let blueprint = masking_copy(&snapshot, &hosts, masking_job.as_deref())
         .map_err(|refusal| ApiError::conflict(refusal.to_string()))?;
-    let purpose = Purpose::PreviewData { masking_job };
+    let purpose = Purpose::PreviewData { masking_job, public_columns };
     for record in context.store.records::<CopyRecord>(Filter::Active).await? {
         if record.project == project && record.purpose == purpose && is_current(&record, &snapshot) {
             return Ok(record.id);
@@ -73,7 +74,7 @@ pub async fn copy_for_previews(
 
 /// A later release may have another schema, or mask more.
 fn is_current(record: &CopyRecord, production: &ProjectSnapshot) -> bool {
-    if !matches!(record.state, CopyState::Running | CopyState::Passed) {
+    if !matches!(record.state, CopyState::Running | CopyState::Passed) || record.is_unchecked() {
         return false;
     }
     let mut releases = production.services.iter().filter_map(|service| current_release(production, service));
@@ -97,15 +98,25 @@ pub(super) async fn is_kept(context: &Context, record: &CopyRecord) -> Result<bo
 }
 
 /// The last step of a copy for previews.
-pub(super) async fn mask_and_dump(run: &mut Run<'_>, job: Option<String>) -> Result<Next, ApiError> {
+pub(super) async fn mask_and_dump(
+    run: &mut Run<'_>,
+    job: Option<String>,
+    public_columns: &[String],
+) -> Result<Next, ApiError> {
     let Some(job) = job else { return dump(run).await };
+    if let Some(next) = mask_check::sample(run, public_columns).await? {
+        return Ok(next);
+    }
     let Some(task) = run.record.task.clone() else {
         run.record.task = Some(start_masking(run, &job).await?);
         return Ok(Next::Wait);
     };
     let Some(outcome) = volumes::outcome(run.context, &task).await? else { return Ok(Next::Wait) };
     match outcome.status {
-        Status::Succeeded => dump(run).await,
+        Status::Succeeded => match mask_check::search(run, public_columns).await? {
+            Some(next) => Ok(next),
+            None => dump(run).await,
+        },
         Status::Lost => Ok(Next::Interrupt(Failure::Masking { job, task })),
         _ => Ok(Next::Fail(Failure::Masking { job, task })),
     }
@@ -152,7 +163,7 @@ async fn dump(run: &Run<'_>) -> Result<Next, ApiError> {
     Ok(Next::Pass)
 }
 
-async fn restored_volumes(run: &Run<'_>) -> Result<Vec<String>, ApiError> {
+pub(super) async fn restored_volumes(run: &Run<'_>) -> Result<Vec<String>, ApiError> {
     let restores: Vec<RestoreRecord> =
         run.context.store.records(Filter::Project(Some(run.layout.name.clone()))).await?;
     let volumes: Vec<_> =

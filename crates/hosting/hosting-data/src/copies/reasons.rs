@@ -33,6 +33,10 @@ pub(super) enum Failure {
     /// Its output can quote production's data, so it is not repeated here.
     #[error("the masking job {job} failed; see muster jobs logs {task}")]
     Masking { job: String, task: TaskId },
+    #[error("the check of the masked data failed: {cause}")]
+    MaskCheck { cause: String },
+    #[error("the data was not sampled before its masking job")]
+    NotSampled,
 }
 
 #[derive(Debug, Error)]

@@ -206,7 +206,9 @@ impl Run<'_> {
                 Purpose::RestoreTest { service, check: Some(command), .. } => {
                     self.check(&service, &command).await
                 }
-                Purpose::PreviewData { masking_job } => previews::mask_and_dump(self, masking_job).await,
+                Purpose::PreviewData { masking_job, public_columns } => {
+                    previews::mask_and_dump(self, masking_job, &public_columns).await
+                }
                 _ => self.observe().await,
             },
         }

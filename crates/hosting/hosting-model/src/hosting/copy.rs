@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host_proto::id::{ReleaseId, TaskId};
+use host_proto::id::{HostId, ReleaseId, TaskId};
 use model::RunningTime;
 use model::scope::COPY_INFIX;
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,9 @@ pub enum Purpose {
     PreviewData {
         /// `SERVICE/JOB`, which runs before the dumps.
         masking_job: Option<String>,
+        /// The columns that the check of the job's result leaves out.
+        #[serde(default)]
+        public_columns: Vec<String>,
     },
 }
 
@@ -90,6 +93,12 @@ pub struct CopyRecord {
     pub backups: Vec<String>,
     /// The task of the check command, or of the masking job.
     pub task: Option<TaskId>,
+    /// The task of each host that samples private values before the masking job.
+    #[serde(default)]
+    pub samples: BTreeMap<HostId, TaskId>,
+    /// The task of each host that searches the job's result for them.
+    #[serde(default)]
+    pub searches: BTreeMap<HostId, TaskId>,
     /// The last line that the check command printed.
     pub output: Option<String>,
     /// The runs of pre-deploy jobs.
@@ -126,6 +135,8 @@ impl CopyRecord {
             steps: vec![(CopyStep::Queue, now)],
             backups: Vec::new(),
             task: None,
+            samples: BTreeMap::new(),
+            searches: BTreeMap::new(),
             output: None,
             jobs: Vec::new(),
             error: None,
@@ -151,8 +162,37 @@ impl CopyRecord {
         matches!(self.purpose, Purpose::PreviewData { .. })
     }
 
+    /// Whether it has passed on the exit code of its masking job alone, as copies of earlier releases did.
+    pub fn is_unchecked(&self) -> bool {
+        let is_masked = matches!(self.purpose, Purpose::PreviewData { masking_job: Some(_), .. });
+        is_masked && self.state == CopyState::Passed && self.searches.is_empty()
+    }
+
     /// The latest step, and when it began.
     pub fn step(&self) -> (CopyStep, RunningTime) {
         self.steps.last().copied().unwrap_or((CopyStep::Queue, self.created_at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_masked_copy_that_was_stored_without_a_search_is_unchecked() {
+        let stored = |masking_job: Option<&str>| {
+            let record = json!({
+                "id": "rhs_1", "project": "shop", "purpose": {"kind": "preview_data", "masking_job": masking_job},
+                "state": "passed", "steps": [], "backups": [], "jobs": [], "notes": [], "created_by": "ann", "created_at": 0,
+            });
+            serde_json::from_value::<CopyRecord>(record).unwrap()
+        };
+        assert!(!stored(None).is_unchecked());
+        let mut masked = stored(Some("web/mask"));
+        assert!(masked.is_unchecked());
+        masked.searches.insert("hst_1".parse().unwrap(), "tsk_1".parse().unwrap());
+        assert!(!masked.is_unchecked());
     }
 }

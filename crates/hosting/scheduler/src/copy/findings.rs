@@ -17,8 +17,6 @@ pub enum CopyRefusal {
     NoDatabase { project: String },
     #[error("{project} has no job {job}; deploy the masking job to production first")]
     UnknownJob { project: String, job: String },
-    #[error("the job {job} would succeed without masking anything; give psql the option -v ON_ERROR_STOP=1")]
-    MaskIgnoresErrors { job: String },
 }
 
 /// Why a service is not part of a copy.

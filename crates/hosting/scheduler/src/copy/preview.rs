@@ -26,21 +26,10 @@ pub fn masking_job<'a>(
         let (service, job) = name.split_once('/')?;
         Some((service, current_release(snapshot, snapshot.service(service)?)?.spec.jobs.get(job)?))
     };
-    let Some((service, job)) = find() else {
-        return Err(CopyRefusal::UnknownJob { project: snapshot.project.name.clone(), job: name.to_owned() });
-    };
-    if job.command.as_deref().is_some_and(ignores_errors) {
-        return Err(CopyRefusal::MaskIgnoresErrors { job: name.to_owned() });
-    }
-    Ok((service, job))
-}
-
-/// Whether a command has `psql` run a script. By default, that succeeds even if every statement fails.
-fn ignores_errors(command: &[String]) -> bool {
-    let words = command.iter().flat_map(|argument| argument.split_whitespace());
-    let call: Vec<_> = words.skip_while(|word| !word.ends_with("psql")).collect();
-    let reports_errors = |word: &&str| word.contains("ON_ERROR_STOP") || matches!(*word, "-c" | "--command");
-    !call.is_empty() && !call.iter().any(reports_errors)
+    find().ok_or_else(|| CopyRefusal::UnknownJob {
+        project: snapshot.project.name.clone(),
+        job: name.to_owned(),
+    })
 }
 
 /// A copy of a project's databases, and of the service whose job masks them. Only the databases start, also those that
@@ -91,23 +80,4 @@ pub fn receivers(first: Proposal) -> Blueprint {
 /// the server has no record of.
 pub fn production_of_volume(engine_name: &str) -> Option<&str> {
     Some(engine_name.strip_prefix("muster-")?.split_once(model::scope::PREVIEW_INFIX)?.0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_script_for_psql_must_stop_at_an_error() {
-        for (command, expected) in [
-            (vec!["psql", "-h", "db", "-f", "/mask.sql"], true),
-            (vec!["sh", "-c", "cat mask.sql | /usr/bin/psql $DATABASE_URL"], true),
-            (vec!["psql", "-v", "ON_ERROR_STOP=1", "-f", "/mask.sql"], false),
-            (vec!["psql", "-c", "UPDATE users SET phone = NULL"], false),
-            (vec!["python", "manage.py", "mask_data"], false),
-        ] {
-            let command: Vec<_> = command.into_iter().map(str::to_owned).collect();
-            assert_eq!(ignores_errors(&command), expected, "{command:?}");
-        }
-    }
 }

@@ -26,6 +26,7 @@ use crate::sources::settings::require;
 use crate::sources::{Sources, StoredSource, SyncError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_PUBLIC_COLUMNS: usize = 1000;
 
 /// The copy that a preview is to have.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -36,9 +37,38 @@ pub(super) struct DataCopy {
     pub(super) taken_at: Option<RunningTime>,
     /// The run of the masking job that the loaded data comes from.
     pub(super) masking_task: Option<TaskId>,
+    /// Set for data that an earlier release loaded.
+    #[serde(default = "unchecked")]
+    is_unchecked: bool,
+}
+
+const fn unchecked() -> bool {
+    true
+}
+
+impl DataCopy {
+    const fn is_masked(&self) -> bool {
+        self.masking_job.is_some() && !(self.is_unchecked && self.taken_at.is_some())
+    }
+}
+
+fn validate_public_columns(columns: &[String]) -> Result<(), ApiError> {
+    let field = "previews.public_columns";
+    let text = format!("there can be at most {MAX_PUBLIC_COLUMNS} public columns");
+    require(columns.len() <= MAX_PUBLIC_COLUMNS, field, &text)?;
+    let is_column = |column: &String| column.len() <= 300 && column.trim_matches('.').contains('.');
+    require(
+        columns.iter().all(is_column),
+        field,
+        "name a public column as TABLE.COLUMN, such as shops.email",
+    )?;
+    let names_something = |column: &String| column.contains(char::is_alphanumeric);
+    let text = "with every column public, the data is not masked; give --preview-data unmasked";
+    require(columns.iter().all(names_something), field, text)
 }
 
 pub(super) fn validate(settings: &PreviewSettings) -> Result<(), ApiError> {
+    validate_public_columns(&settings.public_columns)?;
     let field = "previews.masking_job";
     let Some(job) = &settings.masking_job else {
         let text = "masked data needs a job that masks it; give --preview-masking-job SERVICE/JOB";
@@ -81,8 +111,12 @@ impl Preview {
         if wanted == self.data.as_ref().map(|copy| &copy.masking_job) {
             return false;
         }
-        self.data =
-            wanted.map(|job| DataCopy { masking_job: job.clone(), taken_at: None, masking_task: None });
+        self.data = wanted.map(|job| DataCopy {
+            masking_job: job.clone(),
+            taken_at: None,
+            masking_task: None,
+            is_unchecked: false,
+        });
         true
     }
 
@@ -94,7 +128,11 @@ impl Preview {
     /// A sentence for the comment on its pull request.
     pub(super) fn describe_data(&self) -> String {
         let Some(copy) = &self.data else { return "It has none of production's data.".to_owned() };
-        let kind = if copy.masking_job.is_some() { "a masked" } else { "an unmasked" };
+        let kind = match (copy.is_masked(), &copy.masking_job) {
+            (true, _) => "a masked",
+            (false, Some(_)) => "an unchecked",
+            (false, None) => "an unmasked",
+        };
         match copy.taken_at.map(clock::rfc3339) {
             Some(time) => format!(
                 "It has {kind} copy of production's data from {:.16} UTC. Its password is on the linked page.",
@@ -113,9 +151,7 @@ pub(in crate::sources) async fn load(
     request: &Deploy,
 ) -> Result<(), SyncError> {
     let name = &source.row.name;
-    let Some(wanted) = source.extensions.preview.as_ref().and_then(|preview| preview.data.clone()) else {
-        return Ok(());
-    };
+    let Some(Preview { parent, data: Some(wanted), .. }) = &source.extensions.preview else { return Ok(()) };
     // An earlier attempt has left databases, which may be half loaded and of another commit.
     if sources
         .store
@@ -132,15 +168,21 @@ pub(in crate::sources) async fn load(
     }
     let LocalApi { hosting, caller, .. } = api;
     let validated = hosting.read_built_deployment(caller, name, request).await?;
-    let parent = source.extensions.preview.as_ref().map_or("", |preview| &preview.parent);
     let parent = sources.find(parent).await.map_err(temporary)?.ok_or(SyncError::Outdated)?;
+    let public_columns = parent.extensions.previews.clone().unwrap_or_default().public_columns;
     let id = {
         // Previews that start together share one copy.
         let _settings_guard = sources.shared.settings_lock.lock().await;
         let job = wanted.masking_job.clone();
-        hosting_data::copy_for_previews(hosting, super::production(&parent), job, &caller.name())
-            .await
-            .map_err(not_copied)?
+        hosting_data::copy_for_previews(
+            hosting,
+            super::production(&parent),
+            job,
+            public_columns,
+            &caller.name(),
+        )
+        .await
+        .map_err(not_copied)?
     };
     let (taken_at, masking_task) = loop {
         let entry = caller.entry("preview.load", format!("preview/{name}"));
@@ -153,8 +195,9 @@ pub(in crate::sources) async fn load(
         }
     };
     let note_loaded = |preview: &mut Preview| {
-        if let Some(copy) = preview.data.as_mut().filter(|copy| **copy == wanted) {
+        if let Some(copy) = preview.data.as_mut().filter(|copy| **copy == *wanted) {
             copy.taken_at = Some(taken_at);
+            copy.is_unchecked = false;
             copy.masking_task.clone_from(&masking_task);
         }
     };
@@ -180,14 +223,14 @@ impl Sources {
         name: &str,
         preview: &Preview,
     ) -> Result<Option<PreviewCopy>, ApiError> {
-        let Some(DataCopy { masking_job, taken_at: Some(taken_at), masking_task }) = &preview.data else {
+        let Some(copy @ DataCopy { taken_at: Some(taken_at), masking_task, .. }) = &preview.data else {
             return Ok(None);
         };
         if preview.end.is_some() {
             return Ok(None);
         }
         Ok(Some(PreviewCopy {
-            is_masked: masking_job.is_some(),
+            is_masked: copy.is_masked(),
             masking_task: masking_task.as_ref().map(ToString::to_string),
             taken_at: clock::rfc3339(*taken_at),
             user: PREVIEW_USER.to_owned(),

@@ -259,6 +259,7 @@ impl Agent {
                 REPLAY,
                 host_proto::stream::FEATURE,
                 host_proto::probe::FEATURE,
+                host_proto::task::masking::FEATURE,
                 host_proto::task::schema::FEATURE,
                 host_proto::desired::BOOT_ORDER,
                 VOLUME_SYNC,

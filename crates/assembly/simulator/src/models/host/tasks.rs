@@ -112,6 +112,14 @@ impl Tasks {
                     task.log = engine.volume_at(&source).map(|it| engine.schema_log(&it)).unwrap_or_default();
                     Some(Outcome::default())
                 }
+                JobKind::CheckMask(check) => {
+                    // The model's rows are not private, so only a database that is down fails.
+                    let is_readable = check.databases.into_iter().all(|it| {
+                        let dump = BackupLocation::Command { replica_id: it.replica_id, command: it.command };
+                        engine.volume_at(&dump).is_some()
+                    });
+                    Some(if is_readable { Outcome::default() } else { Outcome::failed("cannot read it") })
+                }
                 JobKind::SyncSend(pass) => task.send(&pass, engine, cache).err().map(Outcome::failed),
                 JobKind::SyncReceive(pass) => task.receive(&pass, engine).err().map(Outcome::failed),
                 JobKind::Exchange { .. } | JobKind::Unknown => Some(Outcome::failed("unknown job")),
