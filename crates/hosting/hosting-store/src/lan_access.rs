@@ -42,7 +42,7 @@ pub(crate) fn all(conn: &Connection) -> Result<BTreeMap<String, LanAccess>, Stor
 impl Store {
     /// The decisions, by project.
     pub async fn lan_access(&self) -> Result<BTreeMap<String, LanAccess>, StoreError> {
-        self.read(|reader| all(reader.conn)).await
+        self.read(|reader| all(&reader.conn)).await
     }
 
     /// Stores or forgets a decision. Durable.

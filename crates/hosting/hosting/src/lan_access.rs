@@ -2,8 +2,8 @@
 //! that already runs may depend on the LAN, so only a person closes it. `scheduler::desired::lan` has the rules.
 
 use hosting_api::services::Deploy;
+use hosting_model::hosting::ProjectKind;
 use hosting_store::lan_access::LanAccess;
-use model::scope::{Pattern, owning_project};
 use model::{Role, Scope};
 use serde_json::json;
 use server_base::http::caller::Caller;
@@ -11,11 +11,12 @@ use store::{AuditEntry, StoreError};
 
 use crate::Context;
 
-/// Whether one of these scopes was given a project. A team that has every project is limited only by its hosts.
-fn names_project(teams: &[Scope], project: &str) -> bool {
-    let owner = owning_project(project);
-    let is_match = |pattern: &Pattern| pattern.as_str() != "*" && pattern.matches(owner);
-    teams.iter().flat_map(|scope| &scope.projects).any(is_match)
+/// Whether one of these scopes was given a project, or its production. A team that has every project is limited only by
+/// its hosts.
+fn names_project(teams: &[Scope], project: &str, production: Option<&str>) -> bool {
+    let patterns = teams.iter().flat_map(|scope| &scope.projects);
+    let mut specific = patterns.filter(|pattern| pattern.as_str() != "*");
+    specific.any(|pattern| pattern.matches(project) || production.is_some_and(|name| pattern.matches(name)))
 }
 
 impl Context {
@@ -35,7 +36,8 @@ impl Context {
         if caller.scope().is_some() && !caller.is_unattended() {
             return Ok(true);
         }
-        Ok(names_project(&self.teams().await?, project))
+        let production = self.store.classification(project).await?.production;
+        Ok(names_project(&self.teams().await?, project, production.as_deref()))
     }
 
     /// Called before a deployment starts.
@@ -49,13 +51,15 @@ impl Context {
         let stored = decisions.get(project).copied();
         let is_first = self.store.project(project).await?.is_none_or(|snapshot| snapshot.services.is_empty());
         let is_allowed = request.allow_host_access && caller.scope().is_none() && !caller.is_unattended();
-        let production = owning_project(project);
+        let classification = self.store.classification(project).await?;
         let wanted = if is_allowed && (stored.is_some() || self.is_for_team(caller, project).await?) {
             Some(LanAccess::Open)
-        } else if !is_first || (production != project && stored == Some(LanAccess::Closed)) {
+        } else if !is_first || (classification.kind() == ProjectKind::Preview && stored.is_some()) {
             // A fork's preview is closed before its first deployment.
             stored
-        } else if let Some(inherited) = decisions.get(production).filter(|_| production != project) {
+        } else if let Some(inherited) =
+            classification.production.and_then(|production| decisions.get(&production))
+        {
             Some(*inherited)
         } else {
             self.is_for_team(caller, project).await?.then_some(LanAccess::Closed)
@@ -97,7 +101,7 @@ impl Context {
         for project in self.store.projects().await? {
             if project.is_copy()
                 || decisions.contains_key(&project.name)
-                || !names_project(&teams, &project.name)
+                || !names_project(&teams, &project.name, project.production())
             {
                 continue;
             }

@@ -4,6 +4,7 @@ use host_proto::task::Source;
 use hosting_api::services::Deploy;
 use hosting_core::services::deploy::{DeployError, PlanRefusal, ScopeRefusal, ValidatedDeployment};
 use hosting_model::ImageRef;
+use hosting_model::hosting::ProjectKind;
 use model::Scope;
 use server_base::http::caller::Caller;
 use store::StoreError;
@@ -68,7 +69,8 @@ impl Context {
         if caller.scope().is_none() {
             return Ok(true);
         }
-        Ok(!model::scope::is_preview(project) && !self.is_for_team(caller, project).await?)
+        let is_preview = self.store.classification(project).await?.kind() == ProjectKind::Preview;
+        Ok(!is_preview && !self.is_for_team(caller, project).await?)
     }
 
     async fn build_refusals(
