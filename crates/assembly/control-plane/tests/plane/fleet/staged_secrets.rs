@@ -1,9 +1,8 @@
 //! A secret's new value goes out in stages by default, and passes everywhere or nowhere.
 
-use std::time::Duration;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use opamp_proto::wire::AgentCapabilities as Bit;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::{Operator, SimAgent};
@@ -11,8 +10,8 @@ use testkit::{Operator, SimAgent};
 use super::automatic_rollback::{let_stages_pass, reached};
 use super::config_secrets::BODY;
 use super::configs::{assign, config, fleet, until_config_state};
-use super::offers::until_state;
-use super::rollout_gates::{apply, poller, set_health};
+use super::offers::{Poller, until_state};
+use super::rollout_gates::{apply, set_health};
 use crate::fixture::{TestServer, simulate};
 use crate::fleet::{agent, first_admin};
 
@@ -84,18 +83,24 @@ async fn a_typo_reaches_only_the_first_stage_also_with_an_outranked_rollout_or_r
 #[tokio::test]
 async fn a_value_that_fails_in_one_rollout_leaves_those_that_it_passed_and_a_retry_restarts_all() {
     let mut fixture = Fixture::start(1, &["host.name=host-1", "host.name=host-2"]).await;
-    let mut late = poller(&fixture.server, 2, &[]).await;
+    let mut late =
+        Poller::new(&fixture.server, 2, "amd64", &[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig]);
+    late.state.remote_config_status = Some(Default::default());
     apply(&mut late).await;
     let rollouts = fixture.set("second").await;
-    tokio::time::sleep(Duration::from_secs(70)).await;
+    fixture.operator.call_ok("PATCH", &rollouts[0], json!({ "strategy": { "soak_seconds": 1 } })).await;
     assert_eq!(until_state(&fixture.operator, &rollouts[0], "done").await["settled_revision"], 1);
     apply(&mut late).await;
     set_health(&mut late, false).await;
     until_state(&fixture.operator, &rollouts[0], "rolled back").await;
     testkit::until("the first value", || fixture.all_run("first")).await;
 
-    fixture.agents.push(agent(&fixture.server, &fixture.server.token(), 2));
+    apply(&mut late).await;
     until_state(&fixture.operator, &rollouts[1], "rolled back").await;
+    late.state.agent_disconnect = Some(Default::default());
+    late.poll().await;
+    fixture.agents.push(agent(&fixture.server, &fixture.server.token(), 2));
+    until_config_state(&fixture.operator, 2, "in sync").await;
     fixture.operator.call_ok("POST", &format!("{}/retry", rollouts[1]), json!({})).await;
     let_stages_pass().await;
     assert!(fixture.all_run("second"));

@@ -42,8 +42,7 @@ impl Fleet {
                 .push(Collector { upstream, ..Collector::new(poller(&server, number, bits).await, "") });
         }
         let clock = tokio::time::interval(Duration::from_secs(1));
-        let mut fleet = Self { _server: (server, dir), operator, collectors, clock, second: 0 };
-        fleet.run_for(2).await;
+        let fleet = Self { _server: (server, dir), operator, collectors, clock, second: 0 };
         config(&fleet.operator, &format!("{COLLECTOR}# {comment}\n")).await;
         fleet.operator.call_ok("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
         fleet
@@ -54,13 +53,20 @@ impl Fleet {
     }
 }
 
+async fn assert_first_rollout_stops(interval: u64) {
+    let mut fleet = Fleet::upstream("closed port", &[Bit::ReportsOwnMetrics], interval).await;
+    assert_rolled_back(&fleet.until_ended().await, "an exporter queues data and sends none");
+    assert_eq!(fleet.asked(), 1, "only the Collector that was restarted anyway");
+}
+
 #[tokio::test]
-async fn a_closed_port_stops_the_first_rollout_and_only_restarted_collectors_are_asked_for_metrics() {
-    for interval in [10, 60] {
-        let mut fleet = Fleet::upstream("closed port", &[Bit::ReportsOwnMetrics], interval).await;
-        assert_rolled_back(&fleet.until_ended().await, "an exporter queues data and sends none");
-        assert_eq!(fleet.asked(), 1);
-    }
+async fn a_closed_port_stops_the_first_rollout() {
+    assert_first_rollout_stops(10).await;
+}
+
+#[tokio::test]
+async fn a_closed_port_stops_it_also_with_one_report_a_minute() {
+    assert_first_rollout_stops(60).await;
 }
 
 #[tokio::test]
@@ -75,14 +81,21 @@ async fn a_good_revision_is_checked_and_a_closed_port_in_the_next_is_rolled_back
     assert!(fleet.collectors.iter().all(|collector| collector.runs.contains("good")));
 }
 
+async fn assert_not_checked(bits: &[Bit]) {
+    let done = Fleet::upstream("closed port", bits, u64::MAX).await.until_ended().await;
+    let worst = &done["conditions"][0];
+    assert!(done["settled_revision"] == 1 && done["gates"]["telemetry"] == 0, "{done}");
+    assert!(worst["reason"] == "not_checked" && worst["health"] == "unknown", "{done}");
+}
+
+#[tokio::test]
+async fn collectors_that_cannot_report_metrics_finish_a_rollout_that_was_not_checked() {
+    assert_not_checked(&[]).await;
+}
+
 #[tokio::test]
 async fn collectors_whose_metrics_never_arrive_finish_a_rollout_that_was_not_checked() {
-    for bits in [&[][..], &[Bit::ReportsOwnMetrics]] {
-        let done = Fleet::upstream("closed port", bits, u64::MAX).await.until_ended().await;
-        let worst = &done["conditions"][0];
-        assert!(done["settled_revision"] == 1 && done["gates"]["telemetry"] == 0, "{done}");
-        assert!(worst["reason"] == "not_checked" && worst["health"] == "unknown", "{done}");
-    }
+    assert_not_checked(&[Bit::ReportsOwnMetrics]).await;
 }
 
 #[tokio::test]
