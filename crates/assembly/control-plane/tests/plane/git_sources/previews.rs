@@ -17,7 +17,7 @@ fn app(tag: u32, keys: &str) -> String {
     format!(
         "services:\n  web: {{image: 'web:{tag}', ports: ['8080:80'], environment: {{KEY: '${{KEY:-}}'}}, {keys}\n    \
          x-muster: {{domains: [{{name: shop.test, port: 80}}]}}}}\n  \
-         db: {{image: 'db:1', volumes: ['data:/data']}}\n  seed: {{image: 'seed:1', profiles: [preview]}}\n\
+         db: {{image: 'db:1', volumes: ['data:/data'], x-muster: {{backup: false}}}}\n  seed: {{image: 'seed:1', profiles: [preview]}}\n\
          volumes: {{data: {{name: shop_data}}}}"
     )
 }
@@ -341,7 +341,7 @@ async fn a_masking_job_must_exist_and_never_runs_in_production_again() {
     let _host = start(&server, &api, &forge, 1).await;
     let masked = json!({ "domain": "pr-{number}.shop.test", "data": "masked", "masking_job": "web/mask" });
     assert!(set(&api, &forge, masked.clone()).await.1.to_string().contains("has no job web/mask"));
-    let file = app(1, "").replace("x-muster: {", "x-muster: {jobs: {mask: {command: mask}}, ");
+    let file = app(1, "").replacen("x-muster: {", "x-muster: {jobs: {mask: {command: mask}}, ", 1);
     let commit = forge.commit(&[("compose.yaml", &file)]);
     assert_outcome(&api, &commit, "synced", "").await;
     for previews in [masked, json!({ "domain": "" })] {
@@ -362,10 +362,9 @@ async fn a_preview_and_a_staging_ask_for_productions_login_and_wait_before_they_
     let host = start(&server, &api, &forge, 1).await;
     let file = |tag| {
         app(tag, "")
-            .replace("{KEY:", "{DATABASE_URL: 'postgres://db.example.com/shop', KEY:")
-            .replace("ports: ['8080:80']", "expose: [80]")
+            .replace("environment: {", "environment: {DATABASE_URL: 'postgres://db.example.com/shop', ")
     };
-    assert_outcome(&api, &forge.commit(&[("compose.yaml", &file(1))]), "synced", "").await;
+    super::until_phase(&api, &forge.commit(&[("compose.yaml", &file(1))]), "synced").await;
     let users = json!({ "users": [{ "name": "ann", "password": "open sesame" }] });
     assert_eq!(api.call("PATCH", "/domain-rules/shop.test", Some(users)).await.0, StatusCode::OK);
 
