@@ -95,13 +95,14 @@ async fn join(server: &TestServer, api: &Api<'_>, name: &str, works: Works) -> M
 fn site(keys: &str, others: &str) -> String {
     format!(
         "volumes: {{data: {{}}}}\nservices:\n  web: {{image: 'web:1', healthcheck: {{test: 'true'}}, \
-         x-muster: {{domains: {{name: shop.test, port: 80, https: false}}}}, {keys}}}\n{others}"
+         x-muster: {{deadline: 15s, domains: {{name: shop.test, port: 80, https: false}}}}, {keys}}}\n{others}"
     )
 }
 
 /// The app does not say that it depends on its database.
 fn with_database(version: u32) -> String {
-    let keys = "healthcheck: {test: 'true'}, volumes: ['data:/var/lib/postgresql/data']";
+    let keys =
+        "healthcheck: {test: 'true'}, volumes: ['data:/var/lib/postgresql/data'], x-muster: {deadline: 15s}";
     site("", &format!("  db: {{image: 'postgres:{version}', {keys}}}\n"))
 }
 
