@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -39,6 +40,11 @@ ENABLED = false
 [log]
 LEVEL = Warn
 """
+
+
+def unready() -> str | None:
+    missing = [name for name in ("gitea", "git", "ssh-keygen") if not shutil.which(name)]
+    return f"{', '.join(missing)} not installed; run tools/bootstrap lab" if missing else None
 
 
 class Gitea:

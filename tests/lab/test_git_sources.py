@@ -5,9 +5,11 @@ import shutil
 
 import peers
 import projects
-from gitea import Gitea
+from gitea import Gitea, unready
 from grounds import OneHost
-from world import FULL, check, equal, full_only, wait_for
+from world import check, equal, full_only, wait_for
+
+__all__ = ["unready"]
 
 APP = f"""services:
   web:
@@ -23,11 +25,6 @@ MANIFEST = """configs:
       - selector: service.name
         strategy: {stages: [50], soak_seconds: 1, approval: first}
 """
-
-
-def unready():
-    missing = [name for name in ("gitea", "git", "ssh-keygen") if not shutil.which(name)]
-    return f"{', '.join(missing)} not installed; run tools/bootstrap lab" if missing and FULL else None
 
 
 def until(plane, name, commit, state):
