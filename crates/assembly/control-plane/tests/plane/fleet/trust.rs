@@ -52,7 +52,8 @@ impl Server {
         let body = "receivers: {otlp/a: {}, kafka/b: {}}\n";
         let config = json!({ "name": "all", "files": [{ "name": "a.yaml", "body": body }] });
         admin.create_config(&from_value(config).unwrap()).await.unwrap();
-        let assignment = json!({ "config": "all", "selector": "", "batch_percent": 100 });
+        // Without a rollback it is settled at once, so an agent's first reply offers it.
+        let assignment = json!({ "config": "all", "selector": "", "batch_percent": 100, "strategy": { "on_failure": "pause" } });
         admin.create_assignment(&from_value(assignment).unwrap()).await.unwrap();
         let server = Self { bearer: test_server.bearer(), test_server, admin, session, dir };
         server.set_policy(policy).await;
