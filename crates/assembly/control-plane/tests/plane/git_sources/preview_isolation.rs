@@ -1,8 +1,10 @@
 //! What previews must not get: unchecked data, production's build cache, and for forks the LAN.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use host_proto::message::Facts;
 use host_proto::task::backup::{BACKUPS_PATH, LOADERS};
 use host_proto::task::{BUILDS, Build, EXEC_JOBS, JOBS, JobKind, Outcome, TaskResult, masking};
 use host_proto::{ToAgent, ToServer};
@@ -14,6 +16,7 @@ use testkit::{HelloOptions, Machine, SimHost, poll_until_some, until_async, with
 
 use super::{TOKEN, assert_outcome};
 use crate::fixture::{TestServer, simulate};
+use crate::hosting::domains::IngressHost;
 use crate::hosting::hosts::Api;
 use crate::hosting::lan_access::rejects;
 
@@ -33,17 +36,27 @@ struct Seen {
 /// Joins a host whose searches find private values in `users.email`, unless that column is public.
 async fn join(server: &TestServer, api: &Api<'_>, checks_masks: bool) -> Arc<Mutex<Seen>> {
     let (machine, address) = (Machine::named("h1"), server.console);
+    api.call("PATCH", "/ingress", Some(json!({"acme_directory": "https://ca.invalid/dir"}))).await;
     let token = api.join(&machine).await.host_token;
     let features =
         [JOBS, EXEC_JOBS, LOADERS, BUILDS].into_iter().chain(checks_masks.then_some(masking::FEATURE));
-    let options = HelloOptions { features: features.map(str::to_owned).collect(), ..HelloOptions::default() };
+    let facts = Some(Facts { ingress: true, ..machine.facts() });
+    let options =
+        HelloOptions { features: features.map(str::to_owned).collect(), facts, ..HelloOptions::default() };
     let mut host = SimHost::connect(address, token.expose(), &machine, options).await;
     let seen = Arc::<Mutex<Seen>>::default();
     let record = seen.clone();
     tokio::spawn(async move {
+        // The server repeats a request until it has the result.
+        let mut known = BTreeSet::new();
         while let Ok(frame) = host.next().await {
             if let ToAgent::Build(build) = &frame.body {
-                record.lock().unwrap().builds.push((**build).clone());
+                if known.insert(build.id.clone()) {
+                    record.lock().unwrap().builds.push((**build).clone());
+                }
+                let outcome = Outcome::failed("only the request matters");
+                host.send(ToServer::BuildResult(TaskResult { id: build.id.clone(), log_size: 0, outcome }))
+                    .await;
                 continue;
             }
             let ToAgent::Job(job) = &frame.body else {
@@ -70,7 +83,7 @@ async fn join(server: &TestServer, api: &Api<'_>, checks_masks: bool) -> Arc<Mut
                 }
                 _ => (None, Outcome::default()),
             };
-            record.lock().unwrap().steps.extend(step);
+            record.lock().unwrap().steps.extend(step.filter(|_| known.insert(job.id.clone())));
             host.send(ToServer::JobResult(TaskResult { id: job.id.clone(), log_size: 0, outcome })).await;
         }
     });
@@ -90,7 +103,8 @@ async fn set(api: &Api<'_>, forge: &Forge, mut previews: Value) {
 async fn until_preview(api: &Api<'_>, text: &str) -> Value {
     let deadline = tokio::time::Instant::now() + Duration::from_mins(15);
     poll_until_some(async || {
-        let preview = api.call("GET", "/previews", None).await.1["items"][0].take();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let preview = api.call("GET", "/previews", None).await.1["items"][0].clone();
         assert!(tokio::time::Instant::now() < deadline, "no {text}: {preview}");
         preview.to_string().contains(text).then_some(preview)
     })
@@ -173,7 +187,7 @@ async fn only_the_preview_of_a_fork_is_closed_to_the_lan() {
     let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
-    let (_, _, host) = api.live_host("h1").await;
+    let host = IngressHost::join(&server, &api, "h1").await;
     let app = |tag: u32| {
         format!(
             "services: {{web: {{image: 'web:{tag}', x-muster: {{domains: [{{name: shop.test, port: 80}}]}}}}}}"
