@@ -102,7 +102,8 @@ def start_server(world, ground, expected, *flags):
     if "data_sets" in expected:
         same_data_sets(plane, expected)
     if "previews" in expected:
-        equal(previews.describe(plane), expected["previews"]["preview"], "the preview")
+        # Its release did not check what the masking job left, so the copy no longer counts as masked.
+        equal(previews.describe(plane), expected["previews"]["preview"] | {"is_masked": False}, "the preview")
         wait_for("the usage counts", lambda: equal(released_usage.counts(plane), expected["usage"], "the usage counts") or True, 60, pause=0.3)
     start_agent(plane)
     agent = plane.until("web", "to reconnect", lambda it: (it["state"], it["config"]["state"]) == ("connected", "in sync"), 60)
