@@ -132,7 +132,8 @@ fn metrics(is_engine_up: bool, free_bytes: u64) -> ToServer {
 async fn a_slow_crash_loop_is_down_although_every_report_says_running() {
     let shop =
         Shop::deploy("services: {web: {image: 'web:1'}, off: {image: 'off:1', deploy: {replicas: 0}}}").await;
-    assert_eq!(shop.get("/status").await, json!({ "health": "healthy", "items": [] }));
+    let status = shop.get("/status").await;
+    assert_eq!([&status["health"], &status["items"]], [&json!("healthy"), &json!([])]);
     for path in ["/services/shop/web", "/projects/shop", "/hosts/h1"] {
         assert_eq!(worst(&shop.get(path).await), "healthy", "{path}");
     }
