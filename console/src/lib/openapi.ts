@@ -512,7 +512,7 @@ export interface components {
             items: components["schemas"]["AlertRule"][];
         };
         /** @enum {string} */
-        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed" | "backup_lagging" | "domain_failing" | "service_memory_high" | "host_memory_high" | "source_silent" | "source_flooding" | "scrape_target_down";
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed" | "backup_lagging" | "domain_failing" | "service_memory_high" | "host_memory_high" | "source_silent" | "source_flooding" | "scrape_target_down" | "setup_incomplete";
         /** @enum {string} */
         AlertSeverity: "warning" | "critical";
         /** @enum {string} */
@@ -581,6 +581,8 @@ export interface components {
         };
         /** @description Response of `GET /app-telemetry`. */
         AppTelemetry: {
+            /** @description The projects with settings of their own. */
+            backends?: components["schemas"]["ProjectBackend"][];
             /** @description The backend's OTLP/HTTP URL; `null` until it is set. */
             endpoint: string | null;
             /** @description The Collector's path in that image. */
@@ -973,11 +975,13 @@ export interface components {
         };
         /** @description A volume's backup schedule. */
         BackupSchedule: {
+            /** @description Whether it is the daily backup that data gets if no file or command says otherwise. */
+            by_default?: boolean;
             /** @description Whether the log is streamed, and `cron` schedules the bases. */
             continuous?: boolean;
             /** @description The cron expression. */
             cron: string;
-            /** @description The service whose `x-muster.backup` declares it, unless it was set by command. */
+            /** @description The service whose `x-muster.backup` declares it, if one does. */
             declared_by?: string | null;
             /** @description When the next backup starts, RFC 3339. */
             next_at: string | null;
@@ -2499,7 +2503,7 @@ export interface components {
             effects: string[];
         };
         /** @enum {string} */
-        HoldKind: "project" | "host" | "agents" | "source" | "history";
+        HoldKind: "project" | "host" | "agents" | "source" | "history" | "exposure";
         /** @description A list of holds. */
         HoldList: {
             /** @description The holds. */
@@ -3522,6 +3526,8 @@ export interface components {
              * @default null
              */
             host?: string | null;
+            /** @default null */
+            kind?: components["schemas"]["SettableProjectKind"] | null;
             /**
              * @description The project to restore into. Default: the one that was backed up.
              * @default null
@@ -4000,9 +4006,9 @@ export interface components {
         };
         /** @description The copy of production's data in a preview. */
         PreviewCopy: {
-            /** @description Whether a job has masked it. */
+            /** @description Whether a job has masked it, and the result has passed the check. */
             is_masked: boolean;
-            /** @description The ID of that job's run, whose log says what it did. */
+            /** @description The ID of the masking job's run, whose log says what it did. */
             masking_task: string | null;
             /** @description The longest successful run of each pre-deploy job on this data. */
             migrations: components["schemas"]["PreviewMigration"][];
@@ -4099,6 +4105,11 @@ export interface components {
              * @default null
              */
             masking_job?: string | null;
+            /**
+             * @description For masked data: the columns that may keep production's values, as `TABLE.COLUMN`. `*` stands for any text.
+             * @default []
+             */
+            public_columns?: string[];
         };
         /** @description Problem details of a failed request. */
         Problem: {
@@ -4178,20 +4189,46 @@ export interface components {
             /** @description RFC 3339. */
             created_at: string;
             deployment: components["schemas"]["Deployment"] | null;
+            /** @description `production`, `staging`, `preview` or `copy`. */
+            kind?: components["schemas"]["ProjectKind"];
+            lock?: components["schemas"]["ProjectLock"] | null;
             /** @description Project name. */
             name: string;
             origin?: components["schemas"]["ProjectOrigin"] | null;
+            /** @description The project that a staging or a preview belongs to. */
+            production?: string | null;
             /** @description Its services. */
             services: components["schemas"]["Service"][];
             /** @description Volumes with the hosts that they are on. */
             volumes: components["schemas"]["Volume"][];
-            /** @description The volumes and directories with data that no backup schedule covers. Lists leave it out. */
+            /** @description The volumes and directories with data that the default backup cannot copy, and no other schedule covers. Lists leave it out. */
             without_backup?: string[];
         };
+        /** @description Where one project sends its telemetry. */
+        ProjectBackend: {
+            /** @description The backend's OTLP/HTTP URL. */
+            endpoint: string;
+            /** @description Names of the headers that are sent to the backend. */
+            headers: string[];
+            /** @description The project. */
+            project: string;
+        };
+        /** @enum {string} */
+        ProjectKind: "production" | "staging" | "preview" | "copy";
         /** @description Response of `GET /projects`. */
         ProjectList: {
             /** @description Sorted by name. */
             items: components["schemas"]["Project"][];
+        };
+        /**
+         * @description The login of a project that holds production's data without being production. Such a project has no cron jobs,
+         *     outbound traffic or published ports.
+         */
+        ProjectLock: {
+            /** @description `null` for viewers. */
+            password: string | null;
+            /** @description The user that its domains ask for. */
+            user: string;
         };
         /** @description What a project was deployed from. */
         ProjectOrigin: {
@@ -4216,6 +4253,8 @@ export interface components {
             name: string;
             /** @description The source whose preview it is. */
             parent: string;
+            /** @description The project of that source. */
+            production?: string;
             /**
              * Format: int64
              * @description The number of its pull request; `null` for a branch.
@@ -4389,7 +4428,7 @@ export interface components {
         RegistryGrant: {
             /** @description Host names, `@admin` for hosts that joined with an admin's token, or `@all`. */
             hosts: string[];
-            /** @description Project names, or `@all`. */
+            /** @description Project names, `@unscoped` for the projects that are in no scope, or `@all`. */
             projects: string[];
             /** @description The credential's registry. */
             registry: string;
@@ -4402,7 +4441,7 @@ export interface components {
              */
             hosts?: string[] | null;
             /**
-             * @description Project names, or `@all`.
+             * @description Project names, `@unscoped` for the projects that are in no scope, or `@all`.
              * @default null
              */
             projects?: string[] | null;
@@ -4874,7 +4913,7 @@ export interface components {
             destinations: components["schemas"]["HeldCredential"][];
         };
         /** @enum {string} */
-        RiskKind: "empty_volume" | "namesake_volume" | "unused_data" | "earlier_data" | "deleted_data" | "deleted_files" | "second_writer" | "major_version" | "fewer_backups" | "credentials" | "replaced_files" | "missing_input" | "foreign_containers" | "removed_service" | "host_access" | "outside_scope" | "telemetry" | "unchecked_commit" | "fork_commit";
+        RiskKind: "empty_volume" | "namesake_volume" | "unused_data" | "earlier_data" | "deleted_data" | "deleted_files" | "second_writer" | "major_version" | "fewer_backups" | "credentials" | "replaced_files" | "missing_input" | "foreign_containers" | "secret_in_image" | "removed_service" | "host_access" | "outside_scope" | "telemetry" | "unchecked_commit" | "fork_commit" | "shared_with_production";
         /** @enum {string} */
         Role: "viewer" | "operator" | "admin";
         /** @description Body of `POST /services/{project}/{service}/rollback`. */
@@ -5040,7 +5079,7 @@ export interface components {
              */
             stages?: number[] | null;
             /**
-             * @description Whether to watch the delivery of agents that send their own metrics to the server. Default: true.
+             * @description Whether to check by their own metrics that Collectors deliver. Default: true.
              * @default null
              */
             telemetry_gate?: boolean | null;
@@ -5239,6 +5278,8 @@ export interface components {
         };
         /** @description Response of `GET /server-backup`. */
         ServerBackup: {
+            /** @description The latest backup on the server's disk, and on each host that has confirmed a copy. */
+            copies?: components["schemas"]["ServerBackupCopy"][];
             /** @description Why the last attempt failed. */
             error: string | null;
             /** @description The installation that this server's backups name. */
@@ -5249,10 +5290,19 @@ export interface components {
             predecessor?: string | null;
             /** @description Whether someone has fetched the recovery file since the target was last set. */
             recovery_file_saved: boolean;
-            /** @description When the latest backup there was taken, RFC 3339. */
+            /** @description When the latest backup there was taken, RFC 3339. Without a target, that of the one on the server's disk. */
             taken_at: string | null;
             /** @description The off-site target's name. */
             target: string | null;
+        };
+        /** @description A backup of the server on a disk. */
+        ServerBackupCopy: {
+            /** @description Whether the disk also had room for all images, packages and older backups. */
+            complete: boolean;
+            /** @description The host's name, or null for the server's own disk. */
+            host: string | null;
+            /** @description When the backup was taken, RFC 3339. */
+            taken_at: string;
         };
         /** @description A service. */
         Service: {
@@ -5412,6 +5462,11 @@ export interface components {
             } | null;
             /** @description The Collector's image. */
             image?: string | null;
+            /**
+             * @description Change the settings of this project alone. It never gets the server's headers or token. A project in a team's scope
+             *     needs such settings.
+             */
+            project?: string | null;
         };
         /** @description Body of `PUT /backup-schedules`. It sets the volume's schedule, and keeps what it does not name. */
         SetBackupSchedule: {
@@ -5446,6 +5501,13 @@ export interface components {
             region?: string | null;
             /** @description The secret key. It is never returned. */
             secret_access_key: string;
+        };
+        /** @description Body of `PUT /projects/{project}/kind`. */
+        SetKind: {
+            /** @description `production` or `staging`. */
+            kind: components["schemas"]["SettableProjectKind"];
+            /** @description For a staging, the project whose access rules it inherits. Default: the one that it has. */
+            production?: string | null;
         };
         /** @description Body of `PUT /registries`. */
         SetRegistry: {
@@ -5505,6 +5567,35 @@ export interface components {
         };
         /** @enum {string} */
         SettableHostMode: "normal" | "cordoned";
+        /** @enum {string} */
+        SettableProjectKind: "production" | "staging";
+        /** @description Body of `PUT /setup/{name}`. */
+        SetupChange: {
+            /** @description Whether to do without the item. */
+            dismissed: boolean;
+        };
+        /** @description Something that only the user can supply. */
+        SetupItem: {
+            /** @description Whether an admin has chosen to do without it. */
+            dismissed: boolean;
+            /** @description Whether it has been supplied. */
+            done: boolean;
+            /** @description What is at risk without it. */
+            message: string;
+            /** @description `bucket`, `recovery-file` or `alert-channel`. */
+            name: string;
+            /** @description The command that supplies it or shows how to. */
+            next_step: string;
+            /** @description The path of its page in the console. */
+            path: string;
+        };
+        /** @description Response of `GET /setup`. */
+        SetupList: {
+            /** @description Those that cannot matter yet are left out. */
+            items: components["schemas"]["SetupItem"][];
+            /** @description Whether the server has run for a day, after which an open item is a warning in the status. */
+            overdue: boolean;
+        };
         /** @enum {string} */
         Severity: "error" | "warning";
         /** @description The records of one severity. */
@@ -5783,6 +5874,10 @@ export interface components {
         StageApproval: "none" | "first" | "every";
         /** @enum {string} */
         StagePhase: "applying" | "soaking" | "verifying" | "awaiting approval";
+        /** @description Response of `POST /restores`. */
+        StartedRestore: components["schemas"]["Restore"] & {
+            lock?: components["schemas"]["ProjectLock"] | null;
+        };
         /** @description What is wrong, across both products. */
         Status: {
             /** @description The worst health among the items, or `healthy` if there are none. */
