@@ -74,10 +74,6 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0060_commit_statuses.sql"),
     include_str!("../migrations/0061_project_kinds.sql"),
     include_str!("../migrations/0062_safe_defaults.sql"),
-    include_str!("../migrations/0063_server_copies.sql"),
-    include_str!("../migrations/0064_release_baselines.sql"),
-    include_str!("../migrations/0065_rejected_secrets.sql"),
-    include_str!("../migrations/0066_project_credentials.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.
