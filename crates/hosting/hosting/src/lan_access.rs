@@ -91,7 +91,7 @@ impl Context {
     }
 
     /// The running projects of scoped teams that reach the LAN, although nobody has allowed that.
-    pub async fn projects_open_to_lan(&self) -> Result<Vec<String>, StoreError> {
+    pub(crate) async fn projects_open_to_lan(&self) -> Result<Vec<String>, StoreError> {
         let teams = self.teams().await?;
         let mut open = Vec::new();
         if teams.is_empty() {

@@ -3,6 +3,7 @@
 
 use hosting_model::hosting::Exposure;
 use hosting_store::ingress::IngressWrite;
+use hosting_store::lan_access::LanAccess;
 use model::alert::Owner;
 use model::hold::{Decision, Hold, HoldKind};
 use scheduler::exposure::ClosedPort;
@@ -14,6 +15,9 @@ use crate::context::Context;
 pub(super) async fn hold(context: &Context) -> Result<Option<Hold>, ApiError> {
     let mut effects = held_ports(context).await?;
     effects.extend(context.services.open_since_upgrade().await?);
+    for project in context.projects_open_to_lan().await? {
+        effects.push(format!("{project} belongs to a team, and loses its host's LAN and link-local addresses"));
+    }
     if effects.is_empty() {
         return Ok(None);
     }
@@ -21,7 +25,7 @@ pub(super) async fn hold(context: &Context) -> Result<Option<Hold>, ApiError> {
         kind: HoldKind::Exposure,
         subject: "server".to_owned(),
         owner: Owner::Server,
-        summary: "Some services were open before the upgrade, and would be closed by default.".to_owned(),
+        summary: "Some running services are open in ways that would be closed by default.".to_owned(),
         effects,
         since: None,
         on_release: "They close, and no container restarts.".to_owned(),
@@ -53,6 +57,11 @@ pub(super) async fn decide(context: &Context, caller: &Caller, decision: Decisio
     match decision {
         Decision::Release => context.services.close_open_projects(&entry).await?,
         Decision::Discard => context.services.keep_open_projects(&entry).await?,
+    }
+    let access = if decision == Decision::Release { LanAccess::Closed } else { LanAccess::Open };
+    for project in context.projects_open_to_lan().await? {
+        let entry = caller.entry("project.lan-access", format!("project/{project}"));
+        context.set_lan_access(&project, access, entry).await?;
     }
     let answer = |exposure: &Exposure| match (exposure, decision) {
         (Exposure::Held(_), Decision::Release) => Some(Exposure::Closed),

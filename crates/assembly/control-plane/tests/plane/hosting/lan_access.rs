@@ -68,5 +68,10 @@ async fn a_teams_new_project_is_closed_to_the_lan_until_it_is_allowed_and_a_runn
     deploy(&api, &admin, "team-new", allowed).await;
     deploy(&api, &ann, "team-new", app(9093)).await;
     assert!(!rejects(&last_state(&host), "team-new", "192.168.1.9"));
+
+    let effects = json!(["team-old belongs to a team, and loses its host's LAN and link-local addresses"]);
+    assert_eq!(admin.call_ok("GET", "/holds", Value::Null).await["items"][0]["effects"], effects);
+    admin.call_ok("POST", "/holds/exposure:server/release", json!({ "effects": effects })).await;
+    testkit::until("the closed project", || rejects(&last_state(&host), "team-old", "192.168.1.9")).await;
     server.stop().await;
 }
