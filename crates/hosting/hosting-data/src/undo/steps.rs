@@ -286,7 +286,7 @@ impl Steps<'_> {
     async fn attempt_backup(&self, linked: &mut LinkedBackup) -> Result<(), ApiError> {
         // A second backup of the volume would be refused, which would use up an attempt.
         let active: Vec<BackupRecord> = self.context.store.records(Filter::Active).await?;
-        if active.iter().any(|backup| backup.is_running_for(&self.snapshot.project.name, &linked.volume)) {
+        if active.iter().any(|backup| backup.blocks_others_of(&self.snapshot.project.name, &linked.volume)) {
             return Ok(());
         }
         let started = self.start_backup(linked).await;

@@ -128,7 +128,7 @@ pub(crate) async fn start(
     let _changes = context.backups.changes.lock().await;
     let snapshot = with_directories(&super::project(context, project).await?);
     let volume = find_volume(&snapshot, volume)?;
-    let is_default = matches!(need, Need::Default);
+    let is_default = matches!(need, Need::Default(_));
     let Method { options, may_stop } = declared::policy(context, &snapshot, volume).await?.method(need)?;
     let mut request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
     let copies_files = request.options.mode != Some(BackupMode::Dump);
@@ -282,7 +282,7 @@ async fn require_idle(context: &Context, new: &BackupRecord) -> Result<(), ApiEr
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
     let busy_with = |operation| BackupRefusal::Busy { volume: new.volume.clone(), operation };
     for backup in backups {
-        if backup.is_running_for(&new.project, &new.volume) && backup.host == new.host {
+        if backup.blocks_others_of(&new.project, &new.volume) && backup.host == new.host {
             return Err(busy_with(backup.id).into());
         }
     }

@@ -177,6 +177,7 @@ impl Protection {
         TestedBackups {
             target_set_at: self.latest_target(volume).map(|target| target.set_at),
             schedule,
+            is_default: record.is_some_and(|record| record.is_default),
             backups: self.verified(volume).map(BackupRecord::started_at).collect(),
             runs: self.tests.iter().filter(|test| test.volume == volume).map(run).collect(),
         }

@@ -25,7 +25,7 @@ pub(crate) enum Need {
     /// Like `Complete`, on the server's disk and without stopping a container.
     Online,
     /// What the default schedule takes, which nobody has allowed to stop a container.
-    Default,
+    Default(BackupMode),
 }
 
 /// How one backup is taken.
@@ -101,9 +101,9 @@ impl<'a> Policy<'a> {
                 self.with(named)?
             }
             Need::Complete => self.complete(),
-            Need::Default => {
+            Need::Default(mode) => {
                 may_stop = false;
-                self.without_stop()?
+                self.without_stop(mode)?
             }
             Need::FullDump => plain(target, BackupMode::Dump),
             Need::Online => {
@@ -130,8 +130,8 @@ impl<'a> Policy<'a> {
         Ok(options)
     }
 
-    fn without_stop(&self) -> Result<BackupOptions, BackupRefusal> {
-        let options = self.with(plain(None, self.schedule.options.mode.unwrap_or_default()))?;
+    fn without_stop(&self, mode: BackupMode) -> Result<BackupOptions, BackupRefusal> {
+        let options = self.with(plain(None, mode))?;
         if options.mode == Some(BackupMode::Stop) && users(self.snapshot, self.volume).any(Replica::is_active)
         {
             return Err(BackupRefusal::NeedsStop);

@@ -255,6 +255,9 @@ pub(crate) struct ScheduleRecord {
     /// Whether it is the default of data whose file says nothing about backups.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_default: bool,
+    /// When a default backup that failed is tried again, or last was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retry_at: Option<RunningTime>,
     /// Whether it was set by command, and has left the mode to the volume's policy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_declared_mode: bool,
@@ -379,6 +382,11 @@ impl BackupRecord {
 
     pub(crate) fn is_running_for(&self, project: &str, volume: &str) -> bool {
         self.state == BackupState::Running && self.project == project && self.volume == volume
+    }
+
+    /// Whether another backup of a volume must wait for it. Nobody waits for a default one, which only reads.
+    pub(crate) fn blocks_others_of(&self, project: &str, volume: &str) -> bool {
+        self.is_running_for(project, volume) && !self.is_default
     }
 
     /// The size of its file, as received or as a scan found it. `None` if it never had a file.

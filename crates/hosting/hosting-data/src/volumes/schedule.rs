@@ -28,6 +28,8 @@ use crate::Context;
 const FIRST_DELAY: Duration = Duration::from_mins(1);
 /// How long a due backup waits for other work on its project.
 const MAX_WAIT: Duration = Duration::from_hours(1);
+/// A default backup is tried again once in this time.
+const RETRY_PERIOD: Duration = Duration::from_hours(12);
 
 /// Whether a due backup should wait, because it would fail only for the moment.
 async fn must_wait(
@@ -104,6 +106,29 @@ pub(super) async fn protect_new_data(context: &Context, restore: &RestoreRecord)
     Ok(())
 }
 
+/// Replaces a default backup that has failed by one more attempt, and returns whether it did. Deployments and restores do
+/// not wait for it, so one of them may have been the cause.
+pub(super) async fn retry_default(context: &Context, failed: &BackupRecord) -> Result<bool, ApiError> {
+    if !failed.is_default || failed.found_nothing() {
+        return Ok(false);
+    }
+    let now = clock::now();
+    let retry = move |schedule: &mut ScheduleRecord| {
+        let is_first_failure = schedule.retry_at.is_none_or(|last| now.since(last) > RETRY_PERIOD);
+        if is_first_failure {
+            schedule.retry_at = Some(now.after(FIRST_DELAY));
+        }
+        is_first_failure
+    };
+    let schedule = format!("{}/{}", failed.project, failed.volume);
+    if context.store.change_record(&schedule, None, retry).await?.is_none() {
+        return Ok(false);
+    }
+    tracing::info!(backup = failed.id, "trying a backup again: {}", failed.error().unwrap_or_default());
+    let entry = AuditEntry::system(now, "backup.expire", format!("backup/{}", failed.id));
+    backup::purge(context, failed, entry).await.map(|()| true)
+}
+
 /// Starts the backups that are due. One that cannot start is recorded and reported as failed.
 pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
     if context.history.is_drill() {
@@ -130,6 +155,9 @@ async fn due(context: &Context, record: &ScheduleRecord, now: RunningTime) -> Re
         && occurrence <= now
     {
         return Ok(Some(Due { since: occurrence, is_only_first: false, trigger: Trigger::Schedule }));
+    }
+    if let Some(since) = record.retry_at.filter(|at| record.checked_at < *at && *at <= now) {
+        return Ok(Some(Due { since, is_only_first: false, trigger: Trigger::Schedule }));
     }
     let first_at = record.set_at.after(FIRST_DELAY);
     if record.starts_early && first_at <= now {
@@ -179,7 +207,7 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
     let started = match check_owner(context, record).await {
         Ok(()) => {
             let as_scheduled =
-                if record.is_default { Need::Default } else { Need::Named(BackupOptions::default()) };
+                if record.is_default { Need::Default(record.options.mode.unwrap_or_default()) } else { Need::Named(BackupOptions::default()) };
             backup::start(context, &record.project, &record.volume, as_scheduled, entry.clone(), due.trigger)
                 .await
         }

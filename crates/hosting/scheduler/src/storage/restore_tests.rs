@@ -27,6 +27,8 @@ pub struct TestRun {
 pub struct TestedBackups {
     /// The schedule of its tests, and when that was set.
     pub schedule: Option<(Schedule, RunningTime)>,
+    /// Whether nobody has asked for the tests, so that even the first waits for its time at night.
+    pub is_default: bool,
     /// When each of its verified backups began.
     pub backups: Vec<RunningTime>,
     pub runs: Vec<TestRun>,
@@ -48,7 +50,9 @@ impl TestedBackups {
     fn next(&self, last: Option<&TestRun>) -> Option<RunningTime> {
         let (schedule, _) = self.schedule.as_ref()?;
         let first_backup = *self.backups.iter().min()?;
-        let Some(last) = last else { return Some(first_backup) };
+        let Some(last) = last else {
+            return if self.is_default { schedule.next(first_backup) } else { Some(first_backup) };
+        };
         let due = [schedule.next(last.created_at), self.retry_at(last)].into_iter().flatten().min()?;
         Some(due.max(first_backup))
     }
@@ -119,6 +123,7 @@ mod tests {
                 backups: vec![RunningTime(1)],
                 runs: vec![TestRun { state, created_at: RunningTime(10), has_backup: true }],
                 target_set_at: Some(RunningTime(set_at)),
+                is_default: false,
             };
             assert_eq!(tested.is_due(RunningTime(20)), is_due, "{state:?}, set at {set_at}");
         }
@@ -143,6 +148,7 @@ mod tests {
         for (backups, state, now, is_due, reason) in cases {
             let tested = TestedBackups {
                 target_set_at: None,
+                is_default: false,
                 schedule: Some((Schedule::parse("0 4 * * *", None).unwrap(), hour(0))),
                 backups: backups.iter().copied().map(hour).collect(),
                 runs: Vec::from_iter(state.map(|state| TestRun {

@@ -149,7 +149,7 @@ async fn every_way_to_take_a_backup_has_the_defaults_of_the_one_line() {
         let set = json!({ "project": "shop", "volume": name, "cron": "monthly" });
         let planned = operator.call_ok("PUT", "/backup-schedules/plan", set.clone()).await;
         assert_eq!(planned["destructive"] == json!([]), mode != "stop", "{planned}");
-        assert_eq!(volume(&operator, name).await["schedule"], Value::Null);
+        assert_ne!(volume(&operator, name).await["schedule"]["cron"], "0 3 1 * *");
         let schedule = operator.call_ok("PUT", "/backup-schedules", set).await;
         assert_eq!(schedule["options"]["mode"], mode);
         assert_eq!(schedule["retention"], json!({ "last": 7, "daily": 7, "weekly": 4, "monthly": 0 }));
@@ -312,7 +312,7 @@ async fn a_replaced_host_needs_one_answer_for_all_data_without_a_backup() {
     let (api, operator) = (Api::admin(&server).await, operator(&server).await);
     let old = Host::join(&server, &api, "h1").await;
     let file = "{services: {app: {image: app, volumes: ['data:/data', './empty:/empty'], x-muster: {backup: daily}}, \
-        a: {image: a, volumes: ['first:/cache']}, b: {image: b, volumes: ['second:/cache']}}, \
+        a: {image: influxdb, volumes: ['first:/cache']}, b: {image: qdrant, volumes: ['second:/cache']}}, \
         volumes: {data: {}, first: {}, second: {}}}";
     deploy_ok(&api, file).await;
     until_volume(&operator, "a backup", |it| it["last_success_at"].is_string()).await;

@@ -1,9 +1,14 @@
 //! The backups of data whose file says nothing about them.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host_proto::task::JobKind;
+use host_proto::id::TaskId;
+use host_proto::task::{JOBS, JobKind, Outcome, TaskResult};
+use host_proto::{ToAgent, ToServer};
 use serde_json::{Value, json};
+use testkit::{HelloOptions, Machine, SimHost, until_async};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::adoption::{plan, request};
 use super::declared_backups::{host, operator, until_volume, volume};
@@ -83,5 +88,52 @@ async fn only_the_file_ends_a_default_backup_and_it_needs_no_approval() {
         tokio::time::sleep(Duration::from_mins(5)).await;
         assert!(jobs.lock().unwrap().is_empty());
     }
+    server.stop().await;
+}
+
+/// A host that leaves its backups unanswered, apart from the failures that a test sends.
+async fn slow_host(server: &TestServer, api: &Api<'_>) -> (Arc<Mutex<Vec<TaskId>>>, UnboundedSender<TaskId>) {
+    let machine = Machine::named("h1");
+    let token = api.join(&machine).await.host_token;
+    let options = HelloOptions { features: vec![JOBS.to_owned()], ..HelloOptions::default() };
+    let mut host = SimHost::connect(server.console, token.expose(), &machine, options).await;
+    let (fail, mut failures) = unbounded_channel();
+    let tasks = Arc::new(Mutex::new(Vec::new()));
+    let seen = tasks.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::select! {
+                Ok(frame) = host.next() => match &frame.body {
+                    ToAgent::Job(job) if !seen.lock().unwrap().contains(&job.id) => seen.lock().unwrap().push(job.id.clone()),
+                    _ => host.handle(frame).await,
+                },
+                Some(id) = failures.recv() => {
+                    let outcome = Outcome::failed("its container was replaced");
+                    host.send(ToServer::JobResult(TaskResult { id, log_size: 0, outcome })).await;
+                }
+                else => return,
+            }
+        }
+    });
+    until_async("the host", async || api.host("h1").await.in_sync).await;
+    (tasks, fail)
+}
+
+#[tokio::test]
+async fn a_default_backup_is_tried_again_before_it_alerts_and_keeps_nobody_waiting() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+    let (tasks, fail) = slow_host(&server, &api).await;
+    deploy_ok(&api, "{services: {web: {image: 'web:1', volumes: ['data:/srv']}}, volumes: {data: {}}}").await;
+    until_volume(&operator, "the first attempt", |_| tasks.lock().unwrap().len() == 1).await;
+    fail.send(tasks.lock().unwrap()[0].clone()).unwrap();
+    let retried = until_volume(&operator, "the second attempt", |_| tasks.lock().unwrap().len() == 2).await;
+    assert!(!retried["conditions"].to_string().contains("backup_failed"), "{retried}");
+
+    operator.call_ok("POST", "/backups", json!({ "project": "shop", "volume": "data" })).await;
+    fail.send(tasks.lock().unwrap()[1].clone()).unwrap();
+    until_volume(&operator, "the failure", |it| it["conditions"].to_string().contains("backup_failed")).await;
     server.stop().await;
 }

@@ -120,7 +120,7 @@ async fn a_project_comes_back_whole_after_another_had_its_name() {
     deploy_ok(&api, &database("data", "")).await;
     assert!(!mounts(&site.host, volume), "the new project starts empty");
     assert_eq!(items(&api, "/projects/shop/secrets").await, [] as [Value; 0]);
-    assert!(items(&api, "/volumes").await[0]["schedule"].is_null());
+    assert_eq!(items(&api, "/volumes").await[0]["schedule"]["by_default"], true);
     let (status, refusal) = api.call("POST", &format!("{project}/restore"), None).await;
     assert!(
         !status.is_success() && refusal.to_string().contains("another project is named shop"),

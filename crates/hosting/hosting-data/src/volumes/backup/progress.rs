@@ -80,7 +80,9 @@ pub(crate) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
     drop(changes);
     if backup.state == BackupState::Failed {
         let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
-        report_failure(context, &backup).await?;
+        if !schedule::retry_default(context, &backup).await? {
+            report_failure(context, &backup).await?;
+        }
     }
     notify_changed(context, &backup.project);
     Ok(())

@@ -126,6 +126,7 @@ fn changed_schedule(
         lost_at: None,
         declared_by: None,
         is_default: false,
+        retry_at: None,
         keeps_declared_mode,
         keeps_default_target,
         starts_early: false,
