@@ -194,7 +194,10 @@ fn ports_are_published_in_both_forms() {
         [Port { names_all_addresses: false, host: 5353, container: 53, protocol: Protocol::Udp, host_ip }]
     );
     assert_eq!(spec("ports: [80, 81]"), [port(0, 80), port(0, 81)]);
-    assert_eq!(spec("ports: ['0.0.0.0:80:80', '[::]:80:80']"), [port(80, 80)]);
+    assert_eq!(
+        spec("ports: ['0.0.0.0:80:80', '[::]:80:80']"),
+        [Port { names_all_addresses: true, ..port(80, 80) }]
+    );
     assert_eq!(spec("ports: ['50000-50499:50000-50499/udp']").len(), 500);
     assert!(errors("ports:\n  - published: 80")[0].contains("missing target"));
     assert!(errors("ports:\n  - 80:80\n  - 127.0.0.1:80:81")[0].contains("already used by this service"));
