@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use host_proto::desired::VolumeKind;
-use hosting_model::database::embeds_database;
+use hosting_model::database::{embeds_database, is_auxiliary};
 use hosting_model::hosting::{Ability, ProjectSnapshot};
 use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
 use hosting_model::service::{Scale, StorageKind, VolumeSpec};
 
 use super::copies_of;
 use super::declared::{Declared, data_volumes, declared, is_beside_data};
-use super::schedules::{DataMount, data_mounts};
+use super::schedules::{DataMount, all_mounts};
 use crate::restore::is_uploaded_configuration;
 
 static DAILY: LazyLock<BackupSpec> = LazyLock::new(BackupSpec::daily);
@@ -44,7 +44,7 @@ pub(super) fn undeclared<'a>(
     }
     let mut covered = by_command.clone();
     covered.extend(declared(snapshot).into_keys());
-    for mount in data_mounts(snapshot) {
+    for mount in all_mounts(snapshot) {
         if mount.is_in_any(&covered) || found.contains_key(mount.name()) || !is_data(snapshot, &mount) {
             continue;
         }
@@ -63,13 +63,22 @@ fn is_data(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> bool {
     if mount.release.spec.backup == Some(BackupPolicy::Off) || mount.is_excluded() {
         return false;
     }
-    if mount.subpath.is_some_and(|subpath| is_uploaded_configuration(mount.release, subpath)) {
+    if mount.subpath.is_some_and(|subpath| is_uploaded_configuration(mount.release, subpath))
+        && !is_data_file(mount.target)
+    {
         return false;
     }
     if definition(mount).is_some_and(|volume| volume.kind() == VolumeKind::Memory) {
         return false;
     }
     is_beside_data(mount) || data_volumes(snapshot, mount.service).contains(mount.name())
+}
+
+/// Whether an uploaded file is of a kind that apps write to, such as `users.json`.
+fn is_data_file(target: &str) -> bool {
+    let extensions = ["csv", "db", "db3", "json", "jsonl", "sqlite", "sqlite3"];
+    let extension = target.rsplit_once('.').map(|(_, extension)| extension);
+    extension.is_some_and(|extension| extensions.contains(&extension)) && !is_auxiliary(target)
 }
 
 fn obstacle(snapshot: &ProjectSnapshot, mount: &DataMount<'_>, schedule: &Declared<'_>) -> Option<Obstacle> {
@@ -90,7 +99,7 @@ fn obstacle(snapshot: &ProjectSnapshot, mount: &DataMount<'_>, schedule: &Declar
 
 fn is_on_several_hosts(snapshot: &ProjectSnapshot, name: &str) -> bool {
     let mut hosts = BTreeSet::new();
-    for mount in data_mounts(snapshot).iter().filter(|mount| mount.name() == name) {
+    for mount in all_mounts(snapshot).iter().filter(|mount| mount.name() == name) {
         if mount.release.spec.scale == Scale::Global {
             return true;
         }

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod data_sets;
+mod defaults;
 mod effects;
 mod plans;
 mod writers;
@@ -64,7 +65,7 @@ fn volume(key: &str) -> VolumeSpec {
     spec
 }
 
-/// `./app.conf` is an uploaded text file, `./site` an uploaded directory, and other relative paths are empty.
+/// `./app.conf` and `./users.json` are uploaded text files, `./site` an uploaded directory, and other relative paths are empty.
 fn add_mount(spec: &mut ServiceSpec, source: &str, target: &str) {
     let (target, read_only) = (target.trim_end_matches(":ro").to_owned(), target.ends_with(":ro"));
     let mount = match &source[..1] {
@@ -76,7 +77,7 @@ fn add_mount(spec: &mut ServiceSpec, source: &str, target: &str) {
         spec.shared.volumes.push(volume(key));
     }
     if let Some(path) = mount.bind_subpath() {
-        let text_file = source == "./app.conf";
+        let text_file = ["./app.conf", "./users.json"].contains(&source);
         let files = u64::from(text_file || source == "./site");
         spec.container.uploads.insert(path.to_owned(), Archive { files, text_file, ..Archive::default() });
     }
