@@ -28,6 +28,7 @@ use crate::Context;
 const FIRST_DELAY: Duration = Duration::from_mins(1);
 /// How long a due backup waits for other work on its project.
 const MAX_WAIT: Duration = Duration::from_hours(1);
+const MIN_EMPTY_DELAY: Duration = Duration::from_mins(2);
 /// A default backup is tried again once in this time.
 const RETRY_PERIOD: Duration = Duration::from_hours(12);
 
@@ -109,8 +110,11 @@ pub(super) async fn protect_new_data(context: &Context, restore: &RestoreRecord)
 /// Replaces a default backup that has failed by one more attempt, and returns whether it did. Deployments and restores do
 /// not wait for it, so one of them may have been the cause.
 pub(super) async fn retry_default(context: &Context, failed: &BackupRecord) -> Result<bool, ApiError> {
-    if !failed.is_default || failed.found_nothing() {
+    if !failed.is_default {
         return Ok(false);
+    }
+    if failed.found_nothing() {
+        return look_again(context, failed).await.map(|()| false);
     }
     let now = clock::now();
     let retry = move |schedule: &mut ScheduleRecord| {
@@ -127,6 +131,28 @@ pub(super) async fn retry_default(context: &Context, failed: &BackupRecord) -> R
     tracing::info!(backup = failed.id, "trying a backup again: {}", failed.error().unwrap_or_default());
     let entry = AuditEntry::system(now, "backup.expire", format!("backup/{}", failed.id));
     backup::purge(context, failed, entry).await.map(|()| true)
+}
+
+/// A new app's volume is empty until its first upload, which must not wait for the night. The attempts get rarer as the
+/// volume ages, and only the latest stays on record.
+async fn look_again(context: &Context, empty: &BackupRecord) -> Result<(), ApiError> {
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Project(Some(empty.project.clone()))).await?;
+    if !empty.is_still_empty(&backups) {
+        return Ok(());
+    }
+    let now = clock::now();
+    let schedule_attempt = move |schedule: &mut ScheduleRecord| {
+        schedule.retry_at = Some(now.after((now.since(schedule.set_at) / 2).max(MIN_EMPTY_DELAY)));
+        true
+    };
+    context.store.change_record(&format!("{}/{}", empty.project, empty.volume), None, schedule_attempt).await?;
+    for earlier in backups.iter().filter(|other| other.volume == empty.volume && other.id != empty.id) {
+        if earlier.state == BackupState::Failed && earlier.is_default && earlier.found_nothing() {
+            let entry = AuditEntry::system(now, "backup.expire", format!("backup/{}", earlier.id));
+            backup::purge(context, earlier, entry).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Starts the backups that are due. One that cannot start is recorded and reported as failed.

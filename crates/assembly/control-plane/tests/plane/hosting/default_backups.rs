@@ -92,7 +92,7 @@ async fn only_the_file_ends_a_default_backup_and_it_needs_no_approval() {
 }
 
 /// A host that leaves its backups unanswered, apart from the failures that a test sends.
-async fn slow_host(server: &TestServer, api: &Api<'_>) -> (Arc<Mutex<Vec<TaskId>>>, UnboundedSender<TaskId>) {
+async fn slow_host(server: &TestServer, api: &Api<'_>) -> (Arc<Mutex<Vec<TaskId>>>, UnboundedSender<(TaskId, Outcome)>) {
     let machine = Machine::named("h1");
     let token = api.join(&machine).await.host_token;
     let options = HelloOptions { features: vec![JOBS.to_owned()], ..HelloOptions::default() };
@@ -107,8 +107,7 @@ async fn slow_host(server: &TestServer, api: &Api<'_>) -> (Arc<Mutex<Vec<TaskId>
                     ToAgent::Job(job) if !seen.lock().unwrap().contains(&job.id) => seen.lock().unwrap().push(job.id.clone()),
                     _ => host.handle(frame).await,
                 },
-                Some(id) = failures.recv() => {
-                    let outcome = Outcome::failed("its container was replaced");
+                Some((id, outcome)) = failures.recv() => {
                     host.send(ToServer::JobResult(TaskResult { id, log_size: 0, outcome })).await;
                 }
                 else => return,
@@ -128,12 +127,30 @@ async fn a_default_backup_is_tried_again_before_it_alerts_and_keeps_nobody_waiti
     let (tasks, fail) = slow_host(&server, &api).await;
     deploy_ok(&api, "{services: {web: {image: 'web:1', volumes: ['data:/srv']}}, volumes: {data: {}}}").await;
     until_volume(&operator, "the first attempt", |_| tasks.lock().unwrap().len() == 1).await;
-    fail.send(tasks.lock().unwrap()[0].clone()).unwrap();
+    fail.send((tasks.lock().unwrap()[0].clone(), Outcome::failed("its container was replaced"))).unwrap();
     let retried = until_volume(&operator, "the second attempt", |_| tasks.lock().unwrap().len() == 2).await;
     assert!(!retried["conditions"].to_string().contains("backup_failed"), "{retried}");
 
     operator.call_ok("POST", "/backups", json!({ "project": "shop", "volume": "data" })).await;
-    fail.send(tasks.lock().unwrap()[1].clone()).unwrap();
+    fail.send((tasks.lock().unwrap()[1].clone(), Outcome::failed("no such table"))).unwrap();
     until_volume(&operator, "the failure", |it| it["conditions"].to_string().contains("backup_failed")).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_volume_that_starts_empty_is_backed_up_again_within_minutes() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+    let (tasks, fail) = slow_host(&server, &api).await;
+    deploy_ok(&api, "{services: {web: {image: 'web:1', volumes: ['data:/srv']}}, volumes: {data: {}}}").await;
+    for attempt in 0..3 {
+        let volume = until_volume(&operator, "another attempt", |_| tasks.lock().unwrap().len() > attempt).await;
+        assert!(!volume["conditions"].to_string().contains("backup_failed"), "{volume}");
+        fail.send((tasks.lock().unwrap()[attempt].clone(), Outcome::empty_volume())).unwrap();
+    }
+    let is_tidy = |list: &Value| list["items"].as_array().unwrap().len() == 1 && list["items"][0]["state"] == "failed";
+    operator.poll_until("only the latest attempt", "/backups", is_tidy).await;
     server.stop().await;
 }
