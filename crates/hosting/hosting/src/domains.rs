@@ -22,6 +22,8 @@ use hosting_model::service::domain::MAX_DOMAINS;
 use hosting_model::service::{ServiceSpec, domain};
 use hosting_store::ingress::{IngressRows, IngressWrite};
 use model::Role;
+use hosting_model::hosting::ingress::Rules;
+use scheduler::access::{guard_to_follow, rules_moved};
 use scheduler::certificates::lacks_wildcard;
 use serde_json::json;
 use server_base::clock;
@@ -73,7 +75,19 @@ async fn add(
     Body(body): Body<NewDomain>,
 ) -> Result<(StatusCode, Json<Domain>), ApiError> {
     caller.require(Role::Operator)?;
-    add_domain(&context, &caller, &body, |_, _, changes| Ok(changes)).await
+    // A second name must not open what the first guards.
+    let follow_guard = |rows: &IngressRows, new: &domain::Domain, (mut writes, entry): Changes| {
+        let claims = rows.domains.claims();
+        let own = claims.iter().find(|claim| claim.owner() == format!("{}/{}", body.project, body.service));
+        if let Some(guarded) = own.and_then(|own| guard_to_follow(&own.service.id, new, &claims, &rows.rules)) {
+            for access in rules_moved(&body.project, guarded, new, &rows.rules) {
+                let scope = caller.scope().cloned();
+                writes.push(IngressWrite::Rules(Rules { name: new.name.clone(), inherit: false, access, scope }));
+            }
+        }
+        Ok((writes, entry))
+    };
+    add_domain(&context, &caller, &body, follow_guard).await
 }
 
 /// Adds a domain. `extend_changes` can add writes to the same transaction.

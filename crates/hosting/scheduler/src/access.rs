@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use host_proto::desired::{AccessRules, Domain, HttpRoute};
+use host_proto::id::ServiceId;
 use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
 
 /// Adds `base` to the rules of every path, even to those that inherit nothing else.
@@ -134,6 +135,31 @@ pub fn is_guarded(project: &str, domain: &Domain, rules: &[Rules]) -> bool {
     let own = all.iter().rfind(|access| is_under(&domain.path, &access.path));
     let below = all.iter().filter(|access| is_under(&access.path, &domain.path));
     own.into_iter().chain(below).any(restricts)
+}
+
+/// The domain whose access rules a service's new name would lead past. That is one of its others, if none of them is open
+/// and the new name has no rules.
+pub fn guard_to_follow<'a>(service: &ServiceId, new: &Domain, claims: &[Claim<'a>], rules: &[Rules]) -> Option<&'a Domain> {
+    let is_known = |claim: &Claim<'_>| claim.domain.name == new.name;
+    if claims.iter().any(is_known) || rules.iter().any(|set| name_covers(&set.name, &new.name)) {
+        return None;
+    }
+    let mut others = claims.iter().filter(|claim| claim.service.id == *service && claim.domain.port == new.port);
+    let first = others.clone().next()?;
+    others.all(|claim| is_guarded(&claim.project.project.name, claim.domain, rules)).then_some(first.domain)
+}
+
+/// The rules of one domain for the name and path of another, without redirects.
+pub fn rules_moved(project: &str, from: &Domain, to: &Domain, rules: &[Rules]) -> Vec<AccessRules> {
+    let all = effective_in_project(rules, &from.name, project);
+    let at_root = AccessRules { path: from.path.clone(), ..at_path(&all, &from.path).cloned().unwrap_or_default() };
+    let below = all.into_iter().filter(|access| access.path != from.path && is_under(&access.path, &from.path));
+    let mut moved: Vec<_> = std::iter::once(at_root).chain(below).collect();
+    for access in &mut moved {
+        access.path.replace_range(..from.path.len(), &to.path);
+        access.redirect = None;
+    }
+    moved
 }
 
 /// Explains why the forward authentication of `access` would reject every request, if it would.

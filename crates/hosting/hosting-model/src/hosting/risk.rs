@@ -33,6 +33,8 @@ stored_states! {
         SecretInImage = "secret_in_image",
         RemovedService = "removed_service",
         HostAccess = "host_access",
+        /// A service that only admits some clients gets a domain that admits all.
+        OpenDomain = "open_domain",
         OutsideScope = "outside_scope",
         /// An effect of a configuration on agents.
         Telemetry = "telemetry",

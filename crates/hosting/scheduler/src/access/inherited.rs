@@ -9,7 +9,7 @@ use hosting_model::hosting::ingress::{Claim, Domains, Rules, name_covers};
 use hosting_model::hosting::{Exemption, LOCK_USER, Project, ProjectSnapshot};
 use hosting_model::service::Protocol;
 
-use super::{at_path, effective_in_project, is_under, restricts};
+use super::{at_path, effective_in_project, is_guarded, is_under, restricts, rules_moved};
 use crate::desired::route_of;
 use crate::exposure::{Cause, ClosedPort, ClosedPorts};
 
@@ -96,22 +96,9 @@ fn counterparts<'a>(claim: &Claim<'_>, production: &[Claim<'a>]) -> Vec<Claim<'a
     found
 }
 
-/// The rules at and below a domain of production.
-fn rules_of(theirs: &Claim<'_>, rules: &[Rules]) -> Vec<AccessRules> {
-    let root = &theirs.domain.path;
-    let all = effective_in_project(rules, &theirs.domain.name, &theirs.project.project.name);
-    let at_root = AccessRules { path: root.clone(), ..at_path(&all, root).cloned().unwrap_or_default() };
-    let below = all.into_iter().filter(|access| access.path != *root && is_under(&access.path, root));
-    std::iter::once(at_root).chain(below).collect()
-}
-
-/// [`rules_of`], moved to the path of another domain.
+/// The rules at and below a domain of production, on the paths of another domain.
 fn rebased(theirs: &Claim<'_>, own: &Claim<'_>, rules: &[Rules]) -> Vec<AccessRules> {
-    let mut moved = rules_of(theirs, rules);
-    for access in &mut moved {
-        access.path.replace_range(..theirs.domain.path.len(), &own.domain.path);
-    }
-    moved
+    rules_moved(&theirs.project.project.name, theirs.domain, own.domain, rules)
 }
 
 /// The published ports of a project that lead to what its production guards. A staging without a domain has only those.
@@ -130,7 +117,7 @@ pub fn guarded_ports<'a>(
     let production = of_theirs.claims();
     let mut guarded = of_own.claims();
     guarded.retain(|own| !of_production(own, &production, rules).is_empty());
-    guarded.extend(production.iter().filter(|theirs| rules_of(theirs, rules).iter().any(restricts)));
+    guarded.extend(production.iter().filter(|theirs| is_guarded(name, theirs.domain, rules)));
     for service in &project.services {
         let releases = [project.established_release(service), project.desired(service).release];
         for port in releases.into_iter().flatten().flat_map(|release| &release.spec.ports) {

@@ -136,11 +136,6 @@ pub enum PlanWarning {
     ForeignAccessRules { service: String, domain: Domain },
     #[error("{service}: {domain}: its name already has access rules; see `muster domains rules list`")]
     InheritsAccessRules { service: String, domain: Domain },
-    #[error(
-        "{service}: {domain} serves the service without the access rules of {protected}; set its own with \
-         `muster domains rules set`"
-    )]
-    LacksAccessRules { service: String, domain: Domain, protected: String },
     #[error("{service}: no canary, because no domain leads to it")]
     CanaryWithoutDomain { service: String },
     #[error("{service}: no canary, because the old release has no healthy replica")]

@@ -41,7 +41,7 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
     let next = web(2, "[shop.test, shop.test/new, other.test]");
     let files = json!({"files": [{"name": "compose.yaml", "text": next}]});
     let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files)).await;
-    assert!(plan.to_string().contains("other.test serves the service without the access rules"), "{plan}");
+    assert!(plan["destructive"].to_string().contains("other.test serves the service to anyone"), "{plan}");
     deploy_ok(&api, &next).await;
     let rules = wait_for_route(&host, "shop.test/new", |_| true).await.rules;
     let summary: Vec<_> = rules
@@ -233,4 +233,28 @@ async fn the_dns_providers_secret_is_sealed_and_its_orders_stay_with_the_server(
         std::fs::read_dir(dir.path()).unwrap().filter_map(|it| std::fs::read(it.unwrap().path()).ok());
     output += &String::from_utf8_lossy(&files.collect::<Vec<_>>().concat());
     assert!(output.contains("dns-provider.set") && !output.contains(SECRET));
+}
+
+#[tokio::test]
+async fn a_name_that_is_added_to_a_guarded_service_gets_its_rules() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
+    let status = IngressStatus { access_rules: true, ..IngressStatus::default() };
+    host.outbox.send(ToServer::IngressStatus(status)).unwrap();
+    deploy_ok(&api, &web(1, NAME)).await;
+    set_rules(&api, NAME, json!({"allow": ["192.0.2.0/24"]})).await;
+    let add = async |name: &str| {
+        let domain = json!({"name": name, "project": "shop", "service": "web"});
+        assert!(api.call("POST", "/domains", Some(domain)).await.0.is_success());
+        wait_for_route(&host, name, |_| true).await.rules
+    };
+    assert_eq!(add("www.shop.test").await[0].allow, ["192.0.2.0/24"]);
+
+    // Once one name is public, so is the service.
+    assert!(api.call("DELETE", "/domain-rules/www.shop.test", None).await.0.is_success());
+    assert!(add("third.test").await.is_empty());
+    server.stop().await;
 }

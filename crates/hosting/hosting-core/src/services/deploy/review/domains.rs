@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use host_proto::desired::Domain;
 use hosting_model::hosting::ingress::{Claim, Settings, name_covers};
-use hosting_model::hosting::{Host, Service};
+use hosting_model::hosting::{Risk, RiskKind, Host, Service};
 use hosting_store::ingress::IngressRows;
 use model::WallTime;
+use scheduler::access::guard_to_follow;
 use scheduler::certificates::{best, lacks_wildcard, unobtainable};
 
 use crate::domains::conflicts::{IngressConflict, ingress_port};
@@ -85,6 +86,7 @@ pub(super) fn check(plan: &mut DeploymentPlan, inputs: &IngressInputs<'_>) {
                 None => plan.warnings.extend(certificate_warning(service, domain, inputs)),
             }
             plan.warnings.extend(access_rules_warning(&plan.project.name, &planned.service, domain, inputs));
+            plan.destructive.extend(open_domain(&planned.service, domain, inputs));
         }
     }
     // The ingress needs its ports only while there is a domain.
@@ -125,12 +127,17 @@ fn access_rules_warning(
     if inputs.claims.iter().any(|claim| claim.domain.name == new.name) {
         return None;
     }
-    if has_rules(new) {
-        return Some(PlanWarning::InheritsAccessRules { service, domain });
-    }
-    let protected =
-        inputs.claims.iter().find(|claim| claim.service.id == owner.id && has_rules(claim.domain))?;
-    Some(PlanWarning::LacksAccessRules { service, domain, protected: protected.domain.name.clone() })
+    has_rules(new).then_some(PlanWarning::InheritsAccessRules { service, domain })
+}
+
+fn open_domain(service: &Service, new: &Domain, inputs: &IngressInputs<'_>) -> Option<Risk> {
+    let guarded = guard_to_follow(&service.id, new, &inputs.claims, &inputs.rows.rules)?;
+    let text = format!(
+        "{}: {new} serves the service to anyone, without the access rules of {}; to keep it closed, first run \
+         `muster domains rules set {}`",
+        service.name, guarded.name, new.name
+    );
+    Some(RiskKind::OpenDomain.to(&[&service.name, &new.name], text))
 }
 
 fn refuse_port_conflicts(plan: &mut DeploymentPlan, inputs: &IngressInputs<'_>) {
