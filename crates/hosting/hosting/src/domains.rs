@@ -16,13 +16,13 @@ use hosting_api::ingress::{
 use hosting_core::domains::conflicts::IngressConflict;
 use hosting_core::domains::{Changes, certificates, conflicts};
 use hosting_core::services::deploy::render;
+use hosting_model::hosting::ingress::Rules;
 use hosting_model::hosting::ingress::{Order, Settings};
 use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::domain::MAX_DOMAINS;
 use hosting_model::service::{ServiceSpec, domain};
 use hosting_store::ingress::{IngressRows, IngressWrite};
 use model::Role;
-use hosting_model::hosting::ingress::Rules;
 use scheduler::access::{guard_to_follow, rules_moved};
 use scheduler::certificates::lacks_wildcard;
 use serde_json::json;
@@ -79,10 +79,16 @@ async fn add(
     let follow_guard = |rows: &IngressRows, new: &domain::Domain, (mut writes, entry): Changes| {
         let claims = rows.domains.claims();
         let own = claims.iter().find(|claim| claim.owner() == format!("{}/{}", body.project, body.service));
-        if let Some(guarded) = own.and_then(|own| guard_to_follow(&own.service.id, new, &claims, &rows.rules)) {
+        if let Some(guarded) = own.and_then(|own| guard_to_follow(&own.service.id, new, &claims, &rows.rules))
+        {
             for access in rules_moved(&body.project, guarded, new, &rows.rules) {
                 let scope = caller.scope().cloned();
-                writes.push(IngressWrite::Rules(Rules { name: new.name.clone(), inherit: false, access, scope }));
+                writes.push(IngressWrite::Rules(Rules {
+                    name: new.name.clone(),
+                    inherit: false,
+                    access,
+                    scope,
+                }));
             }
         }
         Ok((writes, entry))

@@ -139,12 +139,18 @@ pub fn is_guarded(project: &str, domain: &Domain, rules: &[Rules]) -> bool {
 
 /// The domain whose access rules a service's new name would lead past. That is one of its others, if none of them is open
 /// and the new name has no rules.
-pub fn guard_to_follow<'a>(service: &ServiceId, new: &Domain, claims: &[Claim<'a>], rules: &[Rules]) -> Option<&'a Domain> {
+pub fn guard_to_follow<'a>(
+    service: &ServiceId,
+    new: &Domain,
+    claims: &[Claim<'a>],
+    rules: &[Rules],
+) -> Option<&'a Domain> {
     let is_known = |claim: &Claim<'_>| claim.domain.name == new.name;
     if claims.iter().any(is_known) || rules.iter().any(|set| name_covers(&set.name, &new.name)) {
         return None;
     }
-    let mut others = claims.iter().filter(|claim| claim.service.id == *service && claim.domain.port == new.port);
+    let mut others =
+        claims.iter().filter(|claim| claim.service.id == *service && claim.domain.port == new.port);
     let first = others.clone().next()?;
     others.all(|claim| is_guarded(&claim.project.project.name, claim.domain, rules)).then_some(first.domain)
 }
@@ -152,8 +158,10 @@ pub fn guard_to_follow<'a>(service: &ServiceId, new: &Domain, claims: &[Claim<'a
 /// The rules of one domain for the name and path of another, without redirects.
 pub fn rules_moved(project: &str, from: &Domain, to: &Domain, rules: &[Rules]) -> Vec<AccessRules> {
     let all = effective_in_project(rules, &from.name, project);
-    let at_root = AccessRules { path: from.path.clone(), ..at_path(&all, &from.path).cloned().unwrap_or_default() };
-    let below = all.into_iter().filter(|access| access.path != from.path && is_under(&access.path, &from.path));
+    let at_root =
+        AccessRules { path: from.path.clone(), ..at_path(&all, &from.path).cloned().unwrap_or_default() };
+    let below =
+        all.into_iter().filter(|access| access.path != from.path && is_under(&access.path, &from.path));
     let mut moved: Vec<_> = std::iter::once(at_root).chain(below).collect();
     for access in &mut moved {
         access.path.replace_range(..from.path.len(), &to.path);

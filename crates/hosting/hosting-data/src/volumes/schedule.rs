@@ -136,7 +136,8 @@ pub(super) async fn retry_default(context: &Context, failed: &BackupRecord) -> R
 /// A new app's volume is empty until its first upload, which must not wait for the night. The attempts get rarer as the
 /// volume ages, and only the latest stays on record.
 async fn look_again(context: &Context, empty: &BackupRecord) -> Result<(), ApiError> {
-    let backups: Vec<BackupRecord> = context.store.records(Filter::Project(Some(empty.project.clone()))).await?;
+    let backups: Vec<BackupRecord> =
+        context.store.records(Filter::Project(Some(empty.project.clone()))).await?;
     if !empty.is_still_empty(&backups) {
         return Ok(());
     }
@@ -145,7 +146,10 @@ async fn look_again(context: &Context, empty: &BackupRecord) -> Result<(), ApiEr
         schedule.retry_at = Some(now.after((now.since(schedule.set_at) / 2).max(MIN_EMPTY_DELAY)));
         true
     };
-    context.store.change_record(&format!("{}/{}", empty.project, empty.volume), None, schedule_attempt).await?;
+    context
+        .store
+        .change_record(&format!("{}/{}", empty.project, empty.volume), None, schedule_attempt)
+        .await?;
     for earlier in backups.iter().filter(|other| other.volume == empty.volume && other.id != empty.id) {
         if earlier.state == BackupState::Failed && earlier.is_default && earlier.found_nothing() {
             let entry = AuditEntry::system(now, "backup.expire", format!("backup/{}", earlier.id));
@@ -232,8 +236,11 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
     };
     let started = match check_owner(context, record).await {
         Ok(()) => {
-            let as_scheduled =
-                if record.is_default { Need::Default(record.options.mode.unwrap_or_default()) } else { Need::Named(BackupOptions::default()) };
+            let as_scheduled = if record.is_default {
+                Need::Default(record.options.mode.unwrap_or_default())
+            } else {
+                Need::Named(BackupOptions::default())
+            };
             backup::start(context, &record.project, &record.volume, as_scheduled, entry.clone(), due.trigger)
                 .await
         }

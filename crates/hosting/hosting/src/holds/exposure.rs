@@ -16,7 +16,8 @@ pub(super) async fn hold(context: &Context) -> Result<Option<Hold>, ApiError> {
     let mut effects = held_ports(context).await?;
     effects.extend(context.services.open_since_upgrade().await?);
     for project in context.projects_open_to_lan().await? {
-        effects.push(format!("{project} belongs to a team, and loses its host's LAN and link-local addresses"));
+        effects
+            .push(format!("{project} belongs to a team, and loses its host's LAN and link-local addresses"));
     }
     if effects.is_empty() {
         return Ok(None);

@@ -192,8 +192,22 @@ impl Planner<'_> {
     }
 
     fn next_user(&self) -> Option<Replica> {
-        let mut replicas = self.outgoing.iter().flat_map(|volume| users(self.snapshot, volume));
-        replicas.find(|replica| !self.stopped.contains(replica)).cloned()
+        let writers = self.outgoing.iter().flat_map(|volume| users(self.snapshot, volume));
+        let readers = self.snapshot.replicas.iter().filter(|replica| self.reads_moving_directory(replica));
+        writers.chain(readers).find(|replica| !self.stopped.contains(replica)).cloned()
+    }
+
+    /// Whether a replica on another host mounts a parent of an outgoing directory. Even read-only, that ties them to one host.
+    fn reads_moving_directory(&self, replica: &Replica) -> bool {
+        let Some(release) = self.snapshot.release_of(replica) else { return false };
+        let claims = release.spec.claims().filter(|(volume, _)| *volume == bind::DATA_VOLUME);
+        let mut parents = claims.map(|(_, subpath)| bind::relative_path(subpath));
+        let holds_outgoing = |parent: String| {
+            let mut directories =
+                self.outgoing.iter().filter(|volume| volume.storage() == StorageKind::Directory);
+            directories.any(|directory| Path::new(&directory.spec.name.base).starts_with(&parent))
+        };
+        replica.host_id != self.target.host.id && parents.any(holds_outgoing)
     }
 
     fn leave_volumes_behind(&mut self, service: &str, replica: &Replica) -> Result<(), SwitchRefusal> {

@@ -211,3 +211,20 @@ fn a_services_former_name_does_not_tie_its_directory_to_a_dead_host() {
         assert_eq!(switch.claimed[0].state.claims, [claim("web", "other")].into());
     }
 }
+
+#[test]
+fn a_service_that_reads_the_parent_of_a_restored_directory_leaves_a_dead_host_with_it() {
+    let mut fleet = running(&["app ./site/data:/data", "web ./site:/s:ro"]);
+    let of_web = fleet.snapshot.volumes.pop().unwrap().state.claims;
+    fleet.snapshot.volumes[0].state.claims.extend(of_web);
+    fleet.hosts[0].presence = Presence::Offline;
+    std::sync::Arc::make_mut(&mut fleet.hosts[1].host.facts).docker.as_mut().unwrap().host_access =
+        Some(false);
+    let (snapshot, hosts) = (&fleet.snapshot, &fleet.hosts);
+
+    let id = VolumeId::generate(1, [9; 10]);
+    let staged = restore::staged(snapshot, "./site/data", id, hosts[1].host.id.clone(), RunningTime(0));
+    let switch = restore::switch(snapshot, hosts, &hosts[1], &[staged], OtherVolumes::Refuse).unwrap();
+    assert_eq!(Vec::from_iter(&switch.services), ["app", "web"]);
+    assert!(switch.claimed[0].state.claims.is_empty());
+}

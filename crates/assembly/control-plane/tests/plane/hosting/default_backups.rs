@@ -92,7 +92,10 @@ async fn only_the_file_ends_a_default_backup_and_it_needs_no_approval() {
 }
 
 /// A host that leaves its backups unanswered, apart from the failures that a test sends.
-async fn slow_host(server: &TestServer, api: &Api<'_>) -> (Arc<Mutex<Vec<TaskId>>>, UnboundedSender<(TaskId, Outcome)>) {
+async fn slow_host(
+    server: &TestServer,
+    api: &Api<'_>,
+) -> (Arc<Mutex<Vec<TaskId>>>, UnboundedSender<(TaskId, Outcome)>) {
     let machine = Machine::named("h1");
     let token = api.join(&machine).await.host_token;
     let options = HelloOptions { features: vec![JOBS.to_owned()], ..HelloOptions::default() };
@@ -146,11 +149,13 @@ async fn a_volume_that_starts_empty_is_backed_up_again_within_minutes() {
     let (tasks, fail) = slow_host(&server, &api).await;
     deploy_ok(&api, "{services: {web: {image: 'web:1', volumes: ['data:/srv']}}, volumes: {data: {}}}").await;
     for attempt in 0..3 {
-        let volume = until_volume(&operator, "another attempt", |_| tasks.lock().unwrap().len() > attempt).await;
+        let volume =
+            until_volume(&operator, "another attempt", |_| tasks.lock().unwrap().len() > attempt).await;
         assert!(!volume["conditions"].to_string().contains("backup_failed"), "{volume}");
         fail.send((tasks.lock().unwrap()[attempt].clone(), Outcome::empty_volume())).unwrap();
     }
-    let is_tidy = |list: &Value| list["items"].as_array().unwrap().len() == 1 && list["items"][0]["state"] == "failed";
+    let is_tidy =
+        |list: &Value| list["items"].as_array().unwrap().len() == 1 && list["items"][0]["state"] == "failed";
     operator.poll_until("only the latest attempt", "/backups", is_tidy).await;
     server.stop().await;
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use host_proto::desired::Domain;
 use hosting_model::hosting::ingress::{Claim, Settings, name_covers};
-use hosting_model::hosting::{Risk, RiskKind, Host, Service};
+use hosting_model::hosting::{Host, Risk, RiskKind, Service};
 use hosting_store::ingress::IngressRows;
 use model::WallTime;
 use scheduler::access::guard_to_follow;
