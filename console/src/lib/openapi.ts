@@ -4913,7 +4913,7 @@ export interface components {
             destinations: components["schemas"]["HeldCredential"][];
         };
         /** @enum {string} */
-        RiskKind: "empty_volume" | "namesake_volume" | "unused_data" | "earlier_data" | "deleted_data" | "deleted_files" | "second_writer" | "major_version" | "fewer_backups" | "credentials" | "replaced_files" | "missing_input" | "foreign_containers" | "secret_in_image" | "removed_service" | "host_access" | "outside_scope" | "telemetry" | "unchecked_commit" | "fork_commit" | "shared_with_production";
+        RiskKind: "empty_volume" | "namesake_volume" | "unused_data" | "earlier_data" | "deleted_data" | "deleted_files" | "second_writer" | "major_version" | "fewer_backups" | "credentials" | "replaced_files" | "missing_input" | "foreign_containers" | "secret_in_image" | "removed_service" | "host_access" | "open_domain" | "outside_scope" | "telemetry" | "unchecked_commit" | "fork_commit" | "shared_with_production";
         /** @enum {string} */
         Role: "viewer" | "operator" | "admin";
         /** @description Body of `POST /services/{project}/{service}/rollback`. */
