@@ -35,6 +35,8 @@ services:
     command: [sleep, "36000"]
     stop_grace_period: 0s
     volumes: ["data:/data", /scratch]
+    # The tests count the backups that they ask for.
+    x-muster: {backup: false}
 volumes: {data: {}}
 """
 SCRATCH = "app/files-1:/scratch"

@@ -329,7 +329,8 @@ def the_removed_project_comes_back_whole_from_the_trash_with_its_logs(shop):
     plane = shop.plane
 
     def belongings():
-        schedules = {it["name"]: it["schedule"]["cron"] for it in plane.table("volumes", "list") if it["schedule"]}
+        scheduled = [it for it in plane.table("volumes", "list") if it["schedule"] and not it["schedule"]["by_default"]]
+        schedules = {it["name"]: it["schedule"]["cron"] for it in scheduled}
         equal(schedules, {"data": "0 3 * * *", "media": "0 3 1 1 *"}, "the schedules")
         return sorted(it["Name"] for it in shop.host.engine.volumes()), [it["id"] for it in plane.table("trash", "list")]
 

@@ -14,6 +14,37 @@ use crate::{clock, machine};
 const FIRST_OBSERVATION_TIMEOUT: Duration = Duration::from_millis(2500);
 const NETD_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// What every agent of this build supports.
+const FEATURES: &[&str] = &[
+    "builds",
+    "jobs",
+    "deflate",
+    "logs",
+    "image_check",
+    "maintenance",
+    "netd",
+    "nft",
+    "streams",
+    "upgrade",
+    host_proto::delta::FEATURE,
+    host_proto::desired::READY_PORTS,
+    host_proto::desired::BOOT_ORDER,
+    host_proto::probe::FEATURE,
+    host_proto::task::EXEC_JOBS,
+    host_proto::message::LOG_ARCHIVE,
+    host_proto::message::LOG_IGNORE_CASE,
+    host_proto::mesh::MESH_INGRESS,
+    host_proto::task::backup::XATTRS,
+    host_proto::task::backup::DIRECTORIES,
+    host_proto::task::backup::LOADERS,
+    host_proto::task::backup::REPLAY,
+    host_proto::task::masking::FEATURE,
+    host_proto::task::schema::FEATURE,
+    host_proto::task::sync::FEATURE,
+    host_proto::records::FEATURE,
+    host_proto::records::server_backups::FEATURE,
+];
+
 /// The parts of `hello` that are constant while the agent runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Machine {
@@ -50,39 +81,12 @@ impl Machine {
         let is_current = !matches!(status, Ok(Ok(status)) if !status.service_addresses);
         Hello {
             protocol: ProtocolVersion::CURRENT,
-            features: [
-                "builds",
-                "jobs",
-                "deflate",
-                "logs",
-                "image_check",
-                "maintenance",
-                "netd",
-                "nft",
-                "streams",
-                "upgrade",
-                host_proto::delta::FEATURE,
-                host_proto::desired::READY_PORTS,
-                host_proto::desired::BOOT_ORDER,
-                host_proto::probe::FEATURE,
-                host_proto::task::EXEC_JOBS,
-                host_proto::message::LOG_ARCHIVE,
-                host_proto::message::LOG_IGNORE_CASE,
-                host_proto::mesh::MESH_INGRESS,
-                host_proto::task::backup::XATTRS,
-                host_proto::task::backup::DIRECTORIES,
-                host_proto::task::backup::LOADERS,
-                host_proto::task::backup::REPLAY,
-                host_proto::task::masking::FEATURE,
-                host_proto::task::schema::FEATURE,
-                host_proto::task::sync::FEATURE,
-                host_proto::records::FEATURE,
-                host_proto::records::server_backups::FEATURE,
-            ]
-            .into_iter()
-            .chain(is_current.then_some(host_proto::desired::SERVICE_ADDRESSES))
-            .map(str::to_owned)
-            .collect(),
+            features: FEATURES
+                .iter()
+                .copied()
+                .chain(is_current.then_some(host_proto::desired::SERVICE_ADDRESSES))
+                .map(str::to_owned)
+                .collect(),
             agent: AgentBuild {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 arch: std::env::consts::ARCH.to_owned(),

@@ -1,5 +1,7 @@
 //! The published ports that are closed to other machines, and those that an upgrade has left open.
 
+use std::collections::BTreeSet;
+
 use hosting_model::hosting::{Exposure, ProjectSnapshot};
 use hosting_store::Store;
 use hosting_store::ingress::{IngressRows, IngressWrite};
@@ -30,12 +32,15 @@ impl Snapshot {
 }
 
 /// Records which ports are in use after an upgrade, before any host is sent a state that would close them.
-pub(super) async fn list_open_ports(store: &Store, rows: &IngressRows) -> Result<(), StoreError> {
-    let mut open = std::collections::BTreeSet::new();
+pub(super) async fn list_open_ports(store: &Store, rows: &mut IngressRows) -> Result<(), StoreError> {
+    if rows.exposure != Exposure::Unlisted {
+        return Ok(());
+    }
+    let mut open = BTreeSet::new();
     for project in store.snapshots_without_secrets().await? {
         let domains = ProjectDomains { project: &project, manual: &rows.domains.manual, rules: &rows.rules };
         open.extend(closed_ports(&domains).into_keys());
     }
-    let exposure = if open.is_empty() { Exposure::Closed } else { Exposure::Held(open) };
-    store.write_ingress(vec![IngressWrite::Exposure(exposure)], None).await
+    rows.exposure = if open.is_empty() { Exposure::Closed } else { Exposure::Held(open) };
+    store.write_ingress(vec![IngressWrite::Exposure(rows.exposure.clone())], None).await
 }

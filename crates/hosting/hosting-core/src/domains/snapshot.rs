@@ -11,7 +11,7 @@ use host_proto::desired::{Acme, AcmeOrder, HttpRoute};
 use host_proto::id::{CertificateId, HostId, ProjectId};
 use host_proto::message::Facts;
 use hosting_model::hosting::ingress::{Domains, Order};
-use hosting_model::hosting::{Exposure, Host, ProjectKind, ProjectSnapshot, Replica};
+use hosting_model::hosting::{Host, ProjectKind, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
 use model::{RunningTime, WallTime};
@@ -95,10 +95,7 @@ impl Snapshot {
         loop {
             let (mut rows, now) = (store.ingress().await?, clock::now());
             guard.keep_domains(&mut rows.domains).await?;
-            if rows.exposure == Exposure::Unlisted {
-                super::exposure::list_open_ports(store, &rows).await?;
-                continue;
-            }
+            super::exposure::list_open_ports(store, &mut rows).await?;
             for certificate in Arc::make_mut(&mut rows.certificates) {
                 certificate.suggested_renewal = suggested.get(&certificate.id).copied();
             }

@@ -68,11 +68,12 @@ fn is_host_busy(snapshot: &ProjectSnapshot, record: &ScheduleRecord, active: &[B
     running.filter_map(|backup| backup.task.as_ref()).any(|task| task.host == volume.host_id)
 }
 
-/// Whether a lasting backup has begun since the schedule was set.
+/// Whether a lasting backup has begun since a time.
 async fn has_backup(
     context: &Context,
     snapshot: &ProjectSnapshot,
     record: &ScheduleRecord,
+    since: RunningTime,
 ) -> Result<bool, ApiError> {
     let backups: Vec<BackupRecord> =
         context.store.records(Filter::Project(Some(record.project.clone()))).await?;
@@ -84,7 +85,7 @@ async fn has_backup(
         .filter(|backup| {
             backup.is_restorable() && !backup.temporary && lines::holds(backup, data_set.as_ref())
         })
-        .any(|backup| backup.started_at() >= record.set_at))
+        .any(|backup| backup.started_at() >= since))
 }
 
 /// Makes a first backup due where a restore has brought the data of another volume or project, which no backup of this
@@ -173,8 +174,8 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
 /// A backup that a schedule asks for.
 struct Due {
     since: RunningTime,
-    /// Whether it is only the early first backup, which any other backup can stand in for.
-    is_only_first: bool,
+    /// Set for an early first backup or another attempt. Any other backup since then can stand in for it.
+    stand_in_since: Option<RunningTime>,
     trigger: Trigger,
 }
 
@@ -184,20 +185,20 @@ async fn due(context: &Context, record: &ScheduleRecord, now: RunningTime) -> Re
     if let Some(occurrence) = schedule.next(record.checked_at)
         && occurrence <= now
     {
-        return Ok(Some(Due { since: occurrence, is_only_first: false, trigger: Trigger::Schedule }));
+        return Ok(Some(Due { since: occurrence, stand_in_since: None, trigger: Trigger::Schedule }));
     }
     if let Some(since) = record.retry_at.filter(|at| record.checked_at < *at && *at <= now) {
-        return Ok(Some(Due { since, is_only_first: false, trigger: Trigger::Schedule }));
+        return Ok(Some(Due { since, stand_in_since: Some(record.checked_at), trigger: Trigger::Schedule }));
     }
     let first_at = record.set_at.after(FIRST_DELAY);
     if record.starts_early && first_at <= now {
         return Ok(Some(Due {
             since: first_at,
-            is_only_first: needed.is_none(),
+            stand_in_since: needed.is_none().then_some(record.set_at),
             trigger: Trigger::Schedule,
         }));
     }
-    Ok(needed.map(|trigger| Due { since: now, is_only_first: false, trigger }))
+    Ok(needed.map(|trigger| Due { since: now, stand_in_since: None, trigger }))
 }
 
 async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), ApiError> {
@@ -222,7 +223,9 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
     if now.since(due.since) < MAX_WAIT && must_wait(context, &snapshot, record).await? {
         return Ok(());
     }
-    if due.is_only_first && has_backup(context, &snapshot, record).await? {
+    if let Some(since) = due.stand_in_since
+        && has_backup(context, &snapshot, record, since).await?
+    {
         return mark_handled(context, record, MountPoints::new(), now).await;
     }
     if now.since(due.since) < MAX_WAIT && room::make(context, record).await? == room::Room::BeingFreed {

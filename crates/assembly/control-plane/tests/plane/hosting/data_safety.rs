@@ -155,10 +155,7 @@ async fn every_way_to_take_a_backup_has_the_defaults_of_the_one_line() {
         assert_eq!(schedule["retention"], json!({ "last": 7, "daily": 7, "weekly": 4, "monthly": 0 }));
         assert_eq!(schedule["restore_test"].is_object(), mode == "dump");
     }
-    assert_eq!(
-        operator.call_ok("GET", "/projects/shop", Value::Null).await["without_backup"],
-        json!(["./cache"])
-    );
+    assert_eq!(operator.call_ok("GET", "/projects/shop", Value::Null).await["without_backup"], Value::Null);
 
     let set = json!({
         "project": "shop", "volume": "data", "cron": "monthly",

@@ -137,7 +137,7 @@ fn applied_migrations(database: &Connection, table: &str) -> rusqlite::Result<Ve
         database.prepare(sql)?.query_map([table], |row| row.get(0))?.collect::<Result<_, _>>()?;
     let quoted = table.replace('"', "\"\"");
     let mut select = database.prepare(&format!("SELECT * FROM \"{quoted}\" LIMIT {MAX_MIGRATION_ROWS}"))?;
-    let mut columns: Vec<String> = select.column_names().into_iter().map(str::to_owned).collect();
+    let mut columns: Vec<String> = select.column_names().map(str::to_owned).collect();
     columns.retain(|name| !is_busy_column(name) && !times.contains(name));
     let mut applied = Vec::new();
     let mut rows = select.query([])?;
