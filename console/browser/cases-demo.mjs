@@ -103,7 +103,7 @@ async function byCommands(page, server) {
   const files = { 'shop.yaml': GOOD.replace('  otlp:', '  otlp: {}') };
   assert.match(await cli(server, ['configs', 'apply', 'shop', '-f', 'shop.yaml', '-m', 'from a script'], { files }), /created: revision 1/);
   assert.match(await cli(server, ['configs', 'apply', 'shop', '-f', 'shop.yaml']), /unchanged/);
-  await cli(server, ['assignments', 'create', 'shop', '-l', DEMO, '--priority', '10', '--soak', '0s', '--yes', '--wait']);
+  await cli(server, ['assignments', 'create', 'shop', '-l', DEMO, '--priority', '10', '--soak', '0s', '--on-failure', 'pause', '--yes', '--wait']);
   // The page was never touched: it follows by itself.
   await inSync(page, 'shop revision 1');
 

@@ -60,7 +60,6 @@ async function accessRules(page, server) {
   await signInTo(page, server, '/domains');
   await press(page, `Access to ${NAME}`);
   await press(page, 'Add user');
-  await page.getByLabel('Close port 8080').uncheck();
   await page.getByLabel('User name').fill('ann');
   await page.getByLabel('Password').fill('correct horse battery');
   await page.getByText('Forward auth, redirect and headers').click();

@@ -150,10 +150,14 @@ async function publishedPorts(page, server) {
     await synced('1');
 
     await fillDomain(page, 'Add domain', 'shop.example.net');
-    await page.getByLabel(/Close port 3\d{4}/).waitFor();
-    await confirm(page, 'Add and deploy');
+    await confirm(page, 'Add');
+    await server.waitFor('/services/shop/web', ({ ports }) => /^127\.0\.0\.1:3\d{4}\/tcp → 3000$/.test(ports.join()));
+
+    const app = (await server.api('GET', '/sources/shop')).app;
+    await server.api('DELETE', '/domains/shop.example.net');
+    await server.api('PUT', '/sources/shop', { settings: { url: repository.url, branch: 'main' }, app: { ...app, domain: 'shop.example.net' } });
     await synced('2');
-    assert.deepEqual((await server.api('GET', '/services/shop/web')).ports, []);
+    await open(page, '/projects/shop');
     await fillDomain(page, 'Change domain', 'new.example.net');
     await look(page, 'the domain of a repository');
     await confirm(page, 'Save and deploy');
@@ -164,10 +168,8 @@ async function publishedPorts(page, server) {
     await server.api('POST', '/sources/shop/sync');
     await synced('4');
     await fillDomain(page, 'Add domain', 'other.example.net');
-    await page.getByText("in the repository's Compose file").waitFor();
-    assert.equal(await page.getByRole('button', { name: 'Add', exact: true }).isDisabled(), true);
-    await page.getByLabel('Leave port 8080 open').check();
     await confirm(page, 'Add');
+    await server.waitFor('/services/shop/web', ({ ports }) => ports.join() === '127.0.0.1:8080/tcp → 80');
   } finally {
     await repository.close();
   }
@@ -231,6 +233,6 @@ async function overrides(page, server) {
 export const sourceCases = [
   ['sources: a commit that failed CI is let through, gets a volume, and an edit keeps the forge', withForge, { empty: true }],
   ['sources: the project names its commit, and a rollback outlasts a new variable until it is ended', overrides, { empty: true }],
-  ["sources: a password closes a Dockerfile's port, and a Compose file's stays open only by consent", publishedPorts, { empty: true, refusals: [404] }],
+  ["sources: a password closes the port of a Dockerfile and of a Compose file", publishedPorts, { empty: true, refusals: [404] }],
   ['sources: a repository is deployed, and a commit that removes a service waits for approval', lifecycle, { empty: true, theme: 'dark', width: 360 }],
 ];

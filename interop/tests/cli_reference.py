@@ -49,6 +49,7 @@ UNFLAGGED = (
         "Commands with `--blob-store`",
         "Access to an [S3 blob store](../postgresql.md#blob-store)",
     ),
+    ("KUBERNETES_SERVICE_HOST", "Server", "Shows that it runs in a pod, so that its first credentials go to a file and not to the log"),
     ("PATH", "Host agent, supervisor, `muster dev`, `muster bench`", "Search path for the programs that they run"),
 )
 # Variables that pass state between processes: (name, meaning).
