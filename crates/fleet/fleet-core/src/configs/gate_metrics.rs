@@ -82,6 +82,11 @@ impl Configs {
         assigned.is_none_or(|assigned| self.plan().profile(assigned.desired).is_none())
     }
 
+    /// Whether an agent's configuration keeps its metrics from any destination that the server names.
+    pub(super) fn withholds_metrics(&self, agent: &LiveAgent) -> bool {
+        part_effects(agent, &self.plan(), None).iter().any(|part| part.has_readers || part.disables_metrics)
+    }
+
     /// The request that would go with a revision that has these effects.
     pub(crate) fn metrics_request(
         &self,

@@ -72,7 +72,7 @@ impl Configs {
             return self.collects_metrics_of(agent);
         }
         let has_reported = self.telemetry.read(agent.instance_uid(), |_, _| ()).is_some();
-        has_reported || agent.data().connected_for() < RESUME_TIMEOUT
+        has_reported || (agent.data().connected_for() < RESUME_TIMEOUT && !self.withholds_metrics(agent))
     }
 
     /// Whether this server takes an agent's metrics, directly or relayed.
