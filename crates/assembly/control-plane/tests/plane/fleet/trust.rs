@@ -54,7 +54,11 @@ impl Server {
         admin.create_config(&from_value(config).unwrap()).await.unwrap();
         // Without a rollback it is settled at once, so an agent's first reply offers it.
         let assignment = json!({ "config": "all", "selector": "", "batch_percent": 100, "strategy": { "on_failure": "pause" } });
-        admin.create_assignment(&from_value(assignment).unwrap()).await.unwrap();
+        let pin = hex::decode(test_server.ca_fingerprint.as_ref().unwrap()).unwrap().try_into().unwrap();
+        let current =
+            api_base::Client::new(admin.base(), &api_base::Trust::Pinned(pin), Some(session.clone()))
+                .unwrap();
+        let _: Value = current.send(reqwest::Method::POST, "/assignments", Some(&assignment)).await.unwrap();
         let server = Self { bearer: test_server.bearer(), test_server, admin, session, dir };
         server.set_policy(policy).await;
         server
