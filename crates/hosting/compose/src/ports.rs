@@ -31,8 +31,11 @@ pub(super) fn read(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, C
         } {
             // The same port on `0.0.0.0` and on `::` is one port on every address.
             let key = Port { host_ip: port.host_ip.filter(|ip| !ip.is_unspecified()), ..port };
-            if ports.get(&key).is_some_and(|(other, _)| *other != port) {
-                port = Port { names_all_addresses: true, ..key.clone() };
+            if let Some((earlier, _)) = ports.get(&key).filter(|(earlier, _)| *earlier != port) {
+                // As in Docker Compose, an entry without an address replaces an earlier one on `0.0.0.0`.
+                let names_ipv6 =
+                    earlier.names_all_addresses || earlier.host_ip.is_some_and(|ip| ip.is_ipv6());
+                port = Port { names_all_addresses: port.host_ip.is_some() || names_ipv6, ..key.clone() };
             }
             ports.insert(key, (port, item.clone()));
             if ports.len() > MAX_PORTS {
