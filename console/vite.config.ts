@@ -20,8 +20,8 @@ export default defineConfig(({ mode }) => ({
           groups: [
             { name: 'app', tags: ['$initial'], priority: 2 },
             // All that the demo's first screen needs of the next group.
-            { name: 'basics', test: /node_modules\/(svelte|lucide)\/|src\/(components\/(ActButton|Fault|StatusMark)\.svelte|lib\/assignments\.ts)/, minShareCount: 2, priority: 1 },
-            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart|graph|pipelines|projectmap|checklist\.svelte$|starter|draft-yaml|compose-edit|dotenv|variables|deploymentfailure|port-bypass|portguard|domain|vocabulary|manual(-topics)?\.ts$))/i, minShareCount: 2 },
+            { name: 'basics', test: /node_modules\/(svelte|lucide)\/|src\/(components\/(ActButton|Fault|StatusMark|RolloutLine|Breakdown)\.svelte|lib\/(assignments|sentence)\.ts)/, minShareCount: 2, priority: 1 },
+            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart|graph|pipelines|projectmap|checklist\.svelte$|starter|draft-yaml|dotenv|variables|deploymentfailure|port-bypass|portguard|domain|vocabulary|manual(-topics)?\.ts$))/i, minShareCount: 2 },
           ],
         },
       },

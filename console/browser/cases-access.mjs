@@ -1,7 +1,7 @@
 // People, programs and what they did: users, tokens, the own password, the activity, roles.
 import assert from 'node:assert/strict';
 import { acceptInvite, signIn, signInTo } from './chromium.mjs';
-import { confirm, follow, look, open, press, rejected, summary, uidOf } from './steps.mjs';
+import { confirm, downloaded, follow, look, open, press, rejected, summary, uidOf } from './steps.mjs';
 
 /** Any refused request fails the case, so each page must ask only for what a scope allows. */
 async function scopedUser(page, server) {
@@ -78,8 +78,12 @@ export const accessCases = [
     await look(page, 'settings with a link just made');
     await page.getByRole('button', { name: 'Done' }).click();
     await page.getByLabel('Role of olga').selectOption('operator');
+    await confirm(page, 'Make operator');
     await server.waitFor('/users', ({ items }) => items.some(({ name, role }) => name === 'olga' && role === 'operator'));
-    await rejected(page, 409, () => page.getByLabel('Role of admin').selectOption('viewer'));
+    await page.getByLabel('Role of admin').selectOption('viewer');
+    await rejected(page, 409, () => press(page, 'Make viewer'));
+    await confirm(page, 'Close');
+    assert.equal(await page.getByLabel('Role of admin').inputValue(), 'admin');
     await page.getByRole('row', { name: /olga/ }).getByRole('button', { name: 'Delete' }).click();
     await page.getByLabel('Type olga to confirm').fill('olga');
     await page.getByRole('button', { name: 'Delete user' }).click();
@@ -120,8 +124,9 @@ export const accessCases = [
     await page.getByText('Give the gateway more memory').first().waitFor();
     await page.getByText('CLI and API').click();
     await page.getByText('muster audit --actor operator --action config').waitFor();
-    const [file] = await Promise.all([page.waitForEvent('download'), page.getByRole('link', { name: 'Export NDJSON' }).click()]);
-    assert.equal(file.suggestedFilename(), 'audit.ndjson');
+    const entries = (await downloaded(page, () => follow(page, 'Export NDJSON'))).trim().split('\n');
+    assert.ok(entries.every((line) => JSON.parse(line).action.startsWith('config')));
+    assert.ok(entries.some((line) => line.includes('Give the gateway more memory')));
     await page.getByRole('link', { name: 'configuration gateway' }).first().click();
     await page.getByRole('heading', { level: 1, name: 'gateway' }).waitFor();
   }],

@@ -1,14 +1,10 @@
 // Agents and their configurations: filters, columns, views, export, labels for one and many,
 // bulk assignment, and on an agent's page drift, the difference, pinning and taking over what it runs.
 import assert from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
 import { signInTo } from './chromium.mjs';
-import { choose, look, rowOf, signedIn, summary, uidOf, unfold } from './steps.mjs';
+import { choose, downloaded, look, rowOf, signedIn, summary, uidOf, unfold } from './steps.mjs';
 
-async function saved(page, button) {
-  const [file] = await Promise.all([page.waitForEvent('download'), choose(page, button)]);
-  return readFile(await file.path(), 'utf8');
-}
+const saved = (page, button) => downloaded(page, () => choose(page, button));
 
 export const agentCases = [
   ['a problem that several agents share opens the list of only those agents', async (page, server) => {

@@ -29,7 +29,7 @@ async function imageAndComposeFile(page, server) {
   await page.getByLabel('Domain').fill('api.example.net');
   await page.getByLabel('Site password').fill('open sesame');
   await press(page, 'Review the plan');
-  await page.getByText('A project or Git source named nginx exists.').waitFor();
+  await page.getByText('A project named nginx exists.').waitFor();
   await page.getByLabel('Project name').fill('api');
   await press(page, 'Review the plan');
   await press(page, 'Deploy 2 services to 1 host');
@@ -103,8 +103,8 @@ async function withinScope(page, server) {
   assert.match((await server.api('GET', '/services/api/api')).image, /api:7$/);
   await open(page, '/projects/api');
   await press(page, 'Edit variables');
-  await page.getByRole('textbox', { name: 'Variables' }).fill('UNUSED=1');
-  await page.getByText('Kept, because they came with the deployment: TAG.').waitFor();
+  await page.getByRole('textbox', { name: 'Variables' }).fill('TAG=7\nUNUSED=1');
+  await page.getByText('Changes: set UNUSED.').waitFor();
   await confirm(page, 'Save variables');
   await page.getByRole('cell', { name: 'UNUSED' }).waitFor();
 

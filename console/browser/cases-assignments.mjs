@@ -20,6 +20,8 @@ async function selectorIsKept(page, server) {
   await selector.fill('');
   await page.getByRole('button', { name: 'Assign to every agent' }).waitFor();
   await page.getByLabel('Priority').press('Escape');
+  await page.getByText('To leave without saving, select Close.').waitFor();
+  await page.getByRole('button', { name: 'Close' }).click();
   await page.locator('dialog').waitFor({ state: 'detached' });
   assert.equal(new URL(page.url()).pathname, '/assignments/1');
 }

@@ -58,7 +58,7 @@ async function failover(page, server) {
   await page.getByText('app/db stays stranded').waitFor();
   await page.getByLabel('on new empty volumes').check();
   await page.getByText('starts empty; its data stays on eu-1').waitFor();
-  await page.keyboard.press('Escape');
+  await press(page, 'Close');
   await press(page, 'Fence host');
   await page.getByLabel('on new empty volumes').check();
   await page.getByLabel('Type eu-1 to confirm').fill('eu-1');

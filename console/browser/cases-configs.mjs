@@ -129,5 +129,8 @@ export const configCases = [
     await signInTo(page, server, '/configs/gateway', 'viewer');
     await page.getByText('Requires the operator role; your role is viewer.').waitFor();
     await page.getByRole('button', { name: 'Edit' }).and(page.locator(':disabled')).waitFor();
+    await page.goto(`${server.url}/configs/gateway/revisions/1`);
+    await page.getByRole('button', { name: 'Edit from this revision' }).waitFor();
+    assert.equal(await page.getByRole('link', { name: /^(Assign|Roll out) this revision/ }).count(), 0);
   }],
 ];

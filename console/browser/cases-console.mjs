@@ -254,7 +254,7 @@ const agentPage = [
     await page.goto(`${server.url}/agents/${uidOf(7)}`);
     await page.getByRole('button', { name: 'Forget agent' }).click();
     await scan(page, 'the dialog');
-    await page.getByLabel('Agent name').fill('report-python');
+    await page.getByLabel('Type report-python to confirm').fill('report-python');
     await page.getByRole('button', { name: 'Forget report-python' }).click();
     await summary(page, /^9 agents/);
     assert.equal(await rowOf(page, 7).count(), 0);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
 import { cli } from './dev-server.mjs';
-import { choose, look, open, summary, unfold, write } from './steps.mjs';
+import { choose, FULL, look, open, summary, unfold, write } from './steps.mjs';
 
 /** Asks as `muster agent join` does; no agent connects after it. */
 async function join(server, token, machineId) {
@@ -84,5 +84,6 @@ async function hostAccess(page, server) {
 export const demoHostCases = [
   ['host access is refused line by line until allowed, and consent is not saved with the draft', hostAccess, { refusals: [401], width: 360 }],
   ['a machine joins with what the console made, and console and command line say the same of it', hostStory, { refusals: [401] }],
-  ['a join token that the console took back is revoked on the command line too', takenBack, { refusals: [401] }],
+  // This repeats a task from cases-hosts.mjs.
+  ...(FULL ? [['a join token that the console took back is revoked on the command line too', takenBack, { refusals: [401] }]] : []),
 ];

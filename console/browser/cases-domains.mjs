@@ -28,7 +28,7 @@ async function lifecycle(page, server) {
   const row = page.getByRole('table', { name: 'Domain routes' }).locator(`tr[data-key="${NAME}"]`);
   await row.getByText('password for admin').waitFor();
   await row.getByText('DNS points to another address').waitFor();
-  await summary(page, '1 domain; 1 with problems.');
+  await summary(page, '1 domain; 1 needs attention.');
 
   host.state.certificate = await selfSigned(NAME);
   await press(page, `Retry ${NAME}`);

@@ -1,9 +1,22 @@
 // The first minute: from the ready line of `muster dev` to an automatic rollback, and the first screen of an empty server.
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
-import { follow, look, press, summary } from './steps.mjs';
+import { confirm, follow, look, open, press, summary } from './steps.mjs';
 
 const LIMIT_SECONDS = 90;
+
+/** What needs a container engine is refused with that reason, and the host stays. */
+async function simulatedHost(page) {
+  await open(page, '/services/demo-shop/web/terminal');
+  await press(page, 'Open shell');
+  await page.getByText("the demo's simulated host cannot open a shell").waitFor();
+  await open(page, '/jobs');
+  await press(page, 'Run a command');
+  await page.getByRole('dialog').getByRole('combobox').selectOption('demo-shop/web');
+  await page.getByLabel('Shell command').fill('true');
+  await confirm(page, 'Run');
+  await page.getByText("the demo's simulated host cannot run jobs").waitFor();
+}
 
 async function demo(page, server) {
   await page.goto(server.link);
@@ -25,6 +38,7 @@ async function demo(page, server) {
   await press(page, 'Deploy a bad release');
   await page.getByText('unknown CURRENCY "EURO"').first().waitFor();
   await summary(page, /rolled back/i);
+  await simulatedHost(page);
 
   assert.equal(new URL(page.url()).hash, '', 'the code has left the address');
   await page.context().clearCookies();

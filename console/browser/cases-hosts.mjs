@@ -1,6 +1,7 @@
 // Hosts: a machine becomes one, the list that changes in place, what can be done to a host, the
 // agents on its machine, hostile text, roles.
 import assert from 'node:assert/strict';
+import { VERSION } from '../sandbox/host.mjs';
 import { signInTo } from './chromium.mjs';
 import { beforeNextPatch, choose, editResponses, look, OFFLINE_SOON, open, press, rejected, RESTART_ERRORS, summary, uidOf, unfold } from './steps.mjs';
 
@@ -30,7 +31,7 @@ export const hostCases = [
     const host = await server.joinHost({ name: 'web-1', engine: null, stalled: true }, await joinToken(page));
     await page.getByText('joined as web-1').waitFor();
     await host.connect(server.server);
-    await page.getByText('connected from 127.0.0.1, agent 0.1.0').waitFor();
+    await page.getByText(`connected from 127.0.0.1, agent ${VERSION}`).waitFor();
     await page.getByText('container engine not detected, install or start Docker').waitFor();
     await done(2);
     host.update({ engine: '29.1.3' });

@@ -46,7 +46,7 @@ async function deploy(page, { machine }, version, plan) {
 
 /** The first deployment: its plan, its end, and each replica on its host, well. */
 async function deploysFirst(page, server) {
-  await go(page, 'Services');
+  await go(page, 'Projects');
   await page.getByText('New project', { exact: true }).first().click();
   await page.getByRole('radio', { name: /^Compose file/ }).check();
   await write(page, await server.machine('file', 'v1'));
@@ -126,7 +126,7 @@ async function removes(page, { machine }) {
   await page.getByRole('button', { name: 'Remove project' }).click();
   await page.getByLabel('Type page to confirm').fill('page');
   await page.getByRole('button', { name: 'Remove 1 service' }).click();
-  await summary(page, 'Deployment 5 of page is done: 1 service changed.');
+  await summary(page, 'Deployment 5 of page is done: 1 service removed.');
   await machine('gone');
   await go(page, 'Hosts');
   await page.getByRole('link', { name: machine.name, exact: true }).click();
@@ -152,7 +152,7 @@ async function fromNothing(page, server) {
 async function firstApp(page, server) {
   const { repository, token, domain, password } = await server.machine('app');
   await signIn(page, server);
-  await go(page, 'Services');
+  await go(page, 'Projects');
   await page.getByText('New project', { exact: true }).first().click();
   await page.getByLabel('Repository URL').fill(repository);
   await page.getByLabel('Project name').fill('shop');

@@ -5,8 +5,8 @@ import { signInTo } from './chromium.mjs';
 import { arrange, fillCharts, fillRates, SCREENS } from './screens.mjs';
 import { fitsWindow, FULL, isPlainText, look, open, uidOf } from './steps.mjs';
 
-/** By default the first two share the axe scans, and every screen must fit a phone. The full suite scans every combination. */
-const LOOKS = [['light', 1440], ['dark', 360], ...(FULL ? [['dark', 1440], ['dark', 768], ['light', 360]] : [])];
+/** By default every screen must fit a phone, and every second one is scanned. The full suite scans all in every combination. */
+const LOOKS = [['dark', 360], ...(FULL ? [['light', 1440], ['dark', 1440], ['dark', 768], ['light', 360]] : [])];
 
 /** Opens the folded sections and the command twins: they are part of the screen. */
 async function unfold(page) {
@@ -35,24 +35,23 @@ async function scanVariants(page) {
   }
 }
 
-export const lookCases = LOOKS.map(([theme, width], turn) => [`screens pass axe and fit the window in ${theme} at ${width} px`, async (page, server) => {
+export const lookCases = LOOKS.map(([theme, width]) => [`screens pass axe and fit the window in ${theme} at ${width} px`, async (page, server) => {
   const found = await arrange(server, 4);
   await page.goto(server.url);
   await page.getByLabel('Username').waitFor();
   await look(page, 'sign-in');
   await signInTo(page, server, '/');
-  if (FULL || turn === 0) await scanVariants(page);
+  if (FULL) await scanVariants(page);
   await fillCharts(page);
   await fillRates(page);
   for (const [index, [name, go]] of SCREENS.entries()) {
-    const scanned = FULL || index % 2 === turn;
-    if (!scanned && width > 360) continue;
+    const scanned = FULL || index % 2 === 1;
     // Closes whatever the previous screen left open.
     await open(page, '/blank');
     await go(page, found);
     await isPlainText(page, name);
     await unfold(page);
-    await (scanned ? look : fitsWindow)(page, name);
+    await (scanned ? look : fitsWindow)(page, name, { contrast: true });
     await graphsFit(page, name);
   }
 }, { theme, width, refusals: [400, 422] }]);

@@ -47,11 +47,11 @@ async function narrow(page, server) {
   await signInTo(page, server, '/manual');
   await heading(page, 'Manual').waitFor();
   await look(page, "the manual's contents");
-  await page.goto(`${server.url}/manual/guide/mesh#cloned-hosts`);
+  await page.goto(`${server.url}/manual/reference/host-networking#cloned-hosts`);
   await heading(page, 'Cloned hosts', 2).waitFor();
 }
 
 export const manualCases = [
   ['Ctrl-K finds the manual, actions, domains and volumes, and an error links to its section', manual, { refusals: [400] }],
-  ["the manual's contents fit a phone, and a moved section is forwarded", narrow, { empty: true, theme: 'dark', width: 360 }],
+  ["the manual's contents fit a phone, and a link opens a section", narrow, { empty: true, theme: 'dark', width: 360 }],
 ];

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { TIMEOUT_MS } from '../sandbox/server.mjs';
 import { acceptInvite, signInTo } from './chromium.mjs';
-import { choose, FULL, look, open, summary } from './steps.mjs';
+import { choose, confirm, downloaded, follow, FULL, look, open, summary } from './steps.mjs';
 
 const stamp = () => Date.now().toString(36);
 const REFUSALS = { refusals: [401] };
@@ -83,11 +83,8 @@ async function users(page, server) {
   await open(theirs, '/new-config');
   await theirs.getByText(`Requires the operator role; your role is viewer.`).first().waitFor();
   await page.getByRole('button', { name: 'Done' }).click();
-  // The next page ends what this one has not been answered yet.
-  await Promise.all([
-    page.waitForResponse((answer) => answer.request().method() === 'PATCH' && answer.ok()),
-    page.getByLabel(`Role of ${user}`).selectOption('operator'),
-  ]);
+  await page.getByLabel(`Role of ${user}`).selectOption('operator');
+  await confirm(page, 'Make operator');
   await open(page, `/activity?object=${encodeURIComponent(`user/${user}`)}`);
   for (const action of ['user.create', 'user.change']) await page.getByTitle(action).first().waitFor();
   await look(page, 'the activity of one user');
@@ -142,17 +139,18 @@ async function activity(page, server) {
   await page.getByTitle('session.begin').first().waitFor();
   await page.getByText('CLI and API').click();
   await page.getByText('muster audit --action session').waitFor();
-  const [file] = await Promise.all([page.waitForEvent('download'), page.getByRole('link', { name: 'Export CSV' }).click()]);
-  assert.equal(file.suggestedFilename(), 'audit.csv');
+  const [head, ...rows] = (await downloaded(page, () => follow(page, 'Export CSV'))).trim().split('\n');
+  assert.match(head, /\baction\b/);
+  assert.ok(rows.some((row) => row.includes('session.begin')));
   await look(page, 'the activity');
 }
 
 export const realPeopleCases = [
-  ['a user is made, signs in as a viewer, is changed and deleted', users, REFUSALS],
-  ['an API token opens the API until it is revoked', apiTokens, REFUSALS],
   ['an enrolment token is made, listed and revoked', enrolmentTokens, REFUSALS],
   // These repeat tasks from cases-agents.mjs and cases-access.mjs.
   ...(FULL ? [
+    ['a user is made, signs in as a viewer, is changed and deleted', users, REFUSALS],
+    ['an API token opens the API until it is revoked', apiTokens, REFUSALS],
     ['agents are labelled, found by the label, and unlabelled', labels, REFUSALS],
     ['a view is saved, opened and deleted', savedViews, REFUSALS],
     ['the activity is filtered and exported', activity, REFUSALS],

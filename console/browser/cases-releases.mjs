@@ -74,7 +74,7 @@ async function imageUpdate(page, server) {
 }
 
 async function appTelemetry(page, server) {
-  await server.addHost({ name: 'eu-1' });
+  const host = await server.addHost({ name: 'eu-1' });
   await signInTo(page, server, '/settings/telemetry');
   await press(page, 'Set backend');
   const endpoint = page.getByLabel('OTLP/HTTP endpoint');
@@ -85,20 +85,22 @@ async function appTelemetry(page, server) {
   await rejected(page, 422, () => press(page, 'Save settings'));
   await look(page, 'the telemetry dialog');
   await endpoint.fill('https://otlp.example.com');
-  const [saved] = await Promise.all([page.waitForRequest((request) => request.method() === 'PATCH'), confirm(page, 'Save settings')]);
+  await confirm(page, 'Save settings');
   await press(page, 'Edit backend');
   await endpoint.fill('https://otlp.example.com/otlp');
   await confirm(page, 'Save settings');
   await page.getByText('https://otlp.example.com/otlp').waitFor();
   await page.getByText('x-api-key').waitFor();
-  // The refused attempt's token is revoked, and the edit created none.
+  // Neither the refused attempt nor the edit created a token.
   const { items } = await server.api('GET', '/tokens');
-  assert.equal(items.filter(({ label, revoked_at }) => label === 'app telemetry' && !revoked_at).length, 1);
+  assert.equal(items.filter(({ label }) => label === 'app telemetry').length, 1);
 
   await deploy(server, 'shop', `${await page.getByRole('region', { name: 'Compose line' }).innerText()}\n${web('1.29')}`);
   await page.getByRole('region', { name: 'Projects' }).getByRole('link', { name: 'shop' }).waitFor();
   await look(page, 'the telemetry settings');
-  await server.addAgent({ n: 1, name: 'otelcol', token: saved.postDataJSON().enrolment_token });
+  const token = () => /Bearer (mst_[0-9a-f]+)/.exec(host.state.desired?.files?.map(({ inline_b64 }) => atob(inline_b64 ?? '')).join())?.[1];
+  await until("the host to get the Collector's token", token);
+  await server.addAgent({ n: 1, name: 'otelcol', token: token() });
   await server.waitFor('/agents?selector=role%3Dapp-telemetry', (agents) => agents.items.length === 1);
   await follow(page, 'View Collectors');
   await rowOf(page, 1).waitFor();

@@ -8,8 +8,8 @@ import { createServer } from 'node:net';
 import { until } from '../sandbox/server.mjs';
 import { onLinux } from './cases-tasks.mjs';
 import { signInTo } from './chromium.mjs';
-import { inTurn, signedRelease, startBackend, startMirror } from './collector.mjs';
-import { confirm, follow, FULL, look, open, pauseWithoutSoak, press, rejected, summary } from './steps.mjs';
+import { IN_TURN, signedRelease, startBackend, startMirror } from './collector.mjs';
+import { confirm, downloaded, follow, FULL, look, open, pauseWithoutSoak, press, rejected, summary } from './steps.mjs';
 
 const configOf = (port, backend) => `# Logs of the shop
 receivers:
@@ -43,7 +43,7 @@ async function freePort() {
 }
 
 /** Installs a Collector with the console's command, gives it a logs pipeline, and opens its page. */
-const withCollector = (body, { upgrades = true } = {}) => inTurn(async (page, server) => {
+const withCollector = (body, { upgrades = true } = {}) => async (page, server) => {
   const [backend, port] = await Promise.all([startBackend(), freePort()]);
   const send = (json) => fetch(`http://127.0.0.1:${port}/v1/logs`, { method: 'POST', headers: { 'content-type': 'application/json', connection: 'close' }, body: json }).then(({ ok }) => ok, () => false);
   await signInTo(page, server, '/');
@@ -62,7 +62,7 @@ const withCollector = (body, { upgrades = true } = {}) => inTurn(async (page, se
     await collector.stop();
     backend.close();
   }
-});
+};
 
 async function edit(page, search, button) {
   await page.getByLabel('Search the records').fill(search);
@@ -76,7 +76,7 @@ const received = ({ documents }) => documents.flatMap(({ resourceLogs }) => reso
   time: log.timeUnixNano, body: log.body.stringValue, attributes: Object.fromEntries((log.attributes ?? []).map(({ key, value }) => [key, value.stringValue ?? value.intValue])),
 }));
 
-async function dropAndRedact(page, server, { backend, send, uid }) {
+async function dropAndRedact(page, server, { backend, send }) {
   await follow(page, 'See the data in these pipelines');
   await press(page, 'Take a sample');
   let [round, feeding, reads] = [0, true, 0];
@@ -86,6 +86,7 @@ async function dropAndRedact(page, server, { backend, send, uid }) {
   await feeder;
   await page.getByRole('group', { name: 'service.name' }).getByText('100 %').waitFor();
   await page.getByText('<b>order</b>').first().waitFor();
+  const otlp = await downloaded(page, () => follow(page, 'Download'));
 
   await edit(page, 'healthz', 'Drop records like this');
   await page.getByText('drops 95 % of logs of service shop for otlp_http').waitFor();
@@ -107,8 +108,6 @@ async function dropAndRedact(page, server, { backend, send, uid }) {
   await server.waitFor('/agents', ({ items: [{ config }] }) => config.state === 'in sync' && config.revision === 2);
   assert.match((await server.api('GET', '/configs/shop')).files[0].body, /^# Logs of the shop\n[^]* # the backend\n/);
 
-  const { items: [sample] } = await server.api('GET', `/agents/${uid}/samples`);
-  const otlp = await page.evaluate((path) => fetch(path).then((response) => response.text()), `/api/v1/agents/${uid}/samples/${sample.id}/otlp`);
   backend.documents.length = 0;
   assert.ok(await send(otlp));
   await until('the backend', () => received(backend).length >= promised.length);
@@ -242,9 +241,9 @@ async function upgrade(page, server, { collector }) {
 }
 
 export const sampleCases = [
-  ['samples: noisy logs are dropped and addresses redacted, and the backend gets what the preview showed', withCollector(dropAndRedact), { empty: true }],
-  ['usage: a row of a real Collector leads to a layer that drops only the debug logs of its source', withCollector(reduceSource), { empty: true }],
-  ['collector: a default installation is upgraded twice without a shell', withCollector(upgradeWithoutShell), { empty: true, refusals: [422] }],
-  ['collector: the overview leads to why it does not deliver', withCollector(refusedByBackend), { empty: true }],
-  ...(FULL ? [['samples: a Collector that was installed without a key is upgraded with a signed package', withCollector(upgrade, { upgrades: false }), { empty: true }]] : []),
+  ['samples: noisy logs are dropped and addresses redacted, and the backend gets what the preview showed', withCollector(dropAndRedact), IN_TURN],
+  ['usage: a row of a real Collector leads to a layer that drops only the debug logs of its source', withCollector(reduceSource), IN_TURN],
+  ['collector: a default installation is upgraded twice without a shell', withCollector(upgradeWithoutShell), { ...IN_TURN, refusals: [422] }],
+  ['collector: the overview leads to why it does not deliver', withCollector(refusedByBackend), IN_TURN],
+  ...(FULL ? [['samples: a Collector that was installed without a key is upgraded with a signed package', withCollector(upgrade, { upgrades: false }), IN_TURN]] : []),
 ];

@@ -64,8 +64,7 @@ export const serviceCases = [
     await page.getByText('muster secrets set blog/db').waitFor();
     await page.getByText('Set the secret db first.').waitFor();
     await page.getByText('No problems found.').waitFor();
-    await page.getByLabel(/^The secret db of blog/).fill('hush');
-    await page.getByRole('button', { name: 'Set secret' }).click();
+    await page.getByLabel(/^db\b/).fill('hush');
     await page.getByText('site new').waitFor();
     await page.getByText(/2 replicas, .*on eu-/).waitFor();
     await look(page, 'a plan');
@@ -166,7 +165,7 @@ export const serviceCases = [
     await choose(page, 'Remove');
     await page.getByLabel('Type shop/web to confirm').fill('shop/web');
     await page.getByRole('button', { name: 'Remove 1 service' }).click();
-    await summary(page, 'Deployment 8 of shop is done: 1 service changed.');
+    await summary(page, 'Deployment 8 of shop is done: 1 service removed.');
   }],
 
   ['logs are followed, searched, paused and heal', async (page, server) => {
@@ -250,7 +249,7 @@ export const serviceCases = [
     await look(page, 'the question before removing a project');
     await page.getByLabel('Type shop to confirm').fill('shop');
     await page.getByRole('button', { name: 'Remove 3 services' }).click();
-    await summary(page, 'Deployment 7 of shop is done: 3 services changed.');
+    await summary(page, 'Deployment 7 of shop is done: 3 services removed.');
   }],
 
   ['a viewer is told why nothing can be planned or deployed', async (page, server) => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { signInTo } from './chromium.mjs';
 import { startProvider } from './identity-provider.mjs';
-import { confirm, follow, look, press, rejected, summary } from './steps.mjs';
+import { confirm, follow, look, open, press, rejected, summary } from './steps.mjs';
 
 /** The current code for a Base32 key (RFC 6238). */
 function totp(key) {
@@ -14,16 +14,42 @@ function totp(key) {
   return String((hash.readUInt32BE(hash[19] & 15) & 0x7fffffff) % 1e6).padStart(6, '0');
 }
 
-async function secondFactor(page, server) {
-  await signInTo(page, server, '/settings/account');
+/** Returns the recovery codes. */
+async function setUpSecondFactor(page, password) {
   await press(page, 'Set up');
-  await page.getByLabel('Your password').fill(server.password);
+  await page.getByLabel('Your password').fill(password);
   await press(page, 'Continue');
   await page.getByRole('img', { name: 'QR code' }).waitFor();
   await look(page, 'the QR code');
   await page.getByLabel('Code from the app').fill(totp(await page.getByText(/^[A-Z2-7]{32}$/).innerText()));
   await confirm(page, 'Turn on');
-  const codes = (await page.getByRole('region', { name: 'recovery codes' }).innerText()).trim().split(/\s+/);
+  return (await page.getByRole('region', { name: 'recovery codes' }).innerText()).trim().split(/\s+/);
+}
+
+async function requiredSecondFactor(page, server) {
+  const { password } = await server.api('POST', '/users', { name: 'ann', role: 'viewer' });
+  await signInTo(page, server, '/settings/account');
+  await setUpSecondFactor(page, server.password);
+  await follow(page, 'Sign-in');
+  await press(page, 'Require a second factor');
+  await confirm(page, 'Require');
+  await press(page, 'Sign out');
+
+  await page.getByLabel('Username').fill('ann');
+  await page.getByLabel('Password').fill(password);
+  await press(page, 'Sign in');
+  await page.getByText('This server requires a second factor.').waitFor();
+  await page.goto(`${server.url}/agents`);
+  await page.getByText('This server requires a second factor.').waitFor();
+  await look(page, 'a required second factor');
+  assert.equal((await setUpSecondFactor(page, password)).length, 10);
+  await follow(page, 'Overview');
+  await summary(page, 'No agents or hosts yet.');
+}
+
+async function secondFactor(page, server) {
+  await signInTo(page, server, '/settings/account');
+  const codes = await setUpSecondFactor(page, server.password);
   assert.equal(codes.length, 10);
 
   await press(page, 'Sign out');
@@ -36,6 +62,8 @@ async function secondFactor(page, server) {
   await look(page, 'the code prompt');
   await page.getByLabel('Authentication code').fill(codes[0]);
   await press(page, 'Sign in');
+  await page.getByRole('heading', { level: 1, name: 'Overview' }).waitFor();
+  await open(page, '/settings/account');
   await page.getByText('9 recovery codes left.').waitFor();
   await press(page, 'Turn off');
   await page.getByLabel('Code or recovery code').fill(codes[1]);
@@ -61,6 +89,8 @@ async function singleSignOn(page, server) {
   await confirm(page, 'Save group');
 
   await press(page, 'Sign out');
+  await page.getByText('You are signed out.').waitFor();
+  await open(page, '/settings/sign-in');
   await follow(page, 'Sign in with Acme');
   await summary(page, 'Signed in as ann (admin)');
   await press(page, 'Turn off password login');
@@ -95,6 +125,7 @@ async function ciRule(page, server) {
 }
 
 export const signInCases = [
+  ['sign-in: a required second factor is all that its user is offered', requiredSecondFactor, { empty: true }],
   ['sign-in: a second factor is set up, asked for and turned off', secondFactor, { empty: true, theme: 'dark', width: 360 }],
   ['sign-in: a provider and a group are set, and its user switches passwords off', singleSignOn, { empty: true, refusals: [422] }],
   ['sign-in: a CI rule is created and removed', ciRule, { empty: true, width: 360 }],

@@ -1,13 +1,12 @@
 // Everyday tasks, done as a newcomer would: from the overview, by visible labels only.
 import assert from 'node:assert/strict';
-import { text } from 'node:stream/consumers';
 import { ALL_CAPABILITIES, OUTPUT } from '../sandbox/agent.mjs';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { deploy } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
-import { inTurn, installCollector, startBackend, startCollector, validate } from './collector.mjs';
+import { IN_TURN, installCollector, startBackend, startCollector, validate } from './collector.mjs';
 import { fillCharts, fillRates } from './screens.mjs';
-import { choose, confirm, follow, FULL, isPlainText, look, OFFLINE_SOON, open, press, rejected, rowOf, summary, unfold, write } from './steps.mjs';
+import { choose, confirm, downloaded, follow, FULL, isPlainText, look, OFFLINE_SOON, open, press, rejected, rowOf, summary, unfold, write } from './steps.mjs';
 
 const sidebar = (page, name) => follow(page.getByRole('navigation', { name: 'Pages', exact: true }), name);
 const panel = (page, name) => page.getByRole('region', { name, exact: true });
@@ -19,7 +18,7 @@ async function firstCollector(page, server, endpoint, connect) {
   await press(page, 'Connect a Collector');
   await press(page, 'Create token');
   const command = await panel(page, 'install command').getByText('OPAMP_TOKEN=').innerText();
-  assert.match(command, server.server.ca ? /--server 'wss:/ : /--server 'ws:/);
+  assert.match(command, server.server.ca ? /--server '?wss:/ : /--server '?ws:/);
   const token = /OPAMP_TOKEN=(\S+)/.exec(command)[1];
   const { data, report } = await connect(token);
   await page.getByRole('heading', { name: 'Connect (done)' }).waitFor();
@@ -107,7 +106,7 @@ async function runRealCollector(start, page, server) {
   }
 }
 
-const withRealCollector = (start) => inTurn((page, server) => runRealCollector(start, page, server));
+const withRealCollector = (start) => (page, server) => runRealCollector(start, page, server);
 
 async function startersAreValid(page, server) {
   await page.setViewportSize({ width: 1440, height: 2000 });
@@ -145,10 +144,10 @@ async function typos(page, server) {
 async function certificate(page, server) {
   await signInTo(page, server, '/');
   await press(page, 'Connect a Collector');
-  const [file] = await Promise.all([page.waitForEvent('download'), follow(page, 'Download CA certificate')]);
-  assert.equal((await text(await file.createReadStream())).trim(), server.server.ca.toString().trim());
+  const file = await downloaded(page, () => follow(page, 'Download CA certificate'));
+  assert.equal(file.trim(), server.server.ca.toString().trim());
   await page.getByLabel('Also install the Collector').check();
-  await panel(page, 'install command').getByText(/--server 'wss:.* --collector=0\./).waitFor();
+  await panel(page, 'install command').getByText(/--server '?wss:.* --collector=0\./).waitFor();
   await press(page, 'Hide checklist');
   await page.reload();
   await page.getByRole('button', { name: 'Connect a Collector' }).waitFor();
@@ -196,7 +195,7 @@ async function oneVariable(page, server) {
   await server.waitFor('/deployments/1', ({ state }) => state === 'done');
   const plan = page.getByRole('list', { name: 'Plan' });
   await signInTo(page, server, '/');
-  await sidebar(page, 'Services');
+  await sidebar(page, 'Projects');
   await follow(page, 'Project shop');
   await press(page, 'Edit variables');
   const variables = page.getByRole('textbox', { name: 'Variables' });
@@ -247,8 +246,8 @@ async function lastNight(page, server) {
   assert.doesNotMatch(await page.getByRole('main').innerText(), /\{"|[0-9a-f]{12}/);
   await page.getByLabel('Search').fill('pinned host-09');
   await page.getByText('1 event that matches.').waitFor();
-  const [file] = await Promise.all([page.waitForEvent('download'), follow(page, 'Export NDJSON')]);
-  assert.equal(JSON.parse(await text(await file.createReadStream())).action, 'agent.pin');
+  const file = await downloaded(page, () => follow(page, 'Export NDJSON'));
+  assert.equal(JSON.parse(file).action, 'agent.pin');
   await page.getByLabel('Search').fill('gateway memory');
   await page.getByText('2 events that match.').waitFor();
   await follow(page.getByRole('listitem').filter({ hasText: 'revision 2, “Give the gateway more memory”' }), 'View diff');
@@ -300,7 +299,7 @@ async function administration(page, server) {
   await confirm(page, 'Remove secret');
   await page.getByText('No secrets yet').waitFor();
 
-  await sidebar(page, 'Services');
+  await sidebar(page, 'Projects');
   await follow(page, 'Domains');
   await press(await unfold(page, 'Ingress settings'), 'Edit ingress settings');
   await page.getByLabel('Trusted proxies').fill('192.0.2.0/24');
@@ -366,12 +365,12 @@ async function digests(page, server) {
 }
 
 export const taskCases = [
-  ['task: a real Collector is installed and configured, its data flows, and the chart survives a restart', withRealCollector(onLinux), { empty: true, tls: true }],
+  ['task: a real Collector is installed and configured, its data flows, and the chart survives a restart', withRealCollector(onLinux), { ...IN_TURN, tls: true }],
   ...(FULL ? [
-    ["task: a real Collector runs with the Docker tab's settings", withRealCollector(asInDocker), { empty: true }],
+    ["task: a real Collector runs with the Docker tab's settings", withRealCollector(asInDocker), IN_TURN],
     ['task: a real Collector accepts the starters', startersAreValid, { empty: true }],
+    ['task: the checklist leads from a token to throughput without YAML', withSimulatedCollector, { empty: true }],
   ] : []),
-  ['task: the checklist leads from a token to throughput without YAML', withSimulatedCollector, { empty: true }],
   ['task: the CA certificate is downloaded, and the checklist stays hidden', certificate, { empty: true, tls: true }],
   ['task: the editor completes components and points out typos', typos],
   ['task: the overview lists what needs attention, including a first rollout that was rolled back', allIsWell, { workers: 4, flags: OFFLINE_SOON }],

@@ -76,7 +76,7 @@ async function commands(page, server) {
   await region(page, 'Available components').getByText('hostmetrics').waitFor();
   await press(page, 'Restart');
   await confirm(page, 'Restart agent');
-  await page.getByText('The agent restarted.').waitFor();
+  await page.getByText(/^The agent restarted/).waitFor();
   await page.getByRole('link', { name: 'Messages' }).click();
   await press(page, 'Send message');
   await page.getByLabel('Message type').fill('ping');

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { until } from '../sandbox/server.mjs';
 import { signInTo } from './chromium.mjs';
 import { cli } from './dev-server.mjs';
-import { editResponses, follow, look, open, press, rejected, summary } from './steps.mjs';
+import { editResponses, follow, FULL, look, open, press, rejected, summary } from './steps.mjs';
 
 const rowOf = (page, { name, signal }) => page.locator(`tr[data-key="${name} ${signal}"]`).first();
 
@@ -96,6 +96,7 @@ async function savings(page, server) {
 
 export const usageCases = [
   ['usage: the demo shows who sends the most, who floods and who went silent', whoSends, { dev: [], refusals: [400] }],
-  ['usage: a flooding source leads to a layer for its dominant severity', reduce, { dev: [] }],
+  // cases-samples.mjs does this with a real Collector.
+  ...(FULL ? [['usage: a flooding source leads to a layer for its dominant severity', reduce, { dev: [] }]] : []),
   ['usage: a rollout is marked on the chart, and its page shows what it saved', savings],
 ];

@@ -1,5 +1,6 @@
 // Builds, jobs, images, backups and host upgrades, on a simulated host.
 import assert from 'node:assert/strict';
+import { VERSION } from '../sandbox/host.mjs';
 import { deploy } from '../sandbox/sample-hosts.mjs';
 import { AGENT, BLOG, pushImage, SIGNATURE, startBuild } from '../sandbox/sample-work.mjs';
 import { signInTo } from './chromium.mjs';
@@ -35,7 +36,7 @@ async function buildsAndJobs(page, server) {
   await page.getByRole('definition').getByText('3', { exact: true }).waitFor();
   await look(page, 'a failed job');
   await open(page, '/jobs');
-  await summary(page, '1 job; the last run of 1 failed.');
+  await summary(page, '1 job; the last run of 1 failed');
   await press(page, 'Run a command');
   await page.getByRole('dialog').getByRole('combobox').selectOption('blog/app');
   await page.getByLabel('Shell command').fill('echo "a b"');
@@ -53,7 +54,7 @@ async function backups(page, server) {
   await server.addHost({ name: 'eu-1' });
   await deploy(server, 'blog', BLOG);
   await signInTo(page, server, '/volumes');
-  await summary(page, '1 volume; 1 in use without a backup.');
+  await summary(page, '1 volume; 1 in use without a backup');
   await press(page, 'Schedule blog/content');
   await page.getByLabel('Cron expression').fill('61 * * * *');
   await rejected(page, 422, () => press(page, 'Save schedule'));
@@ -116,7 +117,7 @@ async function upgrades(page, server) {
   await page.getByText('2 hosts will be upgraded.').waitFor();
   await look(page, 'the upgrade dialog');
   await confirm(page, 'Start upgrade');
-  await page.getByRole('row', { name: /^eu-1 upgraded 0\.1\.0 → 0\.2\.0/ }).waitFor();
+  await page.getByRole('row', { name: `eu-1 upgraded ${VERSION} → ` }).waitFor();
   await page.getByRole('row', { name: /^eu-2 rolled back.*did not connect/ }).waitFor();
 }
 

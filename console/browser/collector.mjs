@@ -1,7 +1,7 @@
 // The real Collector that interop/build makes, under `muster supervisor`, and a backend on loopback for it to export to.
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -19,9 +19,8 @@ export const validate = (text) => run(COLLECTOR, ['validate', '--config', 'env:C
 
 const scratch = () => mkdtemp(join(tmpdir(), 'muster-collector-'));
 
-// Cases take turns, because each Collector serves its own metrics on localhost:8888.
-let lastCase;
-export const inTurn = (body) => (page, server) => (lastCase = Promise.allSettled([lastCase]).then(() => body(page, server)));
+/** The options of a case that runs a Collector. Such cases take turns, because each serves its own metrics on localhost:8888. */
+export const IN_TURN = { empty: true, inTurn: true };
 
 /** Runs the Docker tab's supervisor.yaml, with this machine's paths in place of the container's. */
 export async function startCollector(text, token) {
@@ -39,7 +38,7 @@ export async function startCollector(text, token) {
 export async function installCollector(commandFor, token) {
   const cwd = await scratch();
   const script = (name, line) => writeFile(join(cwd, name), `#!/bin/sh\n${line}\n`, { mode: 0o755 });
-  await Promise.all([script('otelcol-contrib', `exec '${COLLECTOR}' "$@"`), script('id', 'echo 0'), symlink(BINARY, join(cwd, 'muster'))]);
+  await Promise.all([script('otelcol-contrib', `exec '${COLLECTOR}' "$@"`), script('id', 'echo 0')]);
   await run('tar', ['-czf', 'release.tar.gz', '--remove-files', 'otelcol-contrib'], { cwd });
   const command = await commandFor(`file://${cwd}/release.tar.gz`);
   await run('sh', ['-c', `${command.trim()} --root .`], { cwd, env: { PATH: `${cwd}:${process.env.PATH}`, MUSTER_INSTALL_DIR: cwd } });

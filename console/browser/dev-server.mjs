@@ -6,6 +6,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { offerSmallAgent } from '../sandbox/server.mjs';
 
 /** How long a debug binary may take on a busy machine: to start, and for one command. */
 const START_MS = 120_000;
@@ -38,6 +39,7 @@ function greeting(child) {
 /** Starts `binary dev`; gives where to sign in, a command line that is logged in, and a way to end it. */
 export async function startDev(binary, flags) {
   const folder = await mkdtemp(join(tmpdir(), 'muster-browser-'));
+  await offerSmallAgent(join(folder, 'data'));
   // Nothing of the person's own settings: the command line knows this server because `muster dev` logged it in.
   // DOCKER_HOST names no socket, so the host is a simulated one and never this machine.
   const env = { PATH: process.env.PATH, HOME: folder, DOCKER_HOST: `unix://${folder}/none`, NO_COLOR: '1' };

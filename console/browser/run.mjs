@@ -20,7 +20,9 @@ import { demoCases } from './cases-demo.mjs';
 import { deploymentCases } from './cases-deployments.mjs';
 import { domainCases } from './cases-domains.mjs';
 import { firstMinuteCases } from './cases-first-minute.mjs';
+import { formCases } from './cases-forms.mjs';
 import { hostCases } from './cases-hosts.mjs';
+import { judgementCases } from './cases-judgement.mjs';
 import { labCases } from './cases-lab.mjs';
 import { lookCases } from './cases-looks.mjs';
 import { manualCases } from './cases-manual.mjs';
@@ -42,21 +44,22 @@ import { webhookCases } from './cases-webhooks.mjs';
 import { workCases } from './cases-work.mjs';
 import { openBrowser, openPage, realServer } from './chromium.mjs';
 import { startDev } from './dev-server.mjs';
+import { isFullOnly } from './full-only.mjs';
 import { startMachine } from './machine.mjs';
 import { FULL } from './steps.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, firstMinuteCases, alertCases, taskCases, sampleCases, usageCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, appCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
-  deploymentCases, configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, manualCases, webhookCases,
+  lookCases, firstMinuteCases, alertCases, taskCases, sampleCases, usageCases, judgementCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, appCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
+  deploymentCases, configCases, agentCases, accessCases, formCases, signInCases, hostCases, consoleCases, navigationCases, manualCases, webhookCases,
 ].flat();
-const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
+const JOBS = Number(process.env.BROWSER_JOBS ?? 5);
 /** Playwright limits each wait, but not page.evaluate() or a case's own requests and loops. */
 const CASE_TIMEOUT_MS = Number(process.env.BROWSER_CASE_TIMEOUT_MS ?? (FULL ? 60 : 15) * 60_000);
 /** Exposes a page or a case that goes on before the server has seen its request. */
 const API_DELAY_MS = Number(process.env.BROWSER_API_DELAY_MS ?? 0);
 const pattern = new RegExp(process.argv.slice(2).find((word) => !word.startsWith('--')) ?? '');
-const select = (cases) => cases.filter(([name]) => pattern.test(name));
+const select = (cases) => cases.filter(([name]) => pattern.test(name) && (FULL || !isFullOnly(name)));
 const results = [];
 
 /** Collects uncaught exceptions and console errors, except failed requests that the case expects. */
@@ -125,15 +128,21 @@ async function runInSandboxes(browser, queue) {
   }
 }
 
+/** Each series of cases that cannot overlap has a worker, which then helps with the rest. So no worker waits for its turn. */
+async function runAll(browser) {
+  const takesTurns = ([, , options]) => options?.inTurn;
+  const queue = select(SANDBOX_CASES).filter((one) => !takesTurns(one));
+  const series = [runOnDevServer(browser), runInSandboxes(browser, select(SANDBOX_CASES).filter(takesTurns))];
+  const workers = Array.from({ length: Math.max(JOBS, series.length) }, (_, at) => Promise.resolve(series[at]));
+  await Promise.all(workers.map((free) => free.then(() => runInSandboxes(browser, queue))));
+}
+
 const browser = await openBrowser();
 try {
   const server = realServer();
   if (process.argv.includes('--lab')) await runInOrder(browser, labCases, { ...server, ...startMachine() });
   else if (server) await runInOrder(browser, realCases, server);
-  else {
-    const queue = select(SANDBOX_CASES);
-    await Promise.all([runOnDevServer(browser), ...Array.from({ length: JOBS }, () => runInSandboxes(browser, queue))]);
-  }
+  else await runAll(browser);
 } finally {
   await browser.close();
 }

@@ -186,13 +186,13 @@ export const SCREENS = [
     await write(page, DEPLOYED);
     await page.getByLabel(/^TAG/).fill('1.30');
     await page.getByText('image nginx:1.29 → nginx:1.30').waitFor();
-    await page.getByText('The secret mail of shop').waitFor({ state: 'hidden' });
+    await page.getByLabel('mail not set').waitFor({ state: 'hidden' });
   }, { whole: true }],
   ['service-deploy-wants', async (page) => {
     await open(page, '/deploy?project=shop');
     await write(page, `${DEPLOYED.replace('[db]', '[db, mail]')}  mail: {external: true}\n`);
     await page.getByLabel(/^TAG/).fill('1.30');
-    await page.getByText('The secret mail of shop').waitFor();
+    await page.getByLabel('mail not set').waitFor();
   }, { whole: true }],
   ['service-deploy-wrong', async (page) => {
     await open(page, '/deploy?project=shop');

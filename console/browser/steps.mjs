@@ -1,15 +1,14 @@
 // What many cases do: signing in, finding rows, writing into the editor, and the look at a
 // page that every case on one ends with.
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { uidOf } from '../sandbox/agent.mjs';
 import { scan } from './axe.mjs';
 import { signInTo } from './chromium.mjs';
+import { FULL } from './full-only.mjs';
 
-export { uidOf };
+export { FULL, uidOf };
 export const rowOf = (page, n) => page.locator(`tr[data-key="${uidOf(n)}"]`);
-
-/** Whether to run the repeats too, as `make test-full` does. */
-export const FULL = process.env.MUSTER_TEST_FULL === '1';
 
 /** What the browser logs while the server restarts. */
 export const RESTART_ERRORS = [502, 503, 'net::ERR_'];
@@ -37,6 +36,12 @@ export async function unfold(page, name) {
 }
 
 export const follow = (within, name) => within.getByRole('link', { name, exact: true }).click();
+
+/** Runs `action`, and returns the text of the file that it downloads. */
+export async function downloaded(page, action) {
+  const [file] = await Promise.all([page.waitForEvent('download'), action()]);
+  return readFile(await file.path(), 'utf8');
+}
 
 /** Submits the open dialog and waits until it closes. */
 export async function confirm(page, name) {
@@ -100,8 +105,8 @@ export async function write(page, text) {
 }
 
 /** axe, and no scrolling sideways. */
-export async function look(page, where) {
-  await scan(page, where);
+export async function look(page, where, options) {
+  await scan(page, where, options);
   await fitsWindow(page, where);
 }
 

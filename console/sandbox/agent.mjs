@@ -13,7 +13,9 @@ const [INSTALLED, INSTALL_FAILED] = [0, 3];
 const POLL_MS = 1000;
 const HEARTBEAT_MS = 20_000;
 
-export const ALL_CAPABILITIES = Object.keys(BITS).map((name) => name.split('_')[1]);
+/** This agent neither opens signed messages nor reports the results of commands. */
+const UNIMPLEMENTED = ['ReportsCommandStatus', 'RequiresPayloadTrustVerification', 'AcceptsPayloadTrustAnchorTOFU'];
+export const ALL_CAPABILITIES = Object.keys(BITS).map((name) => name.split('_')[1]).filter((name) => !UNIMPLEMENTED.includes(name));
 /** The custom capability by which Muster's supervisor returns recent output. */
 export const OUTPUT = 'io.muster.supervisor.output';
 export const EXTENSION = ['ReportsStatus', 'ReportsEffectiveConfig', 'ReportsHealth', 'ReportsAvailableComponents'];

@@ -20,7 +20,7 @@ export class HostTasks {
     if (kind === 'backup') {
       const body = Buffer.alloc(300_000, backup_id);
       try {
-        await fetch(`${server.console}/api/agent/v1/backups/${backup_id}`, { method: 'PUT', body, headers: { authorization: `Bearer ${token}` } });
+        await fetch(`${server.console}/api/agent/v1/backups/${backup_id}`, { method: 'PATCH', body, headers: { authorization: `Bearer ${token}`, 'muster-last': 'true' } });
       } catch (error) {
         // A scheduled backup can be uploading when its sandbox closes.
         await this.finish(id, { status: 'failed', error: error.message });

@@ -1,10 +1,15 @@
 // A simulated host agent without a container engine: replicas are healthy as soon as they are desired. An image whose
 // name contains "no-such" cannot be pulled, and one with "beta" never passes its health check, so it fails only at its
 // x-muster.deadline. One with "needs-key" crashes unless its replica has API_KEY.
+import { stripVTControlCharacters } from 'node:util';
 import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
 import WebSocket from 'ws';
 import { HostTasks } from './host-tasks.mjs';
 import { until } from './server.mjs';
+
+/** The server places nothing on a host whose agent is two releases behind it. */
+export const VERSION = /^version = "(.*)"/m.exec(readFileSync(new URL('../../Cargo.toml', import.meta.url), 'utf8'))[1];
 
 export const GIB = 2 ** 30;
 const METRICS_MS = 5000;
@@ -39,7 +44,7 @@ function meshLink({ host_id, endpoints }, { linkState = 'up', samples }) {
   return { host_id, state: linkState, endpoint: endpoints?.[0], rtt_us: linkState === 'up' ? 420 : null, rx_bytes: samples * 4e5, tx_bytes: samples * 3e5 };
 }
 
-const matches = (query, line) => query.replica_ids.includes(line.replica_id) && line.text.toLowerCase().includes(query.contains?.toLowerCase() ?? '')
+const matches = (query, line) => query.replica_ids.includes(line.replica_id) && stripVTControlCharacters(line.text).toLowerCase().includes(query.contains?.toLowerCase() ?? '')
   && line.ts_us >= (query.since_us ?? 0) && line.ts_us <= (query.until_us ?? Infinity);
 
 export class Host {
@@ -56,7 +61,7 @@ export class Host {
    */
   constructor(state) {
     const hardware = { cpu: 0.31, memoryFree: 9 * GIB, diskFree: 92 * GIB };
-    this.state = { os: 'Debian GNU/Linux 13 (trixie)', engine: '29.1.3', version: '0.1.0', ...hardware, startedAt: now(), replicas: [], faults: {}, lines: [], samples: 0, ...state };
+    this.state = { os: 'Debian GNU/Linux 13 (trixie)', engine: '29.1.3', version: VERSION, ...hardware, startedAt: now(), replicas: [], faults: {}, lines: [], samples: 0, ...state };
   }
 
   async join(url, token) {
@@ -144,7 +149,7 @@ export class Host {
       case 'job_cancel':
         return this.tasks.finish(data.id, { status: 'cancelled' });
       case 'upgrade':
-        return this.#send('upgrade_status', { upgrade_id: data.upgrade_id, phase: 'upgraded', version: '0.2.0', ...this.state.upgrade });
+        return this.#send('upgrade_status', { upgrade_id: data.upgrade_id, phase: 'upgraded', version: VERSION.replace(/\d+$/, (patch) => Number(patch) + 1), ...this.state.upgrade });
       case 'image_check': {
         const found = resolve(this.state.tags, data.image);
         return this.#send('image_checked', { image: data.image, digest: found, error: found ? '' : 'manifest unknown' }, id);
@@ -173,8 +178,8 @@ export class Host {
     const sections = Object.fromEntries(Object.entries(section_hashes).map(([section, hash]) => [section, { ok: true, hash }]));
     state.replicas = specs;
     const replicas = specs.map((spec) => replicaReport(spec, state));
-    const inventory = state.listsVolumes ? { volumes: state.desired.volumes?.map(({ name }) => name) } : undefined;
-    this.#send('state_applied', { epoch, generation, result: items.length > 0 ? 'partial' : 'applied', sections, items, replicas, removed, inventory, duration_ms: 1 });
+    const listed = state.listsVolumes && { left_volumes: [], inventory: { volumes: state.desired.volumes?.map(({ name }) => name) } };
+    this.#send('state_applied', { epoch, generation, result: items.length > 0 ? 'partial' : 'applied', sections, items, replicas, removed, ...listed, duration_ms: 1 });
     this.#send('ingress_status', { backends: [], access_rules: true, canaries: state.canaries ?? {} });
     // No CA is contacted: an order fails unless the state holds a certificate to answer it with.
     for (const { cert_id, name } of state.desired.ingress?.acme?.orders ?? []) {

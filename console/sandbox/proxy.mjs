@@ -37,6 +37,20 @@ export async function startProxy(upstream) {
     request.pipe(outgoing);
   }
 
+  /** Relays a WebSocket, such as a terminal's. */
+  function tunnel(request, socket) {
+    socket.on('error', () => {});
+    if (!upstream()) return socket.destroy();
+    const outgoing = send(request.url, { headers: request.headers }).end();
+    outgoing.on('upgrade', ({ headers }, far, head) => {
+      const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+      socket.write(`HTTP/1.1 101 Switching Protocols\r\n${lines.join('')}\r\n`);
+      socket.write(head);
+      pipeline(socket, far, socket, () => {});
+    });
+    for (const refusal of ['response', 'error']) outgoing.on(refusal, () => socket.destroy());
+  }
+
   async function serve(request, response) {
     const { pathname } = new URL(request.url, 'http://localhost');
     const file = extname(pathname) in TYPES ? pathname : '/index.html';
@@ -45,6 +59,7 @@ export async function startProxy(upstream) {
   }
 
   const server = http.createServer({ keepAliveTimeout: 0 }, (request, response) => (request.url.startsWith('/api/') ? forward : serve)(request, response));
+  server.on('upgrade', tunnel);
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return {
     url: `http://127.0.0.1:${server.address().port}`,

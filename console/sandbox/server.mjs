@@ -1,6 +1,7 @@
 // Runs `muster server` on loopback ports chosen by the kernel.
 import { spawn } from 'node:child_process';
-import { readFile, rm } from 'node:fs/promises';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { machine } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -22,10 +23,20 @@ export async function until(what, probe) {
   throw new Error(`timed out waiting for ${what}`);
 }
 
+/**
+ * Has the server of this data directory offer a script that runs the binary as its agent. Otherwise it would hash its own
+ * binary for the first join or install command, which takes seconds for a debug build.
+ */
+export async function offerSmallAgent(data) {
+  await mkdir(join(data, 'agents'), { recursive: true, mode: 0o700 });
+  await writeFile(join(data, 'agents', `muster-${machine()}`), `#!/bin/sh\nexec '${BINARY}' "$@"\n`);
+}
+
 /** Returns the contents of the server's ready file, and `stop`. */
 export async function startServer(directory, flags) {
   const readyFile = join(directory, 'ready.json');
   await rm(readyFile, { force: true });
+  await offerSmallAgent(join(directory, 'data'));
   const args = ['server', '--data-dir', join(directory, 'data'), '--listen', '127.0.0.1:0', '--opamp-listen', '127.0.0.1:0', '--agent-threads', '1', '--ready-file', readyFile];
   const child = spawn(BINARY, [...args, ...flags], { env: { HOME: directory }, stdio: ['ignore', 'ignore', 'pipe'] });
   let log = '';

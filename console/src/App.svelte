@@ -1,5 +1,6 @@
 <!-- The frame: asks who is signed in, picks the page for the address, and gives the keyboard its meaning. -->
 <script lang="ts">
+  import { untrack } from 'svelte';
   import Header from './components/Header.svelte';
   import LazyPage, { type Load } from './components/LazyPage.svelte';
   import Notice from './components/Notice.svelte';
@@ -12,14 +13,16 @@
   import { followLink, parentOf, routeOf, router, type Route } from './lib/router.svelte';
   import { moveInTable } from './lib/row-focus';
   import { session } from './lib/session.svelte';
-  import Missing from './pages/Missing.svelte';
   import Overview from './pages/Overview.svelte';
 
   let help = $state(false);
   let palette = $state(false);
   let menuOpen = $state(false);
-  const route = $derived(routeOf(router.path));
-  const tabs = $derived(tabsOf(router.path, router.search));
+  const ACCOUNT = '/settings/account';
+  const path = $derived(session.lacksSecondFactor ? ACCOUNT : router.path);
+  const route = $derived(routeOf(path));
+  const tabs = $derived(tabsOf(path, router.search));
+  const isClosed = $derived(isOutOfScope(path));
   const reader = new KeyReader();
   /** Pages that are loaded when they are asked for, so that the first one is there quickly. */
   const lazy: Partial<Record<Route['page'], Load>> = {
@@ -68,10 +71,15 @@
     mesh: () => import('./pages/Mesh.svelte'),
     'new-config': () => import('./pages/ConfigNew.svelte'),
   };
+  const loadMissing = () => import('./pages/Missing.svelte');
 
   void session.ask();
 
-  $effect(() => (session.phase === 'in' ? fleet.follow() : undefined));
+  $effect(() => (session.phase === 'in' && !session.lacksSecondFactor ? fleet.follow() : undefined));
+  // The page then stays, with its recovery codes, once the second factor is set up.
+  $effect(() => {
+    if (session.phase === 'in' && router.path !== path && !currentInvite()) router.go(path, true);
+  });
 
   function pressed(event: KeyboardEvent): void {
     if (session.phase !== 'in' || help || event.defaultPrevented) return;
@@ -150,10 +158,13 @@
     <main id="main" tabindex="-1">
       {#if tabs}<div class="tabs"><PartsNav {...tabs} /></div>{/if}
       {#if route.page === 'overview'}<Overview />
-      {:else if isOutOfScope(router.path)}<h1>Outside your scope</h1><p class="muted">This page is about the whole installation. Ask a user without a scope.</p>
-      {:else if lazy[route.page]}
-        {#key JSON.stringify(route)}<LazyPage load={lazy[route.page]!} props={route} />{/key}
-      {:else}<Missing />{/if}
+      {:else}
+        {#key JSON.stringify([route, isClosed])}
+          <!-- A page that was left may still be loading, and must not see the next page's parameters. -->
+          {@const props = untrack(() => route)}
+          <LazyPage load={(!isClosed && lazy[route.page]) || loadMissing} {props} />
+        {/key}
+      {/if}
     </main>
   </div>
   {#if help}<LazyPage load={() => import('./components/KeyHelp.svelte')} props={{ onclose: () => (help = false) }} />{/if}

@@ -27,7 +27,7 @@ fn offer(body: &[u8]) -> std::sync::Arc<ConfigOffer> {
 fn check_answers(session: &mut ServerSession, now: Moment, settings: &SessionSettings) {
     // At most one pending reply and one due offer.
     for _ in 0..2 {
-        let Some(answer) = session.poll_answer(now, settings) else { return };
+        let Some(answer) = session.poll_reply(now, settings) else { return };
         let message = wire::ServerToAgent::decode(&answer.encode(false)[..]).expect("an answer is a message");
         assert_eq!(message.instance_uid[..], session.uid().as_bytes()[..]);
         assert_eq!(message.capabilities & !0x7f, 0);
@@ -36,7 +36,7 @@ fn check_answers(session: &mut ServerSession, now: Moment, settings: &SessionSet
         assert!(message.remote_config.is_none() || accepts_config);
         assert_eq!(answer.encode(true)[1..], answer.encode(false)[..]);
     }
-    assert_eq!(session.poll_answer(now, settings), None, "it answers without end");
+    assert_eq!(session.poll_reply(now, settings), None, "it answers without end");
 }
 
 fuzz_target!(|input: &[u8]| {

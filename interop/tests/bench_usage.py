@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 
 from client_harness import Json
 from delivering import Group
+from listening import HttpServer
 from muster import Muster
 from workload import REQUEST_RECORDS, SERVICES, Workload
 from world import World, check, descendants, equal, wait_for
@@ -50,7 +51,7 @@ CASES = {
 }
 
 
-class Sink(http.server.ThreadingHTTPServer):
+class Sink(HttpServer):
     """An OTLP/HTTP endpoint that discards what it receives."""
 
     def __init__(self, world: World) -> None:

@@ -8,7 +8,6 @@ import dataclasses
 import functools
 import itertools
 import re
-import threading
 from collections.abc import Iterable, Iterator
 
 import surface
@@ -17,7 +16,6 @@ from world import ROOT
 FOLDER = ROOT / "docs/reference/cli"
 REGENERATE = "python3 -B interop/tests/cli_reference.py"
 NOTICE = f"<!-- Generated from the binary's help. Do not edit; run `{REGENERATE}`. -->"
-_READING = threading.Lock()
 # Described once in the index, as these commands have them. Other commands only name them, unless their text differs.
 COMMON_FROM = ("muster agents list", "muster rollouts rm")
 COMMON = ("--output", "--json", "--url", "--token", "--fingerprint", "--yes", "--dry-run")
@@ -222,14 +220,9 @@ def environment_blocks(root: Command, commands: list[Command], common: set[Entry
 
 
 @functools.cache
-def _read_commands() -> list[Command]:
-    return [parse(name, text) for name, text in surface.help_pages("--help")]
-
-
 def all_commands() -> list[Command]:
-    """Every command of the binary, beginning with `muster` itself. Concurrent tests share one reading of the help."""
-    with _READING:
-        return _read_commands()
+    """Every command of the binary, beginning with `muster` itself."""
+    return [parse(name, text) for name, text in surface.help_pages()]
 
 
 def pages() -> dict[str, str]:

@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 from client_harness import Json
 from delivering import Group
+from listening import HttpServer
 from nodes import DEFAULT_BATCH, LEVELS
 from sampled import attribute
 from world import World, check, wait_for
@@ -71,7 +72,7 @@ class Sender:
         self.thread.join()
 
 
-class Target(http.server.ThreadingHTTPServer):
+class Target(HttpServer):
     """A Prometheus endpoint with one series."""
 
     def __init__(self, world: World) -> None:

@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Callable, Sequence
 
 from client_harness import Json
+from listening import HttpServer
 from muster import Muster
 from supervised import fixed_port, merged, start_supervisor
 from test_rollouts import Operator
@@ -23,10 +24,8 @@ KEY = "right-key"
 NO_READERS = "yaml:{service: {telemetry: {metrics: {readers: []}}}}"
 
 
-class Backend(http.server.ThreadingHTTPServer):
+class Backend(HttpServer):
     """An OTLP/HTTP endpoint that answers 503 while it is down or to poisoned data, and 401 to a wrong key."""
-
-    request_queue_size = 128
 
     def __init__(self, world: World) -> None:
         self.is_down = False

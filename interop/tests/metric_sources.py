@@ -11,6 +11,7 @@ import time
 import uuid
 
 from client_harness import Json
+from listening import HttpServer
 from sampled import attribute
 from world import World
 
@@ -113,7 +114,7 @@ def exposition(series: int, age: int) -> str:
     return "".join(f"# TYPE {family}\n" + "".join(f"{sample}\n" for sample in samples) for family, samples in families.items())
 
 
-class ScrapeTarget(http.server.ThreadingHTTPServer):
+class ScrapeTarget(HttpServer):
     """Serves `series` series at /metrics, and those of another application at /ads/metrics."""
 
     def __init__(self, world: World, series: int) -> None:

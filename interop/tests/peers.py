@@ -12,20 +12,37 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 
 from world import BIN, CACHE, ROOT, check, wait_for
 
 BEAT = 1  # seconds between heartbeats or polls of every peer that lets us choose
 
-# Below the ephemeral range, so that the kernel cannot assign one to another socket before its program listens.
-PORTS = iter(range(20_000 + os.getpid() % 80 * 100, 30_000))
+PORT_BLOCK = 100
+_CLAIMS = contextlib.ExitStack()
+_CHOOSING = threading.Lock()
+
+
+def _own_ports():
+    """Ports in blocks that no other runner uses until this one exits, even while a program restarts and its port is free."""
+    # Below the ephemeral range, so that the kernel cannot assign one to another socket before its program listens.
+    for first in range(20_000, 30_000, PORT_BLOCK):
+        try:
+            _CLAIMS.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0muster-test-ports-{first}")
+        except OSError:
+            continue
+        yield from range(first, first + PORT_BLOCK)
+
+
+PORTS = _own_ports()
 
 
 def free_port():
     """An unused port, for programs that cannot take one of the kernel's choice."""
-    for port in PORTS:
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
+    with _CHOOSING:
+        for port in PORTS:
+            with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+                return port
     raise OSError("no free port below 30000")
 
 

@@ -1,7 +1,7 @@
 service:
   pipelines:
     logs: {receivers: [otlp], exporters: [debug], processors: [filter/logs-drop, transform/logs-edit]}
-    traces: {receivers: [otlp], exporters: [debug], processors: [transform/traces-edit, transform/traces-events]}
+    traces: {receivers: [otlp], exporters: [debug], processors: [filter/traces-drop, transform/traces-edit, transform/traces-events]}
 processors:
   transform/traces-edit:
     error_mode: ignore
@@ -21,6 +21,10 @@ processors:
       - replace_all_patterns(spanevent.attributes, "value", "[\\w.%+-]+@[\\w-]+(?:\\.[\\w-]+)+", "[redacted]") where IsMap(spanevent.attributes)
       - flatten(spanevent.attributes) where IsMap(spanevent.attributes) and IsMatch(spanevent.attributes, "[\\w.%+-]+@[\\w-]+(?:\\.[\\w-]+)+")
       - replace_all_patterns(spanevent.attributes, "value", "[\\w.%+-]+@[\\w-]+(?:\\.[\\w-]+)+", "[redacted]") where IsMap(spanevent.attributes) and IsMatch(spanevent.attributes, "[\\w.%+-]+@[\\w-]+(?:\\.[\\w-]+)+")
+  filter/traces-drop:
+    error_mode: ignore
+    trace_conditions:
+      - span.name == "sampled" and SHA256(span.trace_id.string) >= "199a"
   filter/logs-drop:
     error_mode: ignore
     log_conditions:

@@ -1,7 +1,9 @@
 """Reads a binary's public interfaces (CLI, metrics, OpenAPI) and finds what breaks users of a release."""
 
+import functools
 import re
 import subprocess
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -11,40 +13,55 @@ from world import ROOT
 FIXTURES = ROOT / "tests/compat"
 # Oldest first. Each has a directory in FIXTURES.
 RELEASES = (FIXTURES / "releases").read_text().split()
+# Only the newest release has fixtures of its interfaces.
+BASELINE = FIXTURES / RELEASES[-1]
 Json = dict[str, Any]
+_READING = threading.Lock()
 
 
-def help_text(*words: str) -> str:
+@functools.cache
+def _read_help(*words: str) -> str:
     return subprocess.run(["muster", *words], executable=binary(), env={"COLUMNS": "1000"}, capture_output=True, text=True, check=True).stdout
 
 
-def help_pages(flag: str, *command: str) -> Iterator[tuple[str, str]]:
-    """The name and help text of a command and of all its subcommands. `flag` is `-h` or `--help`."""
+def help_text(*words: str) -> str:
+    """There are hundreds of commands, so concurrent tests share one reading of each."""
+    with _READING:
+        return _read_help(*words)
+
+
+def help_pages(*command: str) -> Iterator[tuple[str, str]]:
+    """The name and help text of a command and of all its subcommands."""
     argv = ["muster", *command]
-    text = help_text(*command, flag)
-    if not command:
-        # The program's own help lists only some commands. Before `help all`, the long form listed every one.
-        text = help_text("help", "all") if "muster help all" in text else help_text("--help")
+    # The program's own help lists only some commands.
+    text = help_text(*command, "--help") if command else help_text("help", "all")
     yield " ".join(argv), text
     for subcommand in re.findall(r"^  ([a-z][a-z-]*) ", text.partition("\nOptions:")[0], re.MULTILINE):
         if subcommand != "help":
-            yield from help_pages(flag, *command, subcommand)
+            yield from help_pages(*command, subcommand)
+
+
+def command_lines(name: str, text: str) -> Iterator[str]:
+    """One line for a command, and for each flag's short form, variable and possible values in its help text."""
+    yield name
+    # Values that have a description are listed one to a line.
+    with_values = re.sub(r"\n {8,}- ([\w-]+)(?::|$)", r" [possible values: \1]", text, flags=re.MULTILINE)
+    unwrapped = re.sub(r"\n+ {8,}", " ", with_values)
+    for short, flag, value, description in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)( <)?(.*)", unwrapped, re.MULTILINE):
+        line = f"{name} {flag}{'=' if value else ''}"
+        yield line
+        details = [short] if short else []
+        details += [f"${variable}" for variable in re.findall(r"\[env: (\w+)", description)]
+        for choices in re.findall(r"\[possible values: ([^]]+)", description):
+            details += choices.split(", ")
+        yield from (f"{line} {detail}" for detail in details)
 
 
 def cli() -> Iterator[str]:
-    """One line for each command, and for each flag's short form, variable and possible values."""
+    """The `command_lines` of every command that the help lists."""
     # The help lists `assignments` only as an alias.
-    for name, text in dict([*help_pages("-h"), *help_pages("-h", "assignments")]).items():
-        yield name
-        unwrapped = re.sub(r"\n {8,}", " ", text)
-        for short, flag, value, description in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)( <)?(.*)", unwrapped, re.MULTILINE):
-            line = f"{name} {flag}{'=' if value else ''}"
-            yield line
-            details = [short] if short else []
-            details += [f"${variable}" for variable in re.findall(r"\[env: (\w+)", description)]
-            for choices in re.findall(r"\[possible values: ([^]]+)", description):
-                details += choices.split(", ")
-            yield from (f"{line} {detail}" for detail in details)
+    for name, text in dict([*help_pages(), *help_pages("assignments")]).items():
+        yield from command_lines(name, text)
 
 
 def metrics(server: Muster) -> set[str]:

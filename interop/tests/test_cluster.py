@@ -213,11 +213,15 @@ def test_cluster_commands_packages_and_events_work_through_any_server(world):
     # A rollout ends only after the leader has synced with every server. The first sync sends an event without agent IDs.
     until_rollout(front, assign(front, selector="tier=edge"), "done")
     streams = [follow_events(server) for server in servers]
+    # Every server signs under the same root.
+    anchor = world.folder / "anchor.pem"
+    anchor.write_text(front.api("GET", "/api/v1/attestation")["trust_anchor"])
+    features = ["--custom-capability", ECHO, "--trust-anchor", anchor, "--command-status"]
     go, ours = [], []
     for server, scheme in itertools.product(servers, ("ws", "http")):
         url, name = server.url(scheme), f"{server.label}-{scheme}"
         go.append(peers.go_agent(world, url, server.enrolment, f"go-{name}", "-packages", world.folder / f"go-{name}", ca=server.ca))
-        ours.append(peers.our_agent(world, url, "--token", server.enrolment, "--ca", server.ca, "--custom-capability", ECHO, name=name))
+        ours.append(peers.our_agent(world, url, "--token", server.enrolment, "--ca", server.ca, *features, name=name))
     until_connected(front, 12)
     uids = [agent["instance_uid"] for agent in front.agents()]
     wait_for("every agent in every event stream", lambda: all(uid in "".join(lines) for uid in uids for lines in streams))
@@ -237,6 +241,14 @@ def test_cluster_commands_packages_and_events_work_through_any_server(world):
         equal(operator.cli(f"agents restart --selector round={number} --yes").count("restarted "), 6, "restarted agents")
         wait_for("the agents' output", lambda number=number: all(len(agent.of("command")) >= number for agent in go))
         equal([len(agent.of("command")) for agent in go], [number] * 6, "restart commands")
+    restart = front.api("POST", "/api/v1/restarts", {"agents": [front.named(it.name)["instance_uid"] for it in ours]})
+
+    def results():
+        agents = front.api("GET", f"/api/v1/restarts/{restart['id']}")["agents"]
+        equal([(it["state"], it["reports_result"]) for it in agents], [("restarted", True)] * 6, "results")
+        return True
+
+    wait_for("the results that each server's agents report", results)
 
     # A label moves live sessions on every server into an assignment.
     servers[2].api("POST", "/api/v1/labels", {"selector": "round=3", "set": {"tier": "edge"}})

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from delivering import Group, run_together
 from supervised import fixed_port, merged, script, start_supervisor
-from world import BIN, World, check, equal, full_only, starts_first, stays, wait_for
+from world import BIN, FULL, World, check, equal, full_only, starts_first, stays, wait_for
 
 WAITING = "waiting for queues: otlp_http"
 
@@ -229,9 +229,10 @@ def repair_does_not_wait(group: Group) -> None:
 
 @starts_first
 def test_delivery_every_restart_waits_for_a_blocked_queue_and_can_be_told_not_to(world: World) -> None:
-    waiting = [restart_command_waits, package_waits, rollback_waits]
-    undone = [undone_change_is_never_applied, change_undone_before_the_next_export_is_never_applied]
-    run_together(world, *waiting, *undone, repeated_restart_command_does_not_wait, released_hold_does_not_wait, repair_does_not_wait)
+    scenarios = [package_waits, undone_change_is_never_applied, repeated_restart_command_does_not_wait, released_hold_does_not_wait]
+    if FULL:
+        scenarios += [restart_command_waits, rollback_waits, change_undone_before_the_next_export_is_never_applied, repair_does_not_wait]
+    run_together(world, *scenarios)
 
 
 def until_condition(group: Group, kind: str, status: str) -> dict:

@@ -116,7 +116,7 @@ def test_dev_refuses_the_bad_rollout_if_a_real_agent_matches(world):
     equal(dev.json("configs", "show", "simulated-collector")["revision"], 1, "the latest revision")
 
 
-def test_dev_recorded_preview_equals_that_of_a_real_collector(world):
+def test_dev_simulated_preview_equals_that_of_a_real_collector(world):
     dev = Dev(world)
     dev.settled("simulated-collector", 36)
     dev.run("agents", "sample", "sim-eu-west-01", "--pipeline", "logs", "--yes")
@@ -125,12 +125,12 @@ def test_dev_recorded_preview_equals_that_of_a_real_collector(world):
     draft.write_text((ROOT / "crates/assembly/control-plane/src/dev/draft.yaml").read_text())
     live = dev.json(*preview, draft)
     (dev.home / "otelcol-contrib").unlink()
-    recorded = dev.json(*preview, draft)
-    equal(["recorded" in json.dumps(it.pop("limits")) for it in (live, recorded)], [False, True], "the labels")
+    simulated = dev.json(*preview, draft)
+    equal(["simulated" in json.dumps(it.pop("limits")) for it in (live, simulated)], [False, True], "the labels")
     check("/health-foods" in json.dumps(live), live)
-    equal(recorded, live, "the recorded diff")
-    draft.write_text(draft.read_text().replace("/health", "/cart"))
-    check("otelcol-contrib" in dev.run(*preview, draft, code=1), "another draft gets no recording")
+    equal(simulated, live, "the simulated diff")
+    draft.write_text(draft.read_text().replace('IsMatch(body, "/health")', "Len(body) > 9"))
+    check("otelcol-contrib" in dev.run(*preview, draft, code=1), "a function that is not simulated needs a Collector")
 
 
 def test_dev_daily_commands_work_as_people_guess_them(world):

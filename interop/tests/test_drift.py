@@ -15,7 +15,7 @@ from muster import Muster
 from world import FULL, INTEROP, Shared, World, check, descendants, equal, wait_for
 
 # Only the full suite runs the other files.
-USUAL = ("anchors", "durations", "environment", "getting_started", "header_list", "removed_component", "transform_flat")
+USUAL = ("environment", "getting_started")
 FILES = sorted(INTEROP.glob("configs/*.yaml")) if FULL else [INTEROP / f"configs/{name}.yaml" for name in USUAL]
 
 server = Shared(Muster)

@@ -7,6 +7,7 @@ import subprocess
 import threading
 from collections import Counter
 
+from listening import HttpServer
 from muster import Muster, binary
 from supervised import start_supervisor
 from test_layers import start_collectors
@@ -14,9 +15,11 @@ from test_rollouts import Operator
 from world import BIN, World, check, equal, starts_first, wait_for
 
 NAMES = ["ours", "upstream"]
+# A Collector sends its backlog before it exits, and the upstream supervisor fails a restart that takes five seconds.
+NO_BACKLOG = {"sending_queue": {"enabled": False}, "retry_on_failure": {"enabled": False}}
 
 
-class Backend(http.server.ThreadingHTTPServer):
+class Backend(HttpServer):
     """Counts accepted requests and log records by agent and exporter."""
 
     def __init__(self, world: World) -> None:
@@ -53,7 +56,7 @@ class Fleet(Operator):
     def write(self, name: str, pipelines: list[str], sections: dict) -> None:
         lists = {"receivers": ["hostmetrics"], "processors": ["batch"] if name != "base" else []}
         (self.world.folder / f"{name}.yaml").write_text(json.dumps({
-            "exporters": {f"otlphttp/{it}": self.backend.exporter(it) for it in pipelines},
+            "exporters": {f"otlphttp/{it}": self.backend.exporter(it) | NO_BACKLOG for it in pipelines},
             "service": {"pipelines": {f"metrics/{it}": {**lists, "exporters": [f"otlphttp/{it}"]} for it in pipelines}},
             **sections,
         }))
@@ -78,7 +81,7 @@ def stopped(plan: str) -> set[str]:
 def test_no_removal_rollback_label_or_restore_stops_a_pipeline_that_its_plan_did_not_name(world: World) -> None:
     fleet = Fleet(world)
     server, backup = fleet.server, world.folder / "backup"
-    receivers = {"receivers": {"hostmetrics": {"collection_interval": "200ms", "scrapers": {"load": {}}}}}
+    receivers = {"receivers": {"hostmetrics": {"collection_interval": "500ms", "scrapers": {"load": {}}}}}
     fleet.write("base", ["main"], receivers)
     fleet.write("shop", ["shop"], {"processors": {"batch": {"timeout": "50ms"}}})
     fleet.write("audit", ["audit"], {})

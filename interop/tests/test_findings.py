@@ -15,7 +15,7 @@ from nodes import MetricNodes, Nodes, Shop, measure
 from supervised import merged, old_collector
 from test_delivery import WAITING, until_condition, wrong_key
 from test_samples import is_tapped
-from world import BIN, check, equal, full_only, starts_first, stays, wait_for
+from world import BIN, FULL, check, equal, full_only, starts_first, stays, wait_for
 
 # An export response whose partial success rejects one record.
 PARTIAL_SUCCESS = b"\x0a\x0b\x08\x01\x12\x07too old"
@@ -115,9 +115,11 @@ def local_policy_forbids_the_comparison(nodes):
 
 @starts_first
 def test_findings_stop_a_harmful_edit_at_the_first_stage_without_a_sample(world):
-    harmful = [inverted_filter_stops_and_is_rolled_back, operator_that_drops_errors_stops_and_is_accepted, overwritten_service_name_stops, mistyped_path_stops]
-    harmful += [dropped_service_stops_where_it_runs, joined_stack_traces_pass_and_scaled_metrics_do_not]
-    harmless = [added_attribute_passes, retired_source_passes_once_confirmed, busy_collector_sheds_its_tap]
+    harmful = [inverted_filter_stops_and_is_rolled_back, operator_that_drops_errors_stops_and_is_accepted, overwritten_service_name_stops]
+    harmless = [busy_collector_sheds_its_tap]
+    if FULL:
+        harmful += [mistyped_path_stops, dropped_service_stops_where_it_runs, joined_stack_traces_pass_and_scaled_metrics_do_not]
+        harmless += [added_attribute_passes, retired_source_passes_once_confirmed]
     run_together(world, *harmful, *harmless, local_policy_forbids_the_comparison, kind=Nodes)
 
 
@@ -161,8 +163,10 @@ def declared_sampling_passes_without_a_stop(nodes):
 
 @starts_first
 def test_findings_a_stage_waits_until_it_has_seen_the_data(world):
-    harmful = [sample_limit_stops_on_the_later_host, deleted_route_stops_after_a_wait_for_the_export]
-    run_together(world, *harmful, added_metric_attribute_passes_without_a_gap, declared_sampling_passes_without_a_stop, kind=MetricNodes)
+    scenarios = [deleted_route_stops_after_a_wait_for_the_export, declared_sampling_passes_without_a_stop]
+    if FULL:
+        scenarios += [sample_limit_stops_on_the_later_host, added_metric_attribute_passes_without_a_gap]
+    run_together(world, *scenarios, kind=MetricNodes)
 
 
 def shows_the_cause(group, place, cause):

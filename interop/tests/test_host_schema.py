@@ -43,6 +43,8 @@ def test_the_host_schema_accepts_what_the_server_sends_for_a_deployment(world):
     server, hello = Muster(world, tls=True), recorded("agent", "first-connection")[0]
     server.api("PATCH", "/api/v1/ingress", {"dns_check": False, "acme_directory": "https://127.0.0.1:9/directory"})
     hello["data"]["facts"] |= {"ingress": True, "docker": hello["data"]["facts"]["docker"] | {"host_access": False}}
+    # The recorded agent is outdated, and would get no replicas.
+    hello["data"]["agent"]["version"] = subprocess.check_output([binary(), "version", "-o", "name"], text=True).strip()
     identity = hello["data"]["identity"]
     identity["wg_public_key"] = "B" * 42 + "A="
     token = server.api("POST", "/api/v1/join-tokens", {})["token"]

@@ -11,6 +11,7 @@ import mail_server
 import peers
 import test_sign_in as sign_in
 from journey import follow
+from listening import HttpServer
 from muster import Muster
 from test_sign_in import DIRECT, Cli, finished, url_shown_by
 from world import check, equal, wait_for
@@ -22,7 +23,7 @@ def unready():
     return sign_in.unready() or mail_server.unready()
 
 
-class Inbox(http.server.ThreadingHTTPServer):
+class Inbox(HttpServer):
     """Keeps the JSON that is posted to it, in place of Slack or PagerDuty."""
 
     def __init__(self, world):

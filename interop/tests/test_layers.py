@@ -8,6 +8,7 @@ import threading
 from collections import Counter
 
 import peers
+from listening import HttpServer
 from muster import Muster, binary
 from supervised import NO_METRICS
 from test_rollouts import Operator
@@ -54,7 +55,7 @@ def start_backend(world: World, requests: Counter) -> int:
         def log_message(self, *_: object) -> None:
             pass
 
-    backend = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    backend = HttpServer(("127.0.0.1", 0), Handler)
     threading.Thread(target=backend.serve_forever, daemon=True).start()
     world.later(backend.shutdown)
     return backend.server_port

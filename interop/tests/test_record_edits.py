@@ -46,3 +46,10 @@ def test_record_edits_drop_only_the_same_status_and_match_a_whole_double(world):
     logs += [{"body": value(f"ratio {ratio}"), "attributes": pairs({"ratio": ratio})} for ratio in (2.0, 2.5)]
     kept = json.loads(exported(world, logs))["resourceLogs"][0]["scopeLogs"][0]["logRecords"]
     equal([it["body"]["stringValue"] for it in kept], ["GET /api/orders 500", "ratio 2.5"], "the records that stay")
+
+
+def test_record_edits_keep_a_share_of_only_the_matching_spans(world):
+    spans = [{"name": name, "traceId": f"{number:032x}"} for number in range(1, 201) for name in ("sampled", "other")]
+    output = exported(world, [{"body": value("a line")}], spans)
+    equal(output.count('"other"'), 200, "the spans that do not match")
+    check(8 <= output.count('"sampled"') <= 35, output)

@@ -10,6 +10,7 @@ import threading
 from collections import Counter
 
 import peers
+from listening import HttpServer
 from muster import Muster, binary
 from world import BIN, World, check, equal, full_only, starts_first, wait_for
 
@@ -28,7 +29,7 @@ service:
 NAMES = ["one", "two"]
 
 
-class Backend(http.server.ThreadingHTTPServer):
+class Backend(HttpServer):
     """An OTLP/HTTP endpoint that counts the requests of each Collector."""
 
     def __init__(self, world: World) -> None:
@@ -115,6 +116,7 @@ class Fleet(Operator):
         check(any(point["failed"] == 1 and point["others_sent_per_second"] for point in last), f"the timeline: {last}")
 
 
+@full_only
 @starts_first
 def test_rollout_to_a_dead_endpoint_is_stopped_by_the_telemetry_gate_and_rolled_back(world: World) -> None:
     fleet = Fleet(world, {"OTEL_METRIC_EXPORT_INTERVAL": "1000"})

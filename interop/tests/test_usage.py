@@ -16,7 +16,7 @@ from nodes import Nodes
 from supervised import merged, old_collector, start_supervisor
 from tape import Tape
 from test_samples import TAP, detail
-from world import check, equal, full_only, wait_for
+from world import check, equal, full_only, starts_first, wait_for
 
 DAY = 86_400
 DEBUG_RATE = 40
@@ -286,6 +286,7 @@ def a_supervisor_restart_loses_no_counts(group):
     group.counts_match_the_backend()
 
 
+@starts_first
 def test_usage_counting_is_private_and_never_disturbs_a_pipeline(world):
     run_together(
         world, counting_is_invisible, names_stay_on_a_machine_that_forbids_them, a_metric_without_a_type_is_still_accepted,

@@ -1,5 +1,5 @@
 # The Collector with Muster's supervisor as its main process, for the chart muster-collector.
-ARG MUSTER=muster:0.2.0
+ARG MUSTER=muster:0.3.0
 FROM ${MUSTER} AS muster
 
 FROM otel/opentelemetry-collector-contrib:0.164.0

@@ -2,6 +2,7 @@
 
 Muster's times are those of the whole commands: with encryption and read-back, and with a new server, its check and the restart."""
 
+import contextlib
 import os
 import pathlib
 import re
@@ -26,7 +27,10 @@ ALTER TABLE orders ADD PRIMARY KEY (n)"""
 
 
 def anonymous_mib(pids: list[int]) -> float:
-    status = "".join(pathlib.Path(f"/proc/{it}/status").read_text() for it in pids)
+    status = ""
+    for pid in pids:
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            status += pathlib.Path(f"/proc/{pid}/status").read_text()
     return sum(map(int, re.findall(r"RssAnon:\s+(\d+)", status))) / 1024
 
 
@@ -81,10 +85,10 @@ def run(world: World, rows: int, rounds: int) -> None:
     results: dict[str, list[tuple[float, float, float]]] = {"backup": [], "restore": []}
     for _ in range(rounds):
         baseline, _ = measure(pids, lambda: shell(f"db pg_dump | zstd -qfo {file}"))
-        results["backup"].append((baseline, *measure(pids, lambda: plane.must("volumes", "backup", "shop/db", "--mode", "dump", seconds=PATIENCE))))
+        results["backup"].append((baseline, *measure(pids, lambda: plane.must("backups", "create", "shop/db", "--mode", "dump", seconds=PATIENCE))))
         baseline, _ = measure(pids, lambda: shell(f"db psql -c 'CREATE DATABASE copy'; zstd -dc {file} | db psql -q -v ON_ERROR_STOP=1 copy"))
         shell("db psql -c 'DROP DATABASE copy'")
-        results["restore"].append((baseline, *measure(pids, lambda: plane.must("volumes", "restore", "shop/db", "--yes", seconds=PATIENCE))))
+        results["restore"].append((baseline, *measure(pids, lambda: plane.must("backups", "restore", "shop/db", "--yes", seconds=PATIENCE))))
         print("restore, s:", timeline(cluster, results["restore"][-1][1]))
         equal(int(client.when_up("sql 'SELECT count(*) FROM orders'")), rows, "restored rows")
         for volume in plane.table("volumes", "list"):

@@ -48,7 +48,7 @@ def compare(shop: Shop, plain: Shop, rounds: int) -> None:
         shop.until_covered(shop.now())
         inside(shop, "pgbench -n -c 4 -T 5")
         ours = rate(shop)
-        shop.must("volumes", "restore", "shop/data", "--dry-run")
+        shop.must("backups", "restore", "shop/data", "--dry-run")
         ratios.append(ours / theirs)
         print(f"pgbench: {ours:.0f} against {theirs:.0f} per second", flush=True)
     print(f"pgbench, ratio to a plain pg_receivewal: {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})")

@@ -26,7 +26,7 @@ class Shop:
         database = {
             "image": f"lab/postgres:{self.major}",
             "environment": {"POSTGRES_USER": "shop", "POSTGRES_PASSWORD": self.password},
-            "healthcheck": {"test": ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "shop"], "interval": "2s", "retries": 120},
+            "healthcheck": {"test": ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "shop"], "interval": "3s", "retries": 120},
             "volumes": [f"{self.source}:{database_images.IMAGES[f'postgres:{self.major}'].volumes[0]}"],
             "command": ["postgres", *self.options],
             "x-muster": {"backup": self.backup},
@@ -42,7 +42,7 @@ class Shop:
         return {
             "image": f"lab/postgres:{self.major}", "entrypoint": ["sh", "-c"], "command": ["exec sleep 36000"], "init": True, "depends_on": ["db"],
             "environment": {"PGHOST": "db", "PGUSER": "shop", "PGPASSWORD": self.password, "MIGRATION": migration},
-            "healthcheck": {"test": ["CMD", "true"], "interval": "2s"}, "tmpfs": list(database_images.IMAGES[f"postgres:{self.major}"].volumes),
+            "healthcheck": {"test": ["CMD", "true"], "interval": "3s"}, "tmpfs": list(database_images.IMAGES[f"postgres:{self.major}"].volumes),
             "x-muster": {"jobs": {"migrate": {"pre_deploy": True, "command": ['psql -c "$$MIGRATION"']}}},
         }
 
@@ -83,4 +83,4 @@ class Shop:
         return list(self.until(f"the log of {time}", lambda it: it["restorable_periods"] and (it["last_success_at"] or "") > time)["restorable_periods"])
 
     def restore(self, time: str, *flags: str) -> str:
-        return self.must("volumes", "restore", f"{self.name}/{self.source}", "--at", time, "--yes", *flags)
+        return self.must("backups", "restore", f"{self.name}/{self.source}", "--at", time, "--yes", *flags)

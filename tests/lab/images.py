@@ -97,7 +97,7 @@ def save(images):
     """The archive of {tag: (layers, configuration)}."""
     files, manifest = {}, []
     for tag, (layers, (name, text)) in images.items():
-        paths = [hashlib.sha256(layer).hexdigest() + "/layer.tar" for layer in layers]
+        paths = [digest.removeprefix("sha256:") + "/layer.tar" for digest in json.loads(text)["rootfs"]["diff_ids"]]
         files[name] = (text, 0o644)
         files.update({path: (layer, 0o644) for path, layer in zip(paths, layers)})
         manifest.append({"Config": name, "RepoTags": [tag], "Layers": paths})

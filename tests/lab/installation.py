@@ -51,7 +51,7 @@ class Installation(Cluster):
         self.database = databases.Client(self.host_of("shop", "db"), "shop", "db", databases.POSTGRES)
         self.database.when_up("prepare")
         self.write_row()
-        self.plane.must("volumes", "schedule", "shop/db", "*/2 * * * *", "--mode", "dump", "--keep-last", "3")
+        self.plane.must("backups", "schedule", "shop/db", "*/2 * * * *", "--mode", "dump", "--keep-last", "3")
         self.fleet = self.start_collectors("edge", collectors)
         self.follow_repository()
         self.start_clients()

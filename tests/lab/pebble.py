@@ -14,6 +14,7 @@ import wire
 from cluster import Cluster, Json
 from labs import Lab
 from machines import Host
+from witness import paced
 from world import World, check, equal, wait_for
 
 ACME, MANAGEMENT, DNS_MANAGEMENT = 14000, 15000, 8055
@@ -190,7 +191,7 @@ class Visitor:
 
     def start(self, path: str = "/", method: str = "GET") -> "Visitor":
         def load() -> None:
-            while not self.stopping.wait(0.02):
+            while not self.stopping.wait(paced(0.02)):
                 self.answers[self.ask(path, method)] += 1
 
         self.cluster.world.later(self.stopping.set)

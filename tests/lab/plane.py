@@ -6,18 +6,27 @@ import functools
 import hashlib
 import json
 import pathlib
+import platform
+import shlex
 import shutil
 import subprocess
 
 import wire
 from machines import Broken
 from muster import Muster, binary
-from world import Failed, check, wait_for
+from world import FULL, Failed, check, wait_for
 
 
 # The unit that the join command leaves behind.
 AGENT = "muster-agent"
 RECORDS = "/var/lib/5050/records"
+# Served in place of the agent. Once installed, it replaces itself with the real one.
+SMALL_AGENT = """#!/bin/sh -e
+[ "$1" != --version ] || exec {program} --version
+cp {program} "$0.real"
+mv "$0.real" "$0"
+exec "$0" "$@"
+"""
 
 
 @functools.cache
@@ -124,6 +133,12 @@ class Plane(Muster):
         """What an operator is given to paste on the new machine."""
         return self.api("POST", "/api/v1/join-tokens", {"host_name": name})["command"]
 
+    def offer_small_agent(self):
+        """Spares the server and its hosts the hashing of a debug build. It must precede the first join command."""
+        file = self.data / "agents" / f"muster-{platform.machine()}"
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(SMALL_AGENT.format(program=shlex.quote(str(self.program.resolve()))))
+
     def revoke_join_tokens(self, name):
         for token in self.api("GET", "/api/v1/join-tokens")["items"]:
             if token["host_name"] == name:
@@ -186,8 +201,12 @@ def join_with(host, command):
 
 def join(plane, host, flags=""):
     """Joins the machine with the command that an operator would paste. A debug build needs seconds to serve its own binary,
-    so the machine gets a copy first. Tests of the download call `join_with`."""
-    host.run("sh", "-c", '[ -e "$2" ] || cp "$1" "$2"', "sh", binary(), "/usr/local/bin/muster")
+    so the machine copies it. Tests of the download call `join_with`."""
+    # Some of the full suite's tests and of the trials go on to upgrade hosts to what the server offers.
+    if FULL or plane.program != binary():
+        host.run("sh", "-c", '[ -e "$2" ] || cp "$1" "$2"', "sh", binary(), "/usr/local/bin/muster")
+    else:
+        plane.offer_small_agent()
     said = join_with(host, f"{plane.join_command(host.name)} {flags}")
     plane.until_host(host.name, "online")
     return said

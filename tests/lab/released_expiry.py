@@ -7,7 +7,7 @@ import sqlite3
 import time
 
 # The table, the JSON column and the field of each time from which an expiry counts.
-TIMES = (("git_source", "settings", "pushed_at"), ("usage_record", "body", "seen_at"))
+TIMES = (("git_source", "settings", "pushed_at"), ("preview", "document", "pushed_at"), ("usage_record", "body", "seen_at"))
 FRAMES = "series LIKE 'telemetry by %'"
 
 
@@ -15,7 +15,8 @@ def renewal(released: pathlib.Path) -> str:
     """SQL for SQLite and PostgreSQL that dates them to now. `released` is the release's SQLite database."""
     now, statements = int(time.time() * 1000), []
     with contextlib.closing(sqlite3.connect(released)) as database:
-        for table, column, field in TIMES:
+        tables = {name for (name,) in database.execute("SELECT name FROM sqlite_master")}
+        for table, column, field in (it for it in TIMES if it[0] in tables):
             texts = "".join(text for (text,) in database.execute(f"SELECT {column} FROM {table}"))
             for old in set(re.findall(rf'"{field}":\d+', texts)):
                 statements.append(f"""UPDATE {table} SET {column} = replace({column}, '{old}', '"{field}":{now}')""")

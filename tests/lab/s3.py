@@ -134,8 +134,14 @@ class Faulty:
 
     def handle(self, client: http.server.BaseHTTPRequestHandler, body: bytes) -> None:
         status, body = self.answer(client.command, client.path, body)
+        headers = {"etag": '"1"', "last-modified": client.date_time_string()}
+        if status == 200 and "range" in client.headers:
+            first, _, last = client.headers["range"].removeprefix("bytes=").partition("-")
+            end = min(int(last) + 1, len(body)) if last else len(body)
+            headers["content-range"] = f"bytes {first}-{end - 1}/{len(body)}"
+            status, body = 206, body[int(first):end]
         client.send_response(status)
-        for name, value in {"content-length": str(len(body)), "etag": '"1"', "last-modified": client.date_time_string()}.items():
+        for name, value in (headers | {"content-length": str(len(body))}).items():
             client.send_header(name, value)
         client.end_headers()
         client.wfile.write(body)

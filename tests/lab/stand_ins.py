@@ -15,6 +15,7 @@ import database_images
 import debian_images
 import images
 from cluster import Cluster
+from journey import is_due
 from world import Failed, check, equal, wait_for
 
 Json = dict[str, Any]
@@ -257,7 +258,7 @@ def together(cluster: Cluster, *steps: Callable[[Cluster], object], named: Mappi
             name = f"FAILED: {name}"
         cluster.world.steps.append((name, time.monotonic() - begun))
 
-    by_name = {step.__name__.replace("_", " "): step for step in steps} | dict(named or {})
+    by_name = {step.__name__.replace("_", " "): step for step in filter(is_due, steps)} | dict(named or {})
     threads = [threading.Thread(target=run, args=entry, daemon=True) for entry in by_name.items()]
     for thread in threads:
         thread.start()

@@ -7,7 +7,7 @@ import debian_images
 from cluster import Cluster
 from grounds import ENGINES, OneHost
 from muster import binary
-from witness import Poller
+from witness import Poller, paced
 from world import check, equal, full_only, starts_first, wait_for
 
 STACK = """
@@ -19,7 +19,7 @@ services:
     ports: ["8080:80"]
     environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: secret, PGCONNECT_TIMEOUT: "2"}
     volumes: [./data:/data, ./cgi:/www/cgi-bin:ro]
-    healthcheck: {test: "true", interval: 1s}
+    healthcheck: {test: "true", interval: 3s}
     depends_on:
       db: {condition: service_healthy}
   db:
@@ -27,7 +27,7 @@ services:
     restart: always
     environment: {POSTGRES_PASSWORD: secret, REVISION: "1"}
     volumes: [pg:/var/lib/postgresql/data]
-    healthcheck: {test: pg_isready -h 127.0.0.1, interval: 1s, retries: 90}
+    healthcheck: {test: pg_isready -h 127.0.0.1, interval: 3s, retries: 90}
 volumes:
   pg:
 """
@@ -81,7 +81,7 @@ def test_a_compose_stack_is_adopted_renamed_updated_and_rolled_back_under_a_cons
     events = world.start("events", host.command("docker", "events", "--since=1", "--filter=event=start", "--filter=event=die",
                                                 '--format={{.Action}} {{index .Actor.Attributes "com.docker.compose.service"}}'))
     compose_up(cluster, host)
-    writer = Writer(world, cluster.lab.wire.path, host.ip, 8080, pause=0.2)
+    writer = Writer(world, cluster.lab.wire.path, host.ip, 8080, pause=paced(0.2))
     writer.until_writing()
 
     def run(*argv, text=STACK):

@@ -92,7 +92,7 @@ def test_alerts_stop_mode_backups_of_a_service_that_starts_slowly_raise_none(wor
         return plane.services("shop")["db"]["conditions"][0]["health"] == expected
 
     for _ in range(2):
-        plane.must("volumes", "backup", "shop/data", "--mode", "stop")
+        plane.must("backups", "create", "shop/data", "--mode", "stop")
         wait_for("the start", lambda: has_health("progressing"), 30, pause=0.5)
         check("progressing (backup)" in plane.must("services", "list"), "the list does not name the backup")
         wait_for("a healthy service", lambda: has_health("healthy"), 60, pause=0.5)

@@ -109,7 +109,7 @@ def round_trip(cluster, name):
     equal((backup["mode"], started_at(cluster, name, "db")), ("dump", before[1]), f"{name}: the mode, and the start of the database")
     client.run("write 4")
     cluster.inside(name, "app", "touch", "/uploads/later")
-    plane.must("volumes", "restore", backup["id"], "--yes", seconds=PATIENCE)
+    plane.must("backups", "restore", backup["id"], "--yes", seconds=PATIENCE)
     equal(client.count(), 3, f"{name}: rows")
     client.run(setup.proof)
     equal((started_at(cluster, name, "app"), cluster.inside(name, "app", "ls", "/uploads")), (before[0], "later\n"), f"{name}: the app")
@@ -125,7 +125,7 @@ def each_setup(world, *engines):
     cluster = with_host_access(world)
     for name in (it for it in SETUPS if it.startswith(engines)):
         _, volume = round_trip(cluster, name)
-        print(f"    {name}: {cluster.plane.must('volumes', 'test-restore', volume, seconds=PATIENCE).strip()}")
+        print(f"    {name}: {cluster.plane.must('backups', 'test', volume, seconds=PATIENCE).strip()}")
         cluster.plane.must("projects", "rm", name, "--volumes", "--purge", "--yes")
 
 
@@ -159,14 +159,14 @@ def test_a_dump_is_restored_for_a_stopped_and_for_a_crashing_database(world):
     back_up(plane, "shop/db", "--mode", "dump")
     client.run("write 4")
     plane.must("services", "stop", "shop/db", "--yes")
-    plane.must("volumes", "restore", "shop/db", "--yes", seconds=PATIENCE)
+    plane.must("backups", "restore", "shop/db", "--yes", seconds=PATIENCE)
     equal(cluster.running("shop", "db"), [], "containers of the stopped service")
     plane.must("services", "start", "shop/db", "--yes")
     equal(client.count(), 3, "the rows after a start")
 
     cluster.attempt("shop", "db", "sh", "-c", "rm $PGDATA/global/pg_control; kill -QUIT 1")
     wait_for("the crash", lambda: not cluster.running("shop", "db"), 60)
-    plane.must("volumes", "restore", "shop/db", "--yes", seconds=PATIENCE)
+    plane.must("backups", "restore", "shop/db", "--yes", seconds=PATIENCE)
     equal(client.count(), 3, "the rows after a crash")
 
 
@@ -217,7 +217,7 @@ def test_sqlite_in_a_host_directory_is_copied_under_a_writer_and_restored_on_its
         backup = back_up(plane, "app//var/srv/state")
     equal(started_at(cluster, "app", "web"), before, "the start of the app")
     cluster.inside("app", "web", "sh", "-c", "rm /state/*; touch /state/later /uploads/later")
-    plane.must("volumes", "restore", backup["id"], "--yes", seconds=PATIENCE)
+    plane.must("backups", "restore", backup["id"], "--yes", seconds=PATIENCE)
     equal(cluster.inside("app", "web", "find", "/state", "/uploads", "-name", "later"), "/uploads/later\n", "later files")
     for name in ("wal", "delete"):
         with contextlib.closing(sqlite3.connect(state / name)) as database:
@@ -236,7 +236,7 @@ def test_a_backup_asks_before_it_stops_a_service(world):
         ours, theirs = pty.openpty()
         os.write(ours, answer)
         env = {"PATH": "/usr/bin:/bin", **plane.environment()}
-        subprocess.run(plane.command("volumes", "backup", "app/data"), stdin=theirs, stdout=theirs, stderr=theirs, env=env, timeout=PATIENCE)
+        subprocess.run(plane.command("backups", "create", "app/data"), stdin=theirs, stdout=theirs, stderr=theirs, env=env, timeout=PATIENCE)
         shown = os.read(ours, 4096).decode()
         os.close(ours)
         os.close(theirs)
@@ -272,5 +272,5 @@ def test_a_dump_that_ends_while_its_upload_stalls_keeps_its_end(world):
             plane.child.process.send_signal(signal.SIGCONT)
         backup.result()
     sent = int(cluster.inside("app", "web", "stat", "-c", "%s", "/data/sent"))
-    plane.must("volumes", "restore", "app/data", "--yes", seconds=PATIENCE)
+    plane.must("backups", "restore", "app/data", "--yes", seconds=PATIENCE)
     check((size := int(cluster.inside("app", "web", "cat", "/data/size"))) >= sent, f"{size} of {sent} bytes")

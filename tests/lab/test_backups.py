@@ -11,6 +11,7 @@ import subprocess
 import time
 
 import database_images
+import plain_restic
 import s3
 import wire
 from cluster import Cluster
@@ -59,17 +60,17 @@ ROWS = ("psql", "-U", "postgres", "-Atc", "SELECT count(*), md5(string_agg(body,
 
 
 def unready():
-    missing = [name for name in ("weed", "age", "zstd") if not shutil.which(name)]
+    missing = [name for name in ("weed", "age", "zstd", "restic") if not shutil.which(name)]
     return f"{', '.join(missing)} not installed; run tools/bootstrap lab" if missing else None
 
 
 def set_target(plane, endpoint, secret=s3.SECRET):
     flags = ("--endpoint", endpoint, "--access-key-id", s3.KEY_ID)
-    return plane.tool("volumes", "targets", "set", "offsite", f"s3://{s3.BUCKET}/muster", *flags, text=secret + "\n")
+    return plane.tool("backups", "targets", "set", "offsite", f"s3://{s3.BUCKET}/muster", *flags, text=secret + "\n")
 
 
 def back_up(plane, volume, *flags):
-    return json.loads(plane.must("volumes", "backup", volume, *flags, "-o", "json"))
+    return json.loads(plane.must("backups", "create", volume, *flags, "-o", "json"))
 
 
 def fails(plane, code, text, *argv):
@@ -86,10 +87,10 @@ def succeeded(plane):
 
 
 def restore_by_hand(world, plane, host):
-    """Runs the guide's steps on backup.tar.zst.age in the test's directory."""
-    (world.folder / "backup-key.txt").write_text(plane.must("volumes", "export-key"))
+    """Runs the guide's steps on the directory `repository` in the test's directory."""
+    (world.folder / "recovery.txt").write_text(plane.must("backups", "export-key"))
     steps = re.search(r"## Restore without Muster.*?```sh\n(.*?)```", GUIDE, re.S)[1]
-    host.run("bash", "-eo", "pipefail", "-c", f"cd {world.folder}\n{steps}")
+    host.run("bash", "-eo", "pipefail", "-c", f"cd {world.folder}\nexport RESTIC_REPOSITORY=repository\n{steps}")
 
 
 def until(what, probe, wanted):
@@ -128,24 +129,26 @@ def test_req_2_postgresql_is_restored_from_s3_after_its_host_is_destroyed_and_al
     h1.kill()
 
     # The guide's steps, on a machine that never joined.
-    bucket.request(backup["location"].removeprefix("s3://"), "--output", world.folder / "backup.tar.zst.age")
+    prefix = f"muster/{backup['repository']}/"
+    for key in re.findall(f"<Key>({prefix}[^<]+)", bucket.request(s3.BUCKET)):
+        bucket.request(f"{s3.BUCKET}/{key}", "--create-dirs", "--output", world.folder / "repository" / key.removeprefix(prefix))
     restore_by_hand(world, plane, outsider)
     outsider.run("docker", "run", "-d", "--name", "db", "-v", f"recovered:{POSTGRES.data}", "lab/postgres:15")
     until("the rows without Muster", lambda: outsider.run("docker", "exec", "db", *ROWS, check=False)[1], rows)
 
     plane.until_host("h1", "offline")
-    plane.must("volumes", "restore", "shop/data", "--yes")
+    plane.must("backups", "restore", "shop/data", "--yes")
     equal((cluster.host_of("shop", "db").name, cluster.inside("shop", "db", *ROWS)), ("h2", rows), "the restored database")
     equal(volumes(plane), [("data", "h1", "replaced"), ("data", "h2", "in_use")], "the volumes")
 
     cluster.inside("shop", "db", "psql", "-U", "postgres", "-c", "DELETE FROM orders")
-    plane.must("volumes", "restore", dump["id"], "--yes")
+    plane.must("backups", "restore", dump["id"], "--yes")
     equal(cluster.inside("shop", "db", *ROWS), rows, "the rows from the dump")
     plane.must("volumes", "rm", backup["id"], "--purge", "--yes")
-    until("the backups", lambda: [it["id"] for it in plane.table("volumes", "backups")], [dump["id"]])
+    until("the backups", lambda: [it["id"] for it in plane.table("backups", "list")], [dump["id"]])
     listed = bucket.request(s3.BUCKET)
     check(dump["id"] in listed and backup["id"] not in listed, listed)
-    equal(plane.table("volumes", "targets", "scan", "offsite"), [], "backups that differ from the bucket's listing")
+    equal(plane.table("backups", "targets", "scan", "offsite"), [], "backups that differ from the bucket's listing")
 
 
 @full_only
@@ -175,11 +178,14 @@ def test_extended_attributes_acls_and_capabilities_survive_a_restore_and_the_man
     before = attributes(source)
     equal(sum(len(it) for it, _ in before.values()), 5, "attributes that were set")
     backup = back_up(plane, "app/data")
-    plane.must("volumes", "restore", "app/data", "--yes")
+    plane.must("backups", "restore", "app/data", "--yes")
     check(directory() != source, "the service is on a new volume")
     equal(attributes(directory()), before, "attributes after a restore")
-    shutil.copy(backup["location"], world.folder / "backup.tar.zst.age")
+    shutil.copytree(plane.data / "volume-backups" / backup["repository"], world.folder / "repository")
     restore_by_hand(world, plane, host)
+    # restic 0.14 gives a link's attributes to its target.
+    before["ping"][0].update(before["link"][0])
+    before["link"][0].clear()
     equal(attributes(directory("recovered")), before, "attributes after the manual recipe")
 
 
@@ -204,13 +210,13 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
         return back_up(plane, volume, "--target", "offsite", *(flags or ("--mode", "live")))
 
     def listed():
-        return {it["id"]: (it["state"], it["volume"]) for it in plane.table("volumes", "backups")}
+        return {it["id"]: (it["state"], it["volume"]) for it in plane.table("backups", "list")}
 
     def path(backup):
         return backup["location"].removeprefix("s3:/")
 
     def schedule(cron, keep):
-        plane.must("volumes", "schedule", "app/data", cron, "--mode", "live", "--target", "offsite", "--keep-last", str(keep))
+        plane.must("backups", "schedule", "app/data", cron, "--mode", "live", "--target", "offsite", "--keep-last", str(keep))
 
     leap_day = "0 0 29 2 *"
     lost, on_disk = offsite("lost"), back_up(plane, "app/data", "--mode", "live", "--target", "server")
@@ -221,16 +227,16 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
     # Retention runs only after a backup, so the server backup has a schedule that keeps fewer than there are.
     schedule(leap_day, keep=1)
     archive = plane.backup("before")
-    plane.must("volumes", "unschedule", "app/data")
+    plane.must("backups", "unschedule", "app/data")
 
     commands = ("--dump-command", "cat /data/row", "--restore-command", "cat >/data/row")
-    old_files, old_dump, dump = offsite("files", volume=SCRATCH), offsite("old dump", *commands), offsite("dump", *commands)
+    offsite("files", volume=SCRATCH)
+    old_dump, dump = offsite("old dump", *commands), offsite("dump", *commands)
     corrupt = offsite("corrupt")
     offsite("newest")
     key = world.folder / "key.txt"
-    key.write_text(plane.must("volumes", "export-key"))
-    for backup in (old_files, old_dump):
-        bucket.objects[path(backup)] = without_manifest(key, bucket.objects[path(backup)])
+    key.write_text(plane.must("backups", "export-key"))
+    bucket.objects[path(old_dump)] = without_manifest(key, bucket.objects[path(old_dump)])
     bucket.objects[path(corrupt)] = bucket.objects[path(corrupt)][:-1]
     bucket.objects[f"/{s3.BUCKET}/muster/notes.txt"] = b"not a backup"
     del bucket.objects[path(lost)]
@@ -249,11 +255,11 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
         (("app/data",), "/data/row", "newest"), ((dump["id"],), "/data/row", "dump"), ((SCRATCH,), "/scratch/row", "files"),
         ((old_dump["id"], *commands[2:]), "/data/row", "old dump"),
     ):
-        plane.must("volumes", "restore", *argv, "--yes")
+        plane.must("backups", "restore", *argv, "--yes")
         equal(cluster.inside("app", "files", "cat", file), row + "\n", f"the row from {argv[0]}")
 
     shutil.copytree(plane.data.with_name("lost-data") / "volume-backups", plane.data / "volume-backups", dirs_exist_ok=True)
-    equal([it["id"] for it in plane.table("volumes", "targets", "scan", "server")], [on_disk["id"]], "the file that came back")
+    equal([it["id"] for it in plane.table("backups", "targets", "scan", "server")], [on_disk["id"]], "the file that came back")
     # The restored schedule keeps one backup, which applies to earlier ones only after it was set again.
     earlier = [it["id"] for it in succeeded(plane) if it["scheduled"]]
     wanted |= {it["id"]: ("succeeded", "data") for it in (on_disk, offsite("after"), offsite("later"))}
@@ -269,7 +275,6 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
     plane, bucket = cluster.plane, s3.Faulty(world, cluster.lab)
     plane.deployed("app", FILES)
     plane.api("POST", "/api/v1/webhooks", {"name": "ops", "url": f"{bucket.endpoint}/hook", "events": ["backup.failed"]})
-    fails(plane, 1, "it is empty", "backup", "app/data", "--mode", "live")
     dump = ("backup", "app/data", "--restore-command", "cat", "--dump-command")
     fails(plane, 1, "exited with 3: no such table", *dump, "echo half; echo no such table >&2; exit 3")
     fails(plane, 1, "wrote nothing", *dump, "true")
@@ -280,16 +285,16 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
 
     cluster.inside("app", "files", "sh", "-c", "echo kept >/data/row")
     equal(set_target(plane, bucket.endpoint)[0], 0, "setting the target")
-    for fault, text in (("loses", "cannot verify"), ("corrupts", "checksum mismatch"), ("down", "cannot upload")):
+    for fault, text in (("loses", "cannot upload"), ("corrupts", "checksum mismatch"), ("down", "cannot upload")):
         bucket.fault = fault
         fails(plane, 5, text, "backup", "app/data", "--target", "offsite", "--mode", "live")
-    equal([it["state"] for it in plane.table("volumes", "backups")], ["uploading"] * 3 + ["failed"] * 3, "the states")
+    equal([it["state"] for it in plane.table("backups", "list")], ["uploading"] * 3 + ["failed"] * 2, "the states")
     equal(plane.table("volumes", "list")[0]["last_success_at"], None, "the last success")
-    until("webhook events", lambda: len(plane.api("GET", "/api/v1/webhooks/ops/deliveries")["items"]), 6)
+    until("webhook events", lambda: len(plane.api("GET", "/api/v1/webhooks/ops/deliveries")["items"]), 5)
     fails(plane, 1, "holds backups", "targets", "rm", "offsite", "--yes")
 
     cluster.inside("app", "files", "sh", "-c", "echo changed >/data/row")
-    plane.must("volumes", "restore", "app/data", "--yes")
+    plane.must("backups", "restore", "app/data", "--yes")
     equal(cluster.inside("app", "files", "cat", "/data/row"), "kept\n", "the row from the server's copy")
     plane.restart()
     bucket.fault = None
@@ -303,18 +308,18 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
 
     # A backup that was damaged at its target changes nothing that runs.
     container = cluster.one("app", "files")[1]["Id"]
-    bucket.objects = {path: body[:-1] + bytes([body[-1] ^ 1]) for path, body in bucket.objects.items() if body}
+    bucket.objects = {path: bytes([body[0] ^ 1]) + body[1:] for path, body in bucket.objects.items() if body}
     fails(plane, 1, "corrupt", "restore", "app/data", "--yes")
     until("the volumes", lambda: [it[2] for it in volumes(plane) if it[0] == "data"], ["in_use", "replaced"])
     equal(cluster.one("app", "files")[1]["Id"], container, "the container")
 
-    plane.must("volumes", "schedule", "app/data", "* * * * * *", "--mode", "live", "--target", "server", "--keep-last", "2")
+    plane.must("backups", "schedule", "app/data", "* * * * * *", "--mode", "live", "--target", "server", "--keep-last", "2")
     first = wait_for("a scheduled backup", lambda: [it["id"] for it in succeeded(plane) if it["scheduled"]], 120, pause=0.2)[-1]
     wait_for("its expiry", lambda: all(it["id"] != first for it in succeeded(plane)), 120, pause=0.2)
-    plane.must("volumes", "unschedule", "app/data")
+    plane.must("backups", "unschedule", "app/data")
 
     def settled():
-        backups = plane.table("volumes", "backups")
+        backups = plane.table("backups", "list")
         check(all(it["state"] in ("succeeded", "failed") for it in backups), str(backups))
         kept = [it["location"] for it in backups if it["scheduled"] and it["state"] == "succeeded"]
         equal(sorted(map(str, (plane.data / "volume-backups").rglob("*.age"))), sorted(kept), "files on the server")
@@ -338,7 +343,7 @@ def test_a_service_moves_with_all_its_volumes_and_the_old_ones_stay(world):
     check(cluster.one("app", "files")[1]["State"]["StartedAt"] != started, "the stop mode did not stop the container")
 
     fails(plane, 1, "also uses volume files-1:/scratch", "restore", "app/data", "--host", "h2", "--yes")
-    plane.must("volumes", "restore", "app/data", SCRATCH, "--host", "h2", "--yes")
+    plane.must("backups", "restore", "app/data", SCRATCH, "--host", "h2", "--yes")
     equal((cluster.host_of("app", "files").name, cluster.inside("app", "files", *show)), ("h2", before), "the moved service")
     plane.deployed("app", FILES.replace("36000", "36001"))
     equal((cluster.host_of("app", "files").name, cluster.inside("app", "files", *show)), ("h2", before), "the updated service")
@@ -361,10 +366,15 @@ def test_a_container_that_is_stopped_for_a_backup_starts_again_when_the_server_o
     plane, host = cluster.plane, cluster.hosts[0]
     plane.deployed("app", FILES)
     cluster.inside("app", "files", "sh", "-c", "head -c 400000000 /dev/urandom >/data/noise")
+
+    def packs():
+        return set(plane.data.glob("volume-backups/muster.restic/*/*/*/data/*/*"))
+
     for kill, recover in ((plane.kill, plane.start), (lambda: host.kill_unit(AGENT), lambda: None)):
         plane.until_host("h1", "online")
+        earlier = packs()
         backup = back_up(plane, "app/data", "--mode", "stop", "--no-wait")
-        wait_for("the transfer", lambda: any(it.stat().st_size for it in pathlib.Path(plane.data, "volume-backups/.incoming").glob("*")))
+        wait_for("the transfer", lambda earlier=earlier: packs() - earlier)
         equal(cluster.running("app", "files"), [], "containers during the backup")
         kill()
         wait_for("the container", lambda: cluster.running("app", "files"), 120)
@@ -402,16 +412,28 @@ def test_a_backup_passes_nginx_with_its_default_body_limit_and_a_broken_restore_
     bucket, proxy = s3.Seaweed(world, cluster.lab), s3.Unreliable(world, cluster.lab)
     bucket.wait()
     equal(set_target(plane, proxy.endpoint)[0], 0, "setting the target")
-    plane.must("volumes", "backup", "app/data", "--target", "offsite", seconds=600)
+    plane.must("backups", "create", "app/data", "--target", "offsite", seconds=600)
+    check("PATCH 413" not in (folder / "access.log").read_text(), "nginx refused a part of a pack")
+    cluster.inside("app", "files", "rm", "/data/noise")
+    plane.must("backups", "restore", "app/data", "--yes", "--no-wait")
+    volume = plain_restic.volume_directory(cluster, "app", "files")
+    wait_for("the restore of the files", lambda: any(volume.parents[1].glob("*/_data/noise")), 90)
+    nginx.kill()
+    nginx = world.start("nginx", command)
+    wait_for("the restored files", lambda: cluster.inside("app", "files", "md5sum", "/data/noise") == digest, 120, pause=0.5)
+    wait_for("the end of the restore", lambda: plane.api("GET", "/api/v1/restores")["items"][0]["state"] == "succeeded", 120, pause=0.5)
+
+    # A dump is one stream, whose parts shrink and whose download resumes.
+    commands = ("--dump-command", "cat /data/noise", "--restore-command", "cat >/data/dumped")
+    plane.must("backups", "create", "app/data", "--target", "offsite", *commands, seconds=600)
     until("files on the server", lambda: list((plane.data / "volume-backups").rglob("*.age")), [])
     check("PATCH 413" in (folder / "access.log").read_text(), "nginx refused no part")
 
-    cluster.inside("app", "files", "rm", "/data/noise")
-    plane.must("volumes", "restore", "app/data", "--yes", "--no-wait")
-    wait_for("the download", lambda: host.run("sh", "-c", "find /var/lib/docker/volumes -name noise -size +4M", check=False)[1].startswith("/"), 90)
+    plane.must("backups", "restore", "app/data", "--yes", "--no-wait")
+    wait_for("the download", lambda: host.run("sh", "-c", "find /var/lib/docker/volumes -name dumped -size +4M", check=False)[1].startswith("/"), 90)
     nginx.kill()
     world.start("nginx", command)
-    wait_for("the restored file", lambda: cluster.inside("app", "files", "md5sum", "/data/noise") == digest, 120, pause=0.5)
+    wait_for("the restored file", lambda: cluster.inside("app", "files", "md5sum", "/data/dumped")[:32] == digest[:32], 120, pause=0.5)
     resumed = re.search(r"GET 200 ([1-9]\d*)", (folder / "access.log").read_text())
     check(resumed, "the download did not resume")
     check(any(abs(it - int(resumed[1])) < 100_000 for it in proxy.ranges), f"resumed at {resumed[1]}, but S3 was read from {proxy.ranges}")

@@ -60,8 +60,8 @@ def test_blob_store_in_s3_serves_what_was_migrated_and_uploaded_and_is_backed_up
 
     def back_up(row):
         cluster.inside("app", "files", "sh", "-c", f"echo {row} >/data/row")
-        plane.must("volumes", "backup", "app/data", "--mode", "live")
-        return plane.table("volumes", "backups")[0]
+        plane.must("backups", "create", "app/data", "--mode", "live")
+        return plane.table("backups", "list")[0]
 
     # The large one is uploaded in several parts.
     small, large = os.urandom(1000), os.urandom(9_000_000)
@@ -97,7 +97,7 @@ def test_blob_store_in_s3_serves_what_was_migrated_and_uploaded_and_is_backed_up
     check(backups["after"]["location"].startswith(f"{STORE}/volume-backups/app/data/"), str(backups))
     wait_for("the staged files to go", lambda: not [*(plane.data / "volume-backups").rglob("*.age"), *plane.data.glob("blobs/*/*")], 60)
     for row, backup in backups.items():
-        plane.must("volumes", "restore", backup["id"], "--yes")
+        plane.must("backups", "restore", backup["id"], "--yes")
         equal(cluster.inside("app", "files", "cat", "/data/row"), f"{row}\n", "the restored row")
         plane.must("volumes", "rm", backup["id"], "--purge", "--yes")
     wait_for("the deletion of the backups", lambda: not stored("volume-backups"), 60, pause=0.3)

@@ -115,6 +115,7 @@ def test_no_project_reads_what_another_left_in_a_cache_mount(world, engine):
         equal(wait_for("the page", lambda port=port: one.page(port), 30), expected, f"the page of {name}")
 
 
+@full_only
 def test_a_git_context_is_built_a_shared_image_once_and_a_build_can_be_cancelled(world):
     one = OneHost(world)
     plane, source = one.plane, world.folder / "git" / "app.git"

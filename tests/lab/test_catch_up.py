@@ -103,7 +103,7 @@ def the_revert_restarts_no_container_and_fails_no_request(shop):
 def exec_a_backup_and_a_deployment_work(shop):
     _, *others = containers(shop)
     equal(shop.sql("SHOW max_connections"), "77", "the setting from after the copy")
-    shop.muster("volumes", "backup", "shop/data", "--mode", "dump")
+    shop.muster("backups", "create", "shop/data", "--mode", "dump")
     shop.stack["services"]["web"]["environment"]["VERSION"] = "2"
     shop.deploy()
     equal(shop.inside("shop", "web", "sh", "-c", "echo $VERSION"), "2\n", "the app's version")

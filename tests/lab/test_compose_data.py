@@ -155,6 +155,7 @@ PRUNED = {
 }
 
 
+@full_only
 @on_each_engine
 def test_a_prune_keeps_the_relative_binds_of_running_services_and_each_sees_only_its_own(world, engine):
     ground = OneHost(world, engine)

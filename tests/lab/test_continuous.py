@@ -78,7 +78,7 @@ def a_dropped_table_returns_and_a_second_restore_goes_further_back(shop):
     first_rows, second_rows = rows(shop, first), rows(shop, second)
     shop.sql("DROP TABLE orders")
     says(refused(shop, "restore", "shop/data", "--at", "1 day ago", "--yes"), "outside", shop.until_covered()[0]["from"])
-    code, _, err = shop.cluster.plane.tool("volumes", "restore", "shop/data", "--at", second, "--yes", seconds=PATIENCE)
+    code, _, err = shop.cluster.plane.tool("backups", "restore", "shop/data", "--at", second, "--yes", seconds=PATIENCE)
     check(code == 0 and "will not be restorable" in err, err)
     equal(rows(shop), second_rows, "the rows")
     equal(shop.sql("SELECT count(*), (SELECT count(*) FROM bulk) FROM orders"), "101|40000", "orders and bulk rows")
@@ -95,7 +95,7 @@ def the_guide_restores_without_muster(shop):
     site, base = shop.cluster, shop.backups("base")[-1]
     folder, host = site.world.folder / "by-hand", site.hosts[0]
     (folder / "log").mkdir(parents=True)
-    (folder / "backup-key.txt").write_text(shop.must("volumes", "export-key"))
+    (folder / "backup-key.txt").write_text(shop.must("backups", "export-key"))
     (folder / "base.zst.age").write_bytes(site.bucket.objects[base["location"].removeprefix("s3:/")])
     for key in pieces(shop, base):
         (folder / "log" / key.rpartition("/")[2]).write_bytes(site.bucket.objects[key])
@@ -127,9 +127,10 @@ def a_missing_or_damaged_piece_fails_the_restore_test(shop):
     objects[key] = whole[:-1] + bytes([whole[-1] ^ 1])
     says(refused(shop, "test-restore", base["id"]), "damaged", "--at")
     objects[key] = whole
-    says(shop.must("volumes", "test-restore", base["id"]), "passed")
+    says(shop.must("backups", "test", base["id"]), "passed")
 
 
+@full_only
 def a_purged_base_takes_its_log_and_another_schedule_leaves_nothing(shop):
     base = shop.backups("base")[-1]
     shop.must("volumes", "rm", base["id"], "--purge", "--yes")
@@ -243,7 +244,7 @@ def test_a_database_that_allows_no_base_is_dumped_until_it_does(world):
     shop = Shop(site, 15, options=("-c", "wal_level=minimal", "-c", "max_wal_senders=0"))
     shop.deploy()
     says(str(shop.until("a dump", lambda it: it["last_success_at"])["conditions"]), "base_failed")
-    says(shop.must("volumes", "test-restore", "shop/data"), "passed")
+    says(shop.must("backups", "test", "shop/data"), "passed")
     shop.options = ()
     shop.deploy()
     shop.until_covered()

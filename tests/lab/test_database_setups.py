@@ -31,17 +31,17 @@ class Site:
         self.plane.deployed("shop", *databases.project(self.setups, backup=False))
 
     def back_up(self, name: str) -> None:
-        self.plane.must("volumes", "backup", f"shop/{name}", "--mode", "dump")
+        self.plane.must("backups", "create", f"shop/{name}", "--mode", "dump")
 
     def round_trip(self) -> None:
         for name, client in self.clients.items():
             self.back_up(name)
             client.run("write 4")
-        self.plane.must("volumes", "restore", *(f"shop/{name}" for name in self.clients), "--yes", seconds=600)
+        self.plane.must("backups", "restore", *(f"shop/{name}" for name in self.clients), "--yes", seconds=600)
         equal({name: client.count() for name, client in self.clients.items()}, dict.fromkeys(self.clients, 3), "the restored rows")
 
     def restore_fails(self, name: str, cause: str) -> None:
-        code, out, err = self.plane.tool("volumes", "restore", f"shop/{name}", "--yes", seconds=240)
+        code, out, err = self.plane.tool("backups", "restore", f"shop/{name}", "--yes", seconds=240)
         check(code == 1 and cause in out + err, f"{code}: {out}{err}")
 
     def churn(self, name: str) -> None:
@@ -50,6 +50,7 @@ class Site:
         self.clients[name].run(f"(set +e; while :; do sql '{fill}'; sleep 0.2; sql '{empty}'; sleep 0.2; done) >/dev/null 2>&1 </dev/null &")
 
 
+@full_only
 def test_a_restore_fails_without_the_rows_of_its_manifest_but_not_for_a_writer_or_expired_keys(world: World) -> None:
     site = Site(world, "postgres-tuned", "redis-shell")
     postgres, redis = site.clients.values()

@@ -8,12 +8,13 @@ import databases
 from cluster import Cluster
 from database_setups import SETUPS
 from databases import CLICKHOUSE, MARIADB, MONGO, MYSQL, POSTGRES, REDIS, REPLICA_SET, VALKEY, Client
+from witness import paced
 from world import check, equal, full_only, wait_for
 
 unready = database_images.unready
 
-WRITER = """until prepare >/dev/null 2>&1; do sleep 0.3; done
-n=0; while sleep 0.1; do n=$((n + 1)); write $n 2>>/tmp/errors || echo "failed $n" >>/tmp/errors; echo $n >>/tmp/written; done"""
+WRITER = f"""until prepare >/dev/null 2>&1; do sleep 1; done
+n=0; while sleep {paced(0.1):g}; do n=$((n + 1)); write $n 2>>/tmp/errors || echo "failed $n" >>/tmp/errors; echo $n >>/tmp/written; done"""
 
 # PostGIS's image creates such a template.
 TUNED_POSTGRES = dataclasses.replace(POSTGRES, image="postgres:18", data="/var/lib/postgresql", init={"tune.sql": """
@@ -44,7 +45,7 @@ class Shop:
     def back_up(self, *flags):
         """The schedule's first backup may be running, and then goes first."""
         def attempt():
-            code, out, err = self.plane.tool("volumes", "backup", "shop/db", *flags)
+            code, out, err = self.plane.tool("backups", "create", "shop/db", *flags)
             return None if "is busy with" in err else (code, out, err)
 
         return wait_for("a backup's turn", attempt, 240, pause=1)
@@ -55,7 +56,7 @@ class Shop:
         before, container = self.written(), self.cluster.one("shop", "db")[1]
         code, out, err = self.back_up()
         check(code == 0, f"the first backup: {out}{err}")
-        passed = self.plane.must("volumes", "test-restore", "shop/db", seconds=240)
+        passed = self.plane.must("backups", "test", "shop/db", seconds=240)
         check("passed: " in passed and " 0 " not in passed, passed)
         check(self.volume()["last_restored_at"], "the volume does not show the test")
         equal(self.cluster.one("shop", "db")[1]["State"]["StartedAt"], container["State"]["StartedAt"], "the start of the database")
@@ -66,13 +67,13 @@ class Shop:
 
     def restores(self, rows):
         self.plane.must("services", "scale", "shop/writer=0", "--yes")
-        self.plane.must("volumes", "restore", "shop/db", "--yes", seconds=240)
+        self.plane.must("backups", "restore", "shop/db", "--yes", seconds=240)
         check((found := self.client.count()) >= rows, f"{found} of {rows} rows")
 
     def restores_into_staging(self, rows):
         """Staging has a password of its own, and keeps it."""
         self.plane.deployed("staging", *databases.project({"db": self.database}, "other", backup=False))
-        self.plane.must("volumes", "restore", "shop/db", "--project", "staging", "--kind", "staging", "--yes", seconds=240)
+        self.plane.must("backups", "restore", "shop/db", "--project", "staging", "--kind", "staging", "--yes", seconds=240)
         client = dataclasses.replace(self.client, project="staging", password="other")
         check((found := client.count()) >= rows, f"{found} of {rows} rows in staging")
 
@@ -80,7 +81,7 @@ class Shop:
         self.client.run(databases.truncating(tool))
         code, out, err = self.back_up()
         if code == 0:
-            code, out, err = self.plane.tool("volumes", "test-restore", "shop/db", seconds=240)
+            code, out, err = self.plane.tool("backups", "test", "shop/db", seconds=240)
         equal(code, 1, f"the exit code for a truncated dump: {out}{err}")
         code, status, _ = self.plane.tool("status")
         equal(code, 7, f"the exit code of muster status: {status}")
@@ -109,12 +110,12 @@ def test_postgresql_18_is_backed_up_and_tested_unattended_and_a_truncated_dump_o
     equal(shop.volume()["last_restore_test"]["state"], "passed", str(shop.volume()))
     rows = shop.back_up_and_test()
     # The writer keeps trying during this restore.
-    shop.plane.must("volumes", "restore", "shop/db", "--yes", seconds=240)
+    shop.plane.must("backups", "restore", "shop/db", "--yes", seconds=240)
     shop.restores(rows)
     shop.client.run("sql 'INSERT INTO notes SELECT generate_series(-5000, -1)'")
     dump = "pg_dump -U shop >/tmp/dump; head -n 2000 /tmp/dump"
-    shop.plane.must("volumes", "backup", "shop/db", "--dump-command", dump, "--restore-command", "psql -U shop")
-    code, _, err = shop.plane.tool("volumes", "test-restore", "shop/db", seconds=240)
+    shop.plane.must("backups", "create", "shop/db", "--dump-command", dump, "--restore-command", "psql -U shop")
+    code, _, err = shop.plane.tool("backups", "test", "shop/db", seconds=240)
     check(code == 1 and "truncated" in err, err)
     print(f"    postgres:18: {shop.report}")
 
@@ -137,7 +138,7 @@ def test_mongodb_is_dumped_under_a_writer_and_restored_with_its_index_and_users(
     shop.restores_into_staging(rows)
     # Without the init script, the app's user can only come from the dump.
     shop.plane.deployed("bare", *databases.project({"db": dataclasses.replace(MONGO, init={})}, backup=False))
-    shop.plane.must("volumes", "restore", "shop/db", "--project", "bare", "--kind", "production", "--yes", seconds=240)
+    shop.plane.must("backups", "restore", "shop/db", "--project", "bare", "--kind", "production", "--yes", seconds=240)
     check(dataclasses.replace(shop.client, project="bare").count() >= rows, "rows are missing")
 
 
@@ -152,9 +153,9 @@ def test_a_restore_keeps_the_password_of_staging_and_one_that_was_changed_with_s
         client = Client(host, "shop", name, both[name])
         client.fill(3)
         client.run(f'sql "{change}"')
-        plane.must("volumes", "backup", f"shop/{name}", "--mode", "dump")
+        plane.must("backups", "create", f"shop/{name}", "--mode", "dump")
     for project, password in (("staging", "other"), ("shop", "changed")):
-        plane.must("volumes", "restore", "shop/postgres", "shop/mariadb", "--project", project, "--kind", "production", "--yes", seconds=400)
+        plane.must("backups", "restore", "shop/postgres", "shop/mariadb", "--project", project, "--kind", "production", "--yes", seconds=400)
         equal([Client(host, project, *it, password).count() for it in both.items()], [3, 3], f"the rows in {project}")
 
 
@@ -181,9 +182,9 @@ def test_an_app_keeps_its_account_and_rights_when_the_new_server_has_other_defau
         client.fill(3)
         if name == "mysql":
             client.run("""MYSQL_PWD=$MYSQL_ROOT_PASSWORD mysql -e "ALTER USER shop IDENTIFIED WITH mysql_native_password BY 'secret'" """)
-        plane.must("volumes", "backup", f"shop/{name}", "--mode", "dump")
+        plane.must("backups", "create", f"shop/{name}", "--mode", "dump")
     plane.deployed("staging", *databases.project(new, backup=False))
-    plane.must("volumes", "restore", *(f"shop/{name}" for name in new), "--project", "staging", "--kind", "staging", "--yes", seconds=400)
+    plane.must("backups", "restore", *(f"shop/{name}" for name in new), "--project", "staging", "--kind", "staging", "--yes", seconds=400)
     equal([Client(host, "staging", *it).count() for it in new.items()], [3, 3, 3], "the restored rows")
     Client(host, "staging", "postgres", postgres).run("sql 'CREATE TABLE migrated (n int)'")
 
@@ -231,13 +232,13 @@ def test_mariadb_without_the_usual_root_password_restores_a_view_and_names_a_dat
     for client in clients.values():
         client.fill(3)
 
-    plane.must("volumes", "backup", "shop/view", "--mode", "dump")
-    plane.must("volumes", "restore", "shop/view", "--yes", seconds=240)
+    plane.must("backups", "create", "shop/view", "--mode", "dump")
+    plane.must("backups", "restore", "shop/view", "--yes", seconds=240)
     equal(clients["view"].when_up("write 4; sql 'SELECT * FROM total'"), "20", "the view, after the trigger")
-    code, _, err = plane.tool("volumes", "backup", "shop/hidden", "--mode", "dump")
+    code, _, err = plane.tool("backups", "create", "shop/hidden", "--mode", "dump")
     check(code == 1 and "shop can dump only 1 of these databases: blog shop" in err, err)
-    plane.must("volumes", "backup", "shop/renamed", "--mode", "dump")
-    passed = plane.must("volumes", "test-restore", "shop/renamed", seconds=240)
+    plane.must("backups", "create", "shop/renamed", "--mode", "dump")
+    passed = plane.must("backups", "test", "shop/renamed", seconds=240)
     check("read 3 rows in 2 tables" in passed, passed)
 
 

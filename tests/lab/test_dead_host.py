@@ -11,14 +11,14 @@ from journey import follow
 from plane import join
 from test_install import says
 from test_recovery import Site
-from world import ROOT, check, equal, starts_first, wait_for
+from world import ROOT, check, equal, full_only, starts_first, wait_for
 
 unready = test_continuous.unready
 
 GUIDE = (ROOT / "docs/guide/dead-host.md").read_text()
 COMMAND = "muster hosts recover h1"
 IDLE = {
-    "image": "lab/busybox:1", "command": ["sleep", "36000"], "init": True, "healthcheck": {"test": ["CMD", "true"], "interval": "1s"},
+    "image": "lab/busybox:1", "command": ["sleep", "36000"], "init": True, "healthcheck": {"test": ["CMD", "true"], "interval": "3s"},
     "depends_on": {"db": {"condition": "service_healthy"}},
 }
 OTHERS = {
@@ -39,7 +39,7 @@ def an_app_with_uploads_is_backed_up_under_a_writer(shop):
     writing_since = shop.now()
     site.inside("shop", "web", "sh", "-c", "echo photo >/uploads/photo")
     # The schedule's first backup may be running.
-    wait_for("a backup of the uploads", lambda: shop.must("volumes", "backup", "shop/./uploads"), PATIENCE, pause=1)
+    wait_for("a backup of the uploads", lambda: shop.must("backups", "create", "shop/./uploads"), PATIENCE, pause=1)
     join(site.plane, site.hosts[1])
     shop.until_covered(writing_since)
     shop.old_volume = shop.volume()
@@ -85,6 +85,7 @@ def the_old_host_returns_without_its_containers_and_keeps_its_data(shop):
     check(shop.old_volume["docker_name"] in [volume["Name"] for volume in old.engine.volumes()], "the old volume is gone")
 
 
+@full_only
 def uploads_return_after_their_docker_volume_is_removed(shop):
     site, host = shop.cluster, shop.cluster.hosts[1]
     containers = [site.one("shop", name)[1]["Id"] for name in OTHERS]

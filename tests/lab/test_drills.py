@@ -26,7 +26,7 @@ BLOG = """services:
   web:
     image: lab/web:v{version}
     depends_on: [note]
-    healthcheck: {{test: 'grep v1 /www/index.html || wget -qO- http://note/note | grep post', interval: 1s, start_period: 15m}}
+    healthcheck: {{test: 'grep v1 /www/index.html || wget -qO- http://note/note | grep post', interval: 3s, start_period: 15m}}
 volumes: {{data: {{}}}}
 """
 
@@ -106,7 +106,7 @@ def a_drill_restores_the_data_and_writes_nothing(site):
     wait_for("the deletion", lambda: all(it["state"] != "deleting" for it in drill.table("backups", "list")), PATIENCE, pause=0.5)
     says(drill.tool("holds", "release", "history:server", "--yes")[2], "without --drill")
     drill.stop()
-    equal((len(keys), foreign_keys(site)), (2, keys), "the bucket")
+    equal((sum(key.endswith(".age") for key in keys), foreign_keys(site)), (2, keys), "the bucket")
     says(site.recover("--data-dir", directory, fails=True), "is not empty")
 
 
@@ -117,7 +117,7 @@ def two_servers_on_one_bucket_both_say_so(site):
     site.second = installation(second)
     # Each lists the bucket before a backup, and otherwise only once a minute.
     for plane in (second, site.plane, second):
-        plane.must("volumes", "recovery-file", seconds=PATIENCE)
+        plane.must("backups", "recovery-file", seconds=PATIENCE)
     for plane, other in ((site.plane, site.second), (second, installation(site.plane))):
         wait_for("the warning", lambda plane=plane, other=other: f"{other}) also writes" in plane.tool("status")[1], PATIENCE, pause=1)
     second.stop()

@@ -52,7 +52,7 @@ def sync(ground, head, state):
 
 def back_up(ground, database):
     """Tries again if the schedule's first backup is in the way."""
-    wait_for("a backup", lambda: ground.plane.must("volumes", "backup", f"shop/{database}-data") or True, 120, pause=1)
+    wait_for("a backup", lambda: ground.plane.must("backups", "create", f"shop/{database}-data") or True, 120, pause=1)
 
 
 def variable(ground, name):
@@ -124,7 +124,7 @@ def test_mariadb_and_valkey_outlast_a_compose_file_that_comes_and_goes_and_their
     check("NOAUTH" in ground.inside("shop", "valkey", "valkey-cli", "PING", check_code=False)[1], "Valkey needs no password")
     for database, found in (("mariadb", "1 rows"), ("valkey", "1 keys")):
         back_up(ground, database)
-        report = plane.must("volumes", "test-restore", f"shop/{database}-data", seconds=240)
+        report = plane.must("backups", "test", f"shop/{database}-data", seconds=240)
         check(found in report, report)
 
     databases = [ground.one("shop", it)["Id"] for it in ("mariadb", "valkey")]

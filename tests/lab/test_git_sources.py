@@ -116,10 +116,11 @@ def test_only_a_commit_that_is_green_on_gitea_deploys_and_a_bad_one_says_that_it
     equal(ground.page(8080), "green", "the page after the rollback")
 
 
+@full_only
 def test_a_redeployment_reuses_the_built_image_and_restart_stop_and_start_keep_the_data(world):
     ground = OneHost(world)
     plane = ground.plane
-    plane.must("projects", "variables", "shop", "--set", "GREETING=hello")
+    plane.must("env", "set", "shop", "GREETING=hello", "--no-deploy")
     app = f"name: shop\n{APP}    environment: {{GREETING: '${{GREETING:?}}'}}\n"
     context = {"Dockerfile": DOCKERFILE + "VOLUME /data\n", "index.html": "one", ".dockerignore": "compose.yaml\n.env\n"}
     plane.deployed("shop", app, context)
@@ -136,7 +137,7 @@ def test_a_redeployment_reuses_the_built_image_and_restart_stop_and_start_keep_t
     ground.inside("shop", "web", "test", "-e", "/data/kept")
 
     plane.must("projects", "export", "shop", "shop")
-    plane.must("projects", "variables", "shop", "--unset", "GREETING")
+    plane.must("env", "unset", "shop", "GREETING", "--no-deploy")
     for name, text in context.items():
         (world.folder / "shop" / name).write_text(text)
     plan = plane.must("diff", "-f", "shop/compose.yaml")

@@ -48,6 +48,7 @@ def test_flushed_docker_rules_show_in_hosts_list_and_show_until_docker_restarts(
     wait_for("a host without problems", is_clean, 60)
 
 
+@full_only
 def test_the_firewall_table_is_installed_after_nftables_service(world: World) -> None:
     host = OneHost(world).host
     host.unit("nftables", NFTABLES)

@@ -13,7 +13,7 @@ import time
 from grounds import lab
 from muster import binary
 from plane import Plane
-from world import BIN, ROOT, Shared, check, equal, full_only, wait_for
+from world import BIN, FULL, ROOT, Shared, check, equal, full_only, wait_for
 
 URL = "https://198.18.0.1:5050"
 RELEASE_URL = "http://127.0.0.1:8000"
@@ -36,7 +36,9 @@ def dist(folder, *binaries, **settings):
 
 
 def make_packages(world):
-    return dist(world.folder, binary(), DIST_FORMATS="tarball deb image")
+    if FULL:
+        return dist(world.folder, binary(), DIST_FORMATS="tarball deb image")
+    return dist(world.folder, binary(), DIST_FORMATS="deb", DIST_COMPRESSION="0")
 
 
 packages = Shared(make_packages)

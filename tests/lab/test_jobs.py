@@ -12,7 +12,7 @@ def project(version=1, migrate="echo migrated >>/data/runs", more=""):
     command: [sleep, "36000"]
     stop_grace_period: 0s
     environment: {{VERSION: "{version}"}}
-    healthcheck: {{test: [CMD, "true"], interval: 1s}}
+    healthcheck: {{test: [CMD, "true"], interval: 3s}}
     volumes: ["data:/data", "/scratch"]
     x-muster:
       singleton: true

@@ -22,7 +22,7 @@ services:
     build: .
     init: true
     environment: {GREETING: "${GREETING:-hello}"}
-    healthcheck: {test: [CMD, wget, -qO/dev/null, "http://127.0.0.1/healthz"], interval: 2s}
+    healthcheck: {test: [CMD, wget, -qO/dev/null, "http://127.0.0.1/healthz"], interval: 3s}
     deploy: {replicas: %d}
     x-muster: {domains: {name: shop.test, port: 80}, placement: {spread: host}}
 """
@@ -247,18 +247,22 @@ def ends_on_the_old_release(app, compose, cause):
     wait_for("only the old container", lambda: app.one("shop", "web")[1]["Id"] == old)
 
 
+@full_only
 def a_release_that_listens_on_loopback_never_gets_traffic(app):
     ends_on_the_old_release(app, release("web", ON_LOOPBACK, "30s"), "it listens on 127.0.0.1:80, but must listen on 0.0.0.0:80")
 
 
+@full_only
 def a_release_that_answers_500_never_gets_traffic(app):
     ends_on_the_old_release(app, release("web", ALWAYS_500, "30s"), "the probe of shop.test fails: port 80 answers with 500, against 200 before")
 
 
+@full_only
 def a_failing_rename_leaves_the_old_service_serving(app):
     ends_on_the_old_release(app, release("site", EXITS_SOON, healthcheck={"disable": True}, restart="on-failure:1"), "site: it exited")
 
 
+@full_only
 def a_rename_and_its_rollback_fail_no_request(app):
     with no_failed_request(app):
         app.plane.deployed("shop", release("site"))
@@ -349,6 +353,7 @@ def answering(app):
     return conditions["Answering"]
 
 
+@full_only
 def a_renamed_container_stays_the_replica(app):
     host, container = app.one("shop", "web")
     host.run("docker", "rename", container["Id"], "favourite")
@@ -358,6 +363,7 @@ def a_renamed_container_stays_the_replica(app):
     equal([found["Id"] for found in host.engine.containers(label=["muster.project=shop"])], [container["Id"]], "the containers")
 
 
+@full_only
 def a_domain_on_a_wrong_port_is_refused(app):
     wait_for("the replica's sockets", lambda: "listens on" in app.muster("services", "show", "ordered/db"), PATIENCE, pause=0.5)
     wait_for("a probe", lambda: answering(app)["status"] == "true", PATIENCE, pause=0.5)
@@ -365,6 +371,7 @@ def a_domain_on_a_wrong_port_is_refused(app):
     check(code != 0 and "port 3000 accepts no connections: it listens only on" in " ".join(said.split()), said)
 
 
+@full_only
 def a_reboot_starts_the_database_before_its_app(app):
     def starts():
         return app.inside("ordered", "app", "cat", "/starts").split()
@@ -374,6 +381,7 @@ def a_reboot_starts_the_database_before_its_app(app):
     equal(starts()[1:], ["read:v1"], "what the app got from its database after the reboot")
 
 
+@full_only
 def a_firewall_that_is_switched_on_names_its_missing_rule(app):
     app.hosts[0].run("ufw", "--force", "enable")
     wait_for("the missing rule", lambda: "sudo ufw allow 443/tcp" in answering(app)["message"], PATIENCE, pause=0.5)

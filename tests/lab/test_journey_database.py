@@ -18,7 +18,7 @@ import wire
 from cluster import Cluster
 from grounds import on_each_engine
 from plane import join
-from witness import Poller
+from witness import Poller, paced
 from world import check, equal, starts_first, wait_for
 
 USERS = 500
@@ -49,7 +49,7 @@ LIST_MEDIA = "cd /media; stat -c '%N %a %u:%g %h %s %b %Y' file hard link sparse
 
 
 def healthcheck(*command):
-    return {"test": ["CMD", *command], "interval": "1s", "start_period": "120s"}
+    return {"test": ["CMD", *command], "interval": "3s", "start_period": "120s"}
 
 
 def first_stack():
@@ -203,10 +203,11 @@ def a_rehearsal_of_a_dropped_column_fails_while_production_serves_and_the_copy_r
         equal(sorted(reached.splitlines()), [f"reached {it}" for it in sorted(probes)], "production")
         outside.accept()[0].close()
 
-        poller = Poller(shop.world, shop.lab.wire.path, shop.host.ip, 8080, "/cgi-bin/app?users", pause=0.2)
+        poller = Poller(shop.world, shop.lab.wire.path, shop.host.ip, 8080, "/cgi-bin/app?users", pause=paced(0.2))
         said = shop.muster("deploy", "--file", shop.file(f"{probe}; {DROP_COLUMN}"), "--rehearse", code=1)
         check('column "email" does not exist' in said and "The copy was removed." in said, said)
         equal(select.select([outside], [], [], 0)[0], [], "connections from the copy")
+    wait_for("enough requests", lambda: len(poller.answers) >= 20)
     poller.unbroken()
     equal(set(poller.texts()), {shop.users}, "what production served")
     [job] = plane.table("rehearsals", "list", "shop")[0]["jobs"]
@@ -236,9 +237,9 @@ def one_line_backs_it_up_and_the_restore_test_passes_without_a_failed_order(shop
     starts, shop.backed_up, failures = shop.starts(), shop.customers.orders(), len(shop.customers.errors)
     shop.stack["services"]["db"]["x-muster"] = {"backup": "daily"}
     shop.deploy()
-    shop.muster("volumes", "backup", "shop/data")
+    shop.muster("backups", "create", "shop/data")
     check("recovery-file" in (said := shop.plane.tool("status")[1]), said)
-    said = shop.muster("volumes", "test-restore", "shop/data")
+    said = shop.muster("backups", "test", "shop/data")
     passed = re.search(r"(bak_\w+) passed: read (\d+) rows", said)
     check(passed and int(passed[2]) > USERS, said)
     shop.backup = passed[1]
@@ -249,7 +250,7 @@ def one_line_backs_it_up_and_the_restore_test_passes_without_a_failed_order(shop
 
 def a_restore_brings_back_deleted_rows(shop):
     shop.sql("DELETE FROM users; DELETE FROM orders")
-    shop.muster("volumes", "restore", shop.backup, "--yes")
+    shop.muster("backups", "restore", shop.backup, "--yes")
     shop.check_data(shop.backed_up)
 
 
@@ -272,13 +273,13 @@ def the_app_gains_files_in_each_kind_of_volume(shop):
     (shop.world.folder / "shop/files").mkdir()
     (shop.world.folder / "shop/files/row").write_text("uploaded")
     shop.deploy()
-    shop.muster("projects", "variables", "shop", "--set", "LEVEL=debug")
+    shop.muster("env", "set", "shop", "LEVEL=debug", "--no-deploy")
     shop.deploy()
     fill = "cd /media; echo 1 >file; chown 7:8 file; chmod 4750 file; ln file hard; ln -s file link; truncate -s 1G sparse"
     shop.inside("shop", "media", "sh", "-ec", "; ".join([fill, *(f"echo {it} >{it}/row" for it in MEDIA)]))
     os.setxattr(shop.media_file(), "trusted.origin", b"\0\n")
     shop.media = shop.list_media()
-    shop.muster("volumes", "schedule", "shop/media", "0 3 1 1 *")
+    shop.muster("backups", "schedule", "shop/media", "0 3 1 1 *")
 
 
 def a_move_is_planned_and_refused_without_room(shop):
@@ -319,8 +320,8 @@ def a_drain_moves_the_rest_with_its_files(shop):
 def a_truncated_dump_fails_its_restore_test(shop):
     wait_for("a status without problems", lambda: shop.muster("status"), 120, pause=1)
     shop.inside("shop", "db", "sh", "-c", databases.truncating("pg_dumpall"))
-    shop.muster("volumes", "backup", "shop/data")
-    said = shop.muster("volumes", "test-restore", "shop/data", code=1)
+    shop.muster("backups", "create", "shop/data")
+    said = shop.muster("backups", "test", "shop/data", code=1)
     check("restore test" in said and "truncated" in said, said)
     shop.muster("status", code=7)
 

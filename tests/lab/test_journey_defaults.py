@@ -40,7 +40,7 @@ rows=$(psql -Atc 'SELECT email FROM users ORDER BY id') && printf 'Content-Type:
   db:
     image: lab/postgres:15
     environment: {POSTGRES_PASSWORD: "${PASSWORD}", PERSON: "${PERSON}"}
-    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, start_period: 120s}
+    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 3s, start_period: 120s}
     ports: ["5432:5432"]
     volumes: ["data:/var/lib/postgresql/data"]
     configs: [{source: seed, target: /docker-entrypoint-initdb.d/seed.sh}]
@@ -48,7 +48,7 @@ rows=$(psql -Atc 'SELECT email FROM users ORDER BY id') && printf 'Content-Type:
     build: .
     stop_signal: SIGKILL
     environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: "${PASSWORD}", UPLOAD: "${UPLOAD}"}
-    healthcheck: {test: [CMD, pidof, httpd], interval: 1s, start_period: 120s}
+    healthcheck: {test: [CMD, pidof, httpd], interval: 3s, start_period: 120s}
     depends_on: {db: {condition: service_healthy}}
     volumes: ["uploads:/www/uploads"]
     tmpfs: [/var/lib/postgresql/data]
@@ -81,10 +81,10 @@ class Shop(OneHost):
         def probe():
             comments = self.comments()
             ended = [it for it in ("is ready", "has failed") if f"{commit[:12]} {it}" in comments]
-            check(ended, self.plane.tool("previews", "show", PREVIEW))
+            check(ended, f"{comments} {self.plane.api('GET', '/api/v1/previews')}")
             return ended
 
-        ended = wait_for("the comment", probe, PATIENCE, pause=1)
+        ended = wait_for("the comment", probe, PATIENCE, pause=2)
         shown = self.plane.must("previews", "show", PREVIEW)
         equal(ended, [outcome], shown)
         return shown

@@ -14,15 +14,14 @@ from cluster import Cluster
 from databases import MYSQL, POSTGRES, REDIS, Client
 from test_major_upgrades import PATIENCE
 from test_undo import NAMED, SHOP
-from world import check, equal, starts_first, wait_for
+from world import FULL, check, equal, full_only, starts_first, wait_for
 
 unready = database_images.unready
 
-# Only its image says where each of these has its data. Both also get an anonymous volume, which stays empty.
-AT_PGDATA = {
-    "official": dataclasses.replace(POSTGRES, image="postgres:18", data="/var/lib/postgresql/18/docker"),
-    "custom": dataclasses.replace(POSTGRES, image="postgres:17-custom", data="/srv/pg"),
-}
+# Only its image says where each of these has its data. Each also gets an anonymous volume, which stays empty.
+AT_PGDATA = {"official": dataclasses.replace(POSTGRES, image="postgres:18", data="/var/lib/postgresql/18/docker")}
+if FULL:
+    AT_PGDATA["custom"] = dataclasses.replace(POSTGRES, image="postgres:17-custom", data="/srv/pg")
 
 
 class Site(Cluster):
@@ -58,9 +57,10 @@ class Site(Cluster):
         equal(sorted(found - self.checksums), sorted(self.checksums - found), "the checksums that differ")
 
 
-def two_databases_with_a_volume_at_their_images_pgdata_get_a_schedule(site):
+def databases_with_a_volume_at_their_images_pgdata_get_a_schedule(site):
     database_images.load(site.lab, "postgres:17", "postgres:18")
-    database_images.derive(site.lab, "postgres:17-custom", "postgres:17", {"PGDATA": "/srv/pg/data"})
+    if FULL:
+        database_images.derive(site.lab, "postgres:17-custom", "postgres:17", {"PGDATA": "/srv/pg/data"})
     site.scheduled = site.deploy("wiki", AT_PGDATA, backup="daily")
     wait_for("the schedules", lambda: equal(sorted(scheduled_volumes(site)), sorted(AT_PGDATA), "the scheduled volumes") or True, 60, pause=0.5)
 
@@ -108,6 +108,7 @@ def undo_returns_to_17(site):
     site.muster("services", "scale", "shop/writer=0", "--yes")
 
 
+@full_only
 def supabase_is_restored_with_its_extensions(site):
     supabase.load(site.lab)
     [client] = site.deploy("base", {"db": supabase.SUPABASE})
@@ -120,7 +121,7 @@ def supabase_is_restored_with_its_extensions(site):
 def the_scheduled_databases_were_dumped_and_tested_and_are_restored(site):
     def are_tested():
         tests = [(it["last_restore_test"] or {}).get("state") for it in scheduled_volumes(site).values()]
-        equal(tests, ["passed", "passed"], "the restore tests")
+        equal(tests, ["passed"] * len(AT_PGDATA), "the restore tests")
         return True
 
     wait_for("the first restore tests", are_tested, PATIENCE, pause=1)
@@ -133,7 +134,7 @@ def test_journey_of_postgresql_mysql_and_redis(world):
     journey.follow(
         world, Site(world),
         # First, because a schedule takes its first backup after a minute.
-        two_databases_with_a_volume_at_their_images_pgdata_get_a_schedule,
+        databases_with_a_volume_at_their_images_pgdata_get_a_schedule,
         mysql_and_redis_are_restored,
         a_truncated_redis_snapshot_fails_its_restore_test,
         postgresql_is_restored_with_content_that_looks_like_a_dump,

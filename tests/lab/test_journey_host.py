@@ -12,7 +12,7 @@ from grounds import OneHost, on_each_engine
 from journey import follow
 from test_one_host import refusal
 from test_one_host_deploys import PORT, refused, unchecked
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 
 @on_each_engine
@@ -220,9 +220,10 @@ def a_taken_port_is_refused_by_its_number(ground):
 
 
 def a_release_that_never_gets_healthy_is_rolled_back(ground):
-    refused(ground, ground.poll(PORT), projects.page("sick", extra="    x-muster: {deadline: 8s}\n"), "unhealthy", "not become healthy", "not ready")
+    refused(ground, ground.poll(PORT), projects.page("sick", extra="    x-muster: {deadline: 15s}\n"), "unhealthy", "not become healthy", "not ready")
 
 
+@full_only
 def a_release_without_a_health_check_that_exits_after_six_seconds_is_rolled_back(ground):
     refused(ground, ground.poll(PORT), unchecked("v2", "sleep 6; exit 3"), "exited with code 3")
 

@@ -44,6 +44,7 @@ def one_command_returns_code_and_data(site, good, bad, state="failed"):
     site.check_no_start_on_newer_data(good)
 
 
+@full_only
 def a_job_that_migrates_nothing_does_not_block_the_rollback(cluster):
     site, good = Site(cluster, "job", has_job=True), ON_POSTGRES.but(migrates_at_start=False)
     site.deploy(good)
@@ -58,8 +59,8 @@ def an_app_that_alters_postgresql_and_crashes_is_failed_and_its_uploads_pass_a_r
     site = Site(cluster, "altered", has_volume=True, health_check=QUICK_CHECK)
     site.deploy(ON_POSTGRES)
     cluster.inside(site.name, "app", "sh", "-c", "echo photo >/data/upload")
-    site.muster("volumes", "backup", "altered/files")
-    output = site.muster("volumes", "test-restore", "altered/files")
+    site.muster("backups", "create", "altered/files")
+    output = site.muster("backups", "test", "altered/files")
     check("passed" in output, output)
     # The migration table has a name that no tool uses, so only the new table shows the migration.
     one_command_returns_code_and_data(site, ON_POSTGRES, ON_POSTGRES.but(version=2, schema=2, crashes=True, migration_table="steps"))

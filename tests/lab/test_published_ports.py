@@ -76,6 +76,7 @@ def test_a_published_port_has_no_gap_while_agent_netd_and_engine_restart(world: 
     equal([text for text in poller.texts() if wire.CLIENT not in text], [], "answers without the client's address")
 
 
+@full_only
 def test_closed_connections_leave_conntrack_before_their_replica_stops(world: World) -> None:
     ground = OneHost(world)
     # The old replica ignores its stop signal, so Docker's own cleanup cannot run.
@@ -93,6 +94,7 @@ def test_closed_connections_leave_conntrack_before_their_replica_stops(world: Wo
     check(ground.host.engine.inspect(old["Id"])["State"]["Running"], "the old replica still runs")
 
 
+@full_only
 def test_a_published_port_skips_an_unhealthy_replica_without_the_control_plane(world: World) -> None:
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page(replicas=2))
@@ -182,6 +184,7 @@ def test_dns_and_published_ports_work_behind_default_ufw_and_obey_docker_user(wo
     check("muster" not in host.run("iptables", "-S")[1], "leave removes our rules")
 
 
+@full_only
 @on_each_engine
 def test_the_port_restriction_of_the_guide_holds_over_ipv4_ipv6_and_the_proxy(world: World, engine: str) -> None:
     ground = OneHost(world, engine, hosts=2)

@@ -20,7 +20,7 @@ from plane import join, join_with
 from released_sources import GIT_ADDRESS, GIT_TOKEN, commit, git, serve_repository
 from test_backups import set_target
 from test_install import says
-from world import BIN, ROOT, check, equal, full_only, starts_first, wait_for
+from world import BIN, FULL, ROOT, check, equal, full_only, wait_for
 
 unready = test_backups.unready
 
@@ -31,7 +31,7 @@ FLAGS = ("--host-offline-after", "15s")
 DATABASE = """  db:
     image: lab/postgres:15
     environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: secret}
-    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, retries: 120}
+    healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 3s, retries: 120}
     volumes: ["data:/var/lib/postgresql/data", "./init:/docker-entrypoint-initdb.d"]
     x-muster: {backup: {restore_test: false}}
 volumes: {data: {}}
@@ -43,6 +43,7 @@ services:
   web:
     build: .
     init: true
+    healthcheck: {interval: 3s}
     depends_on: {db: {condition: service_healthy}}
     secrets: [key]
     volumes: ["./uploads:/www/uploads"]
@@ -103,10 +104,9 @@ class Site(Cluster):
         join_with(machine, re.search(r"^  (curl .*)", printed or self.printed, re.M)[1])
 
 
-@starts_first
 def test_journey_an_app_returns_after_its_server_and_host_are_destroyed(world):
     follow(
-        world, Site(world, s3.Seaweed, hosts=3),
+        world, Site(world, s3.Seaweed, hosts=3 if FULL else 2),
         an_app_is_built_from_git,
         backups_go_off_site,
         everything_is_destroyed,
@@ -132,7 +132,7 @@ def an_app_is_built_from_git(site):
     site.repository.mkdir()
     git(site.repository, "init", "--initial-branch=main", "--template=")
     commit(site.repository, SOURCES)
-    plane.must("projects", "variables", "shop", "--set", "API_KEY=sesame")
+    plane.must("env", "set", "shop", "API_KEY=sesame", "--no-deploy")
     plane.must("sources", "set", "shop", "http://{}:{}/.git".format(*GIT_ADDRESS), "--git-token-file", "-", "--poll", "5s", text=GIT_TOKEN)
     plane.must("users", "create", "ann", "--password-stdin", text="a long password")
     config = site.world.folder / "collector.yaml"
@@ -183,6 +183,7 @@ def users_and_collectors_are_known(site):
     equal(again["instance_uid"], site.collector["instance_uid"], "the Collector")
 
 
+@full_only
 def the_next_commit_is_deployed_and_backed_up(site):
     site.as_in_guide("muster approve history:server", "--yes")
     commit(site.repository, {"Dockerfile": SOURCES["Dockerfile"].replace("built", "next")})
@@ -197,6 +198,7 @@ def the_next_commit_is_deployed_and_backed_up(site):
     wait_for("a clean status", is_clean, PATIENCE, pause=1)
 
 
+@full_only
 def a_dead_host_is_replaced_while_the_server_survives(site):
     _, dead, new = site.hosts
     Client(dead, "shop", "db", POSTGRES).run("write 4")
@@ -269,7 +271,7 @@ def test_recover_names_what_is_wrong_and_can_be_repeated(world):
     site.save_file()
     folder, objects = world.folder, site.bucket.objects
     says(site.recover(fails=True), "is not empty")
-    (folder / "key").write_text(site.plane.must("volumes", "export-key"))
+    (folder / "key").write_text(site.plane.must("backups", "export-key"))
     site.lose_server()
 
     bucket = ("--location", f"s3://{s3.BUCKET}/muster", "--endpoint", site.bucket.endpoint, "--access-key-id", s3.KEY_ID)
@@ -323,7 +325,7 @@ def test_a_new_server_imports_the_key_and_a_dead_hosts_init_directory_is_no_obst
     join(plane, third)
     second.kill()
     plane.until_host("h2", "offline", PATIENCE)
-    plane.must("volumes", "restore", backup, "--yes", seconds=PATIENCE)
+    plane.must("backups", "restore", backup, "--yes", seconds=PATIENCE)
     equal(Client(third, "shop", "db", POSTGRES).count(), 3, "the rows")
 
 

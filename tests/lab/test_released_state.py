@@ -30,7 +30,7 @@ from plane import RECORDS, Plane
 from released_state import HOST_FILES, inventory, start_agent
 from test_recovery import Site
 from visitor import until_status
-from world import FULL, check, equal, wait_for
+from world import FULL, check, equal, starts_first, wait_for
 
 # The oldest release had no blob store, volume backups, supervisor or PostgreSQL.
 WITH_STORES = surface.RELEASES[1:]
@@ -44,9 +44,12 @@ WITH_RECOVERY = surface.RELEASES[4:]
 WITH_DATA_SETS = surface.RELEASES[5:]
 # The first six had no previews, usage counts or backup notes.
 WITH_PREVIEWS = surface.RELEASES[6:]
-# The test of the backups opens the databases of all releases. Running their containers too takes minutes for each.
-WITH_CONTAINERS = surface.RELEASES if FULL else [surface.RELEASES[0], surface.RELEASES[-1]]
 STARTED_AT = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
+
+
+def oldest_and_newest(releases):
+    """Only `make test-full` takes those in between. The test of the backups opens the database of every release."""
+    return releases if FULL else [releases[0], releases[-1]]
 
 
 def for_releases(releases):
@@ -54,6 +57,7 @@ def for_releases(releases):
     def decorate(function):
         function.variants = [functools.partial(function, release=release) for release in releases]
         for variant in function.variants:
+            variant.long = getattr(function, "long", False)
             variant.__name__ = f"{function.__name__} ({variant.keywords['release']})"
         return function
 
@@ -233,7 +237,7 @@ def check_volumes(plane, host, expected):
     plane.must("services", "scale", "site/box=1", "--yes")
     equal(read("site", "box", "/page.txt"), [stores.PAGE], "the uploaded file")
     [backup] = [backup for backup, project, volume, *_ in expected["inventory"]["backups"] if (project, volume) == ("shop", "data")]
-    plane.must("volumes", "restore", backup, "--yes")
+    plane.must("backups", "restore", backup, "--yes")
     equal(read("shop", "db", "/data/id"), [expected["volume_content"]], "the restored volume")
 
 
@@ -279,7 +283,7 @@ def check_sources(plane, expected):
     plane.must("projects", "export", "notes", exported)
     for name, text in {"compose.yaml": sources.NOTES, "note.env": sources.NOTES_FILES["note.env"]}.items():
         equal((exported / name).read_text(), text, f"the exported {name}")
-    check("releases" in plane.must("projects", "variables", "notes", "--show-values"), "the project variable")
+    check("releases" in plane.must("env", "list", "notes", "--show-values"), "the project variable")
     check_assignments_and_variables(plane, expected)
 
     repository = sources.serve_repository(plane)
@@ -313,12 +317,12 @@ def check_dumps(plane, host, expected):
     chosen = {name: it for name, it in released_data.DATABASES.items() if FULL or not database_images.IMAGES[it.image].is_conda}
     database_images.load(plane.lab, *(it.image for it in chosen.values()))
     plane.must("deploy", "--file", plane.files("loaded", *databases.project(chosen, backup=False)), "--yes", seconds=400)
-    plane.must("volumes", "restore", *(expected["dumps"][name] for name in chosen), "--project", "loaded", "--kind", "production", "--yes", seconds=600)
+    plane.must("backups", "restore", *(expected["dumps"][name] for name in chosen), "--project", "loaded", "--kind", "production", "--yes", seconds=600)
     for name, database in chosen.items():
         equal(databases.Client(host, "loaded", name, database).count(), released_data.ROWS, f"the rows in {name}")
     for name, backup in expected.get("short_dumps", {}).items():
         if name in chosen:
-            code, out, err = plane.tool("volumes", "restore", backup, "--project", "loaded", "--kind", "production", "--yes", seconds=240)
+            code, out, err = plane.tool("backups", "restore", backup, "--project", "loaded", "--kind", "production", "--yes", seconds=240)
             check(code == 1 and released_data.SHORT_DUMPS[name][1] in out + err, f"the short dump of {name} ended with {code}: {out}{err}")
 
 
@@ -327,7 +331,8 @@ def check_sample(plane, expected):
     equal(json.loads(exported), json.loads((plane.world.folder / "config-tests/sample.json").read_text()), "the saved sample")
 
 
-@for_releases(WITH_CONTAINERS)
+@for_releases(oldest_and_newest(surface.RELEASES))
+@starts_first
 def test_compat_released_data_directory_context_client_state_host_identity_and_cache(world, release):
     # The stored releases pin the image IDs of Docker's classic store.
     expected, ground = unpack(world, release), lab(world, 1, "20")
@@ -373,8 +378,9 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
         check_exposure_hold(plane, host)
     check(before <= replicas(), "the upgraded server replaces no container")
     check_sealed(plane, host)
-    released = set((surface.FIXTURES / release / "metrics.txt").read_text().splitlines())
-    wait_for("the released metrics", lambda: equal(sorted(released - surface.metrics(plane)), [], "missing") or True, pause=0.5)
+    if release == surface.RELEASES[-1]:
+        released = set((surface.BASELINE / "metrics.txt").read_text().splitlines())
+        wait_for("the released metrics", lambda: equal(sorted(released - surface.metrics(plane)), [], "missing") or True, pause=0.5)
     if release in WITH_DATA_SETS:
         check_proofs(plane, host, expected)
     if release in WITH_PREVIEWS:
@@ -391,7 +397,7 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
         check_dumps(plane, host, expected)
 
 
-@for_releases(WITH_STORES)
+@for_releases(oldest_and_newest(WITH_STORES))
 def test_compat_released_blob_store_supervisor_storage_and_client_packages_and_connection(world, release):
     expected, ground = unpack(world, release), lab(world, 1, "none")
     # No server runs yet, so the configuration can only come from the supervisor's storage.
@@ -411,7 +417,7 @@ def test_compat_released_blob_store_supervisor_storage_and_client_packages_and_c
     same_identity(back, expected)
 
 
-@for_releases(WITH_STORES)
+@for_releases(oldest_and_newest(WITH_STORES))
 def test_compat_released_postgresql_database_and_shared_blob_store(world, release):
     expected, ground = unpack(world, release), lab(world, 1, "none")
     postgres = high_availability.Postgres(world, wire.CLIENT, ground.client())
@@ -429,7 +435,7 @@ def test_compat_released_postgresql_database_and_shared_blob_store(world, releas
         check_sample(plane, expected)
 
 
-@for_releases(WITH_SOURCES)
+@for_releases(oldest_and_newest(WITH_SOURCES))
 def test_compat_released_manifest_and_variables_file_mean_the_same_to_a_new_server(world, release):
     expected = unpack(world, release)
     (world.folder / "plane-data").rename(world.folder / "unused")
@@ -449,7 +455,7 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
     )
     check(done.returncode == 0, done.stderr)
     if release in WITH_PREVIEWS:
-        released_expiry.run(data / "muster.db", expected["renewal"])
+        released_expiry.run(data / "muster.db", released_expiry.renewal(data / "muster.db"))
     plane = start_server(world, lab(world, 1, "none"), without_backup_files(expected), "--key-file", key)
     plane.must("holds", "release", "history:server", "--yes")
     if release in WITH_STORES:
@@ -471,7 +477,7 @@ def test_compat_released_backup_files_name_their_data_sets(world, release):
     equal(lines, {"earlier": "other_data_set", "current": "current"}, "the lines of the backups")
 
 
-@for_releases(WITH_RECOVERY)
+@for_releases(oldest_and_newest(WITH_RECOVERY))
 def test_compat_released_recovery_file_bucket_continuous_backup_and_project_records(world, release):
     site = Site(world, released_recovery.start_bucket, hosts=1, empty=True)
     plane, host, bucket = site.plane, site.hosts[0], world.folder / "bucket"

@@ -5,7 +5,7 @@ import re
 import journey
 from cluster import Cluster
 from plane import join
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 SERVER = "[sh, -c, 'trap \"exit 0\" TERM; while :; do sleep 1; done']"
 SHOP = f"""
@@ -90,6 +90,7 @@ volumes: {data: {external: true, name: notes}}
 """
 
 
+@full_only
 def a_volume_of_the_same_name_is_not_taken_for_the_data(ground):
     host, plane = ground.hosts[0], ground.plane
     host.run("docker", "volume", "create", "notes")
@@ -141,6 +142,7 @@ def a_project_reaches_its_own_service_on_a_shared_network(ground):
         equal(answers.split(), [project] * 24, "the answers")
 
 
+@full_only
 def a_firewall_that_drops_forwarded_packets_is_a_condition(ground):
     host = ground.hosts[1]
     host.run("nft", "table inet other { chain forward { type filter hook forward priority 10; policy drop; }; }")

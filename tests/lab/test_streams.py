@@ -279,13 +279,16 @@ def test_req_4_req_13_h25_h26_h28_bulk_data_beside_stalled_streams_then_a_lost_l
 
 
 @full_only
-def test_an_agent_of_the_last_release_keeps_working_and_is_asked_to_be_upgraded(world):
+def test_an_outdated_agent_keeps_its_containers_and_is_asked_to_be_upgraded(world):
     ground = with_app(world, "20")
     host, plane, since = ground.host, ground.plane, ground.plane.host("h1")["since"]
+    container = ground.one("app", "box")["Id"]
     old = shutil.copy(released_binary(), world.folder / "released")
     host.run("sh", "-c", f"install {old} /usr/local/bin/muster && systemctl restart muster-agent")
     wait_for("the old agent", lambda: plane.host("h1")["since"] != since and plane.host("h1")["address"])
-    plane.deployed("other", APP)
-    for argv in (["exec", "other/box", "true"], ["port-forward", "other/box", ":80"]):
+    code, said = plane.deploy("other", APP)
+    check(code != 0 and "muster hosts upgrade" in said, f"the deployment exited with {code}: {said}")
+    for argv in (["exec", "app/box", "true"], ["port-forward", "app/box", ":80"]):
         code, _, err = plane.tool(*argv)
         check(code == 1 and "upgrade this host" in err, f"{argv} exited with {code}: {err}")
+    equal(ground.one("app", "box")["Id"], container, "the container")

@@ -2,6 +2,7 @@
 
 import database_images
 from cluster import Cluster
+from witness import paced
 from world import check, equal, full_only, wait_for
 
 # The writer logs each row that the database has acknowledged, and any answer from a database without its table.
@@ -10,13 +11,13 @@ services:
   db:
     image: lab/postgres:{version}
     environment: {{POSTGRES_PASSWORD: secret, POSTGRES_USER: shop}}
-    healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 500ms, retries: 120}}
+    healthcheck: {{test: [CMD, pg_isready, -h, 127.0.0.1], interval: 3s, retries: 120}}
     volumes: [{mount}]
   writer:
     image: lab/postgres:{client}
     environment: &client {{PGHOST: db, PGUSER: shop, PGPASSWORD: secret, PGCONNECT_TIMEOUT: "2"}}
     stop_grace_period: 0s
-    healthcheck: {{test: "true", interval: 500ms}}
+    healthcheck: {{test: "true", interval: 3s}}
     entrypoint: [sh, -c]
     command:
       - |
@@ -24,10 +25,10 @@ services:
         while :; do
           n=$$((n + 1))
           if timeout 3 psql -qc "INSERT INTO writes VALUES ($$n)" 2>>/tmp/errors; then echo $$n >>/tmp/acknowledged; fi
-          sleep 0.05
+          sleep PAUSE
         done
 volumes: {{data: {{}}}}
-"""
+""".replace("PAUSE", f"{paced(0.05):g}")
 FILL = "CREATE TABLE orders AS SELECT n, md5(n::text) AS body FROM generate_series(1, 20000) n; CREATE TABLE writes (n int)"
 ORDERS = "SELECT count(*), md5(string_agg(body, '' ORDER BY n)) FROM orders"
 NAMED = "data:/var/lib/postgresql/data"
@@ -67,9 +68,9 @@ def assert_has(cluster, rows):
 def test_a_dump_that_does_not_load_leaves_the_data_that_was_there(world):
     cluster = start(world, SHOP.format(version=15, client=15, mount=NAMED), "postgres:15")
     plane = cluster.plane
-    plane.must("volumes", "backup", "shop/data", "--mode", "dump")
+    plane.must("backups", "create", "shop/data", "--mode", "dump")
     started = cluster.one("shop", "db")[1]["State"]["StartedAt"]
-    code, _, err = plane.tool("volumes", "restore", "shop/data", "--restore-command", "psql -h db -U shop -c 'broken'", "--yes")
+    code, _, err = plane.tool("backups", "restore", "shop/data", "--restore-command", "psql -h db -U shop -c 'broken'", "--yes")
     check(code != 0 and "the dump did not load" in err and "syntax error" in err, err)
     assert_has(cluster, await_writes(cluster))
     equal(cluster.one("shop", "db")[1]["State"]["StartedAt"], started, "the start of the database")

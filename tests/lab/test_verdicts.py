@@ -9,7 +9,7 @@ from world import check, equal, full_only, starts_first
 GOOD = Release()
 NEXT = Release(version=2)
 # It must also cover the start of a container on a slow machine.
-DEADLINE = "30s"
+DEADLINE = "45s"
 HEALTH_CHECK = {"interval": "2s", "timeout": "20s"}
 
 
@@ -35,6 +35,7 @@ def behind_nginx_an_app_that_answers_400_is_rolled_back(cluster):
     never_gets_a_visitor(Site(cluster, "hosts", behind_nginx=True), NEXT.but(every_status="400"), "answers with 400, against 200 before")
 
 
+@full_only
 def an_app_that_turns_200_into_403_is_rolled_back(cluster):
     never_gets_a_visitor(Site(cluster, "own"), NEXT.but(every_status="403"), "answers with 403, against 200 before")
 
@@ -50,6 +51,7 @@ def behind_nginx_a_start_of_20_seconds_fails_no_request(cluster):
     updates_without_a_failed_request(Site(cluster, "slow", behind_nginx=True), GOOD, NEXT.but(start_seconds=20))
 
 
+@full_only
 def behind_nginx_an_open_port_gets_no_visitor_before_it_answers(cluster):
     updates_without_a_failed_request(Site(cluster, "cold", behind_nginx=True), GOOD, NEXT.but(start_seconds=15, warm_up_seconds=8))
 
@@ -142,13 +144,14 @@ def a_move_and_a_restore_end_when_the_site_answers(name, cluster):
     [other] = [host for host in cluster.hosts if host is not cluster.host_of(name, "app")]
     site.muster("services", "move", f"{name}/app", "--to", other.name, "--yes")
     equal(site.page(), (200, "v1"), "a page after the move")
-    site.muster("volumes", "backup", f"{name}/files")
+    site.muster("backups", "create", f"{name}/files")
     cluster.inside(name, "app", "rm", "/data/upload")
-    site.muster("volumes", "restore", f"{name}/files", "--yes")
+    site.muster("backups", "restore", f"{name}/files", "--yes")
     equal(site.page(), (200, "v1"), "a page after the restore")
     equal(cluster.inside(name, "app", "cat", "/data/upload"), "photo\n", "the upload")
 
 
+@full_only
 def test_a_move_and_a_restore_wait_for_a_slow_app_without_a_health_check(world):
     cluster = with_nginx(world, hosts=2)
     cluster.until_meshed()

@@ -27,7 +27,7 @@ def test_an_adopted_database_reports_a_second_server_a_broken_dump_and_a_pruned_
 
     def dump(database):
         command = f"pg_dump -h 127.0.0.1 -U postgres {database} | gzip"
-        code, _, err = plane.tool("volumes", "backup", "wiki/pg", "--dump-command", "PGPASSWORD=secret " + command, "--restore-command", "cat")
+        code, _, err = plane.tool("backups", "create", "wiki/pg", "--dump-command", "PGPASSWORD=secret " + command, "--restore-command", "cat")
         return code, "wrongname" in err
 
     until_health("inactive (no backup)")
@@ -35,7 +35,7 @@ def test_an_adopted_database_reports_a_second_server_a_broken_dump_and_a_pruned_
     host.run("docker", "cp", "/usr/bin/dash", f"{cluster.one('wiki', 'db')[1]['Id']}:/bin/dash")
     cluster.inside("wiki", "db", "ln", "-sf", "dash", "/bin/sh")
     equal((dump("wrongname"), dump("postgres")), ((1, True), (0, False)), "dumps with dash and without bash")
-    check("db is a database" in plane.tool("volumes", "backup", "wiki/pg", "--mode", "live")[2], "no warning about a live copy")
+    check("db is a database" in plane.tool("backups", "create", "wiki/pg", "--mode", "live")[2], "no warning about a live copy")
 
     host.run("env", "-C", DIRECTORY, shutil.which("docker-compose"), "up", "--detach", "db", env={"DOCKER_API_VERSION": "1.41"})
     until_health("run `docker stop wiki-db-1` on h1")
@@ -47,7 +47,7 @@ def test_an_adopted_database_reports_a_second_server_a_broken_dump_and_a_pruned_
     wait_for("the volume to be free", lambda: host.run("docker", "volume", "rm", "wiki_pg", check=False)[0] == 0, 60, pause=0.5)
     until_health("does not have volume wiki/pg")
 
-    dumps = [it for it in plane.table("volumes", "backups") if (it["mode"], it["state"]) == ("dump", "succeeded")]
+    dumps = [it for it in plane.table("backups", "list") if (it["mode"], it["state"]) == ("dump", "succeeded")]
     plane.must("services", "scale", "wiki/db=1", "--yes", seconds=240)
-    code, _, err = plane.tool("volumes", "restore", dumps[0]["id"], "--restore-command", "gunzip | psql wrongname | cat", "--yes", seconds=240)
+    code, _, err = plane.tool("backups", "restore", dumps[0]["id"], "--restore-command", "gunzip | psql wrongname | cat", "--yes", seconds=240)
     check(code == 1 and "the dump did not load" in err, err)

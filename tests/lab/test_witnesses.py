@@ -8,7 +8,7 @@ import resolver
 from grounds import lab
 from plane import Plane
 from witness import Foreign, Poller
-from world import Failed, check, equal, wait_for
+from world import Failed, check, equal, full_only, wait_for
 
 
 WALL = f"""
@@ -26,6 +26,7 @@ def unready():
     return lacking and "there is no muster binary"
 
 
+@full_only
 def test_lab_a_control_plane_on_the_wire_is_reached_by_operators_and_hosts_and_comes_back(world):
     ground = lab(world, 1, "none")
     plane = Plane(world, ground)
@@ -43,6 +44,7 @@ def test_lab_a_control_plane_on_the_wire_is_reached_by_operators_and_hosts_and_c
     check(plane.api("GET", "/api/v1/overview")["restored_at"], "it knows that it was restored")
 
 
+@full_only
 def test_lab_hosts_ask_the_resolver_on_the_wire(world):
     ground = lab(world, 1)
     host = ground.host(1)
@@ -80,6 +82,7 @@ def test_lab_a_poller_counts_every_request_that_failed(world):
         check(False, "nothing was noticed")
 
 
+@full_only
 def test_lab_a_touch_of_what_is_somebody_elses_is_noticed(world):
     ground = lab(world, 1)
     host = ground.host(1)

@@ -39,7 +39,7 @@ class Offsite(Site):
 
     def back_up_server(self) -> str:
         """Returns a recovery file. Build 74554535 has this command only under `volumes`."""
-        return str(self.plane.must("volumes", "recovery-file", seconds=PATIENCE))
+        return str(self.plane.must("backups", "recovery-file", seconds=PATIENCE))
 
     def save_file(self) -> None:
         (self.world.folder / FILE).write_text(self.back_up_server())

@@ -1,4 +1,4 @@
-"""Upgrades a running installation of an earlier release: first the server, which its CLI, host agents and supervisors must go on
+"""Upgrades a running installation of the previous release: first the server, which its CLI, host agents and supervisors must go on
 working with, then the host agents. No container or Collector may restart, no request may fail, and no record may be lost.
 A client of a published database port must keep its connection.
 Then it restores the earlier release's backups, destroys the server and the hosts, and recovers them with that release's recovery file."""
@@ -54,12 +54,12 @@ class Upgrade(Installation):
 
     def schedule_dumps(self, cron: str) -> None:
         # Retention must not delete a backup that is compared.
-        self.plane.must("volumes", "schedule", "shop/db", cron, "--mode", "dump", "--target", "offsite", "--keep-last", "100")
+        self.plane.must("backups", "schedule", "shop/db", cron, "--mode", "dump", "--target", "offsite", "--keep-last", "100")
 
     def dump(self, target: str) -> str:
         """Returns the backup's ID. A scheduled backup may be running, and then goes first."""
         def attempt() -> tuple[int, str, str] | None:
-            code, out, err = self.plane.tool("volumes", "backup", "shop/db", "--mode", "dump", "--target", target, "-o", "json")
+            code, out, err = self.plane.tool("backups", "create", "shop/db", "--mode", "dump", "--target", target, "-o", "json")
             return None if "is busy with" in err else (code, out, err)
 
         code, out, err = wait_for("a backup's turn", attempt, PATIENCE, pause=1)
@@ -127,7 +127,7 @@ class Upgrade(Installation):
         self.push()
         self.write_row()
         self.dump("offsite")
-        self.plane.must("volumes", "test-restore", self.local_dump, seconds=300)
+        self.plane.must("backups", "test", self.local_dump, seconds=300)
         equal(self.plane.must("exec", "page/client", "echo", "here"), "here\n", "exec")
         check("ready to accept connections" in self.plane.must("logs", "shop/db"), "the database's log is missing")
         for noun in ("hosts", "projects", "services", "deployments", "domains", "volumes", "agents", "configs", "assignments", "sources", "holds"):
@@ -147,7 +147,7 @@ class Upgrade(Installation):
     def restore_old_dump(self) -> None:
         # No scheduled dump may overlap the restore or the loss of the server.
         self.schedule_dumps(NIGHTLY)
-        self.plane.must("volumes", "restore", self.offsite_dump, "--yes", seconds=PATIENCE)
+        self.plane.must("backups", "restore", self.offsite_dump, "--yes", seconds=PATIENCE)
         equal(self.shop.sql(ROWS), self.dumped_rows, "the rows of the old dump")
         say("the old release's dump is restored from the bucket")
 
@@ -180,7 +180,7 @@ class Upgrade(Installation):
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="trial upgrade", description=__doc__)
-    parser.add_argument("old", type=pathlib.Path, help="the binary of a build from 74554535 to 48271e30; tools/build-released COMMIT builds it")
+    parser.add_argument("old", type=pathlib.Path, help="the binary of the previous release; tools/build-released COMMIT builds it")
     old = parser.parse_args().old.resolve()
     if not old.is_file():
         parser.error(f"{old} is not a file")

@@ -7,9 +7,14 @@ import threading
 import time
 
 import wire
-from world import check, wait_for
+from world import FULL, check, wait_for
 
 KEPT = ("Id", "Created", "Path", "Args", "Image", "Name", "Mounts", "HostConfig", "Config")
+
+
+def paced(seconds):
+    """The pause of a client whose requests cost much CPU time. Only `make test-full` can afford the given one."""
+    return seconds if FULL else 3 * seconds
 
 
 class Poller:

@@ -1,14 +1,11 @@
 //! Development tasks: `cargo xtask generate` writes the generated protobuf code, `cargo xtask tidy` runs the repository
-//! lints, `cargo xtask map` prints the crate map for ARCHITECTURE.md, and `cargo xtask public-api DIR` lists the
-//! library API.
+//! lints, and `cargo xtask map` prints the crate map for ARCHITECTURE.md.
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 
 mod generate;
-mod public_api;
 mod tidy;
 
 fn main() -> Result<ExitCode> {
@@ -19,12 +16,6 @@ fn main() -> Result<ExitCode> {
         ["tidy"] => tidy::run(&generate::root(), tidy::Depth::Full),
         ["tidy", "--quick"] => tidy::run(&generate::root(), tidy::Depth::Quick),
         ["map"] => tidy::print_map().map(|()| ExitCode::SUCCESS),
-        ["public-api", root] => {
-            for line in public_api::list(root.as_ref())? {
-                writeln!(std::io::stdout(), "{line}")?;
-            }
-            Ok(ExitCode::SUCCESS)
-        }
-        other => bail!("unknown task {other:?}; there are: generate, tidy [--quick], map, public-api DIR"),
+        other => bail!("unknown task {other:?}; there are: generate, tidy [--quick], map"),
     }
 }

@@ -8,6 +8,6 @@ import Abilities from './Abilities.svelte';
 test('abilities and what is missing are two lists, the second with reasons', () => {
   const { getByRole, container } = render(Abilities, { abilities: abilities(summary()) });
   expect(getByRole('list', { name: 'Supported' }).children).toHaveLength(2);
-  expect(getByRole('list', { name: 'Not supported' }).children).toHaveLength(14);
-  expect(container.querySelectorAll('.why')).toHaveLength(14);
+  expect(getByRole('list', { name: 'Not supported' }).children).toHaveLength(16);
+  expect(container.querySelectorAll('.why')).toHaveLength(16);
 });

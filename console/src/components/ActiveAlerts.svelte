@@ -1,11 +1,11 @@
 <!-- What is wrong now, and the silences that hold back its notifications. -->
 <script lang="ts">
   import { alerts, ruleWords, type Alert, type Silence } from '../lib/alerts';
-  import { asApiError, type ApiError } from '../lib/api';
   import type { Schema } from '../lib/openapi';
   import { scopeWords } from '../lib/scopes';
   import { session } from '../lib/session.svelte';
   import type { Tone } from '../lib/states';
+  import { Submission } from '../lib/submission.svelte';
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import ActButton from './ActButton.svelte';
@@ -25,7 +25,7 @@
   $effect(() => watched.follow('alerts'));
   const why = $derived(session.whyNot('operator'));
   let form = $state<Schema['NewSilence'] | null>(null);
-  let error = $state.raw<ApiError | null>(null);
+  const ending = new Submission();
 
   function summary(all: Alert[]): string {
     const firing = all.filter(({ state }) => state === 'firing').length;
@@ -46,10 +46,7 @@
     [rule ? ruleWords(rule) : 'All alerts', subject && `of ${subject}`, project && `in project ${project}`].filter(Boolean).join(' ');
   const begin = (alert?: Alert): void => void (form = { rule: alert?.rule, subject: alert?.subject, project: '', duration_seconds: 3600, comment: '' });
 
-  async function end({ id }: Silence): Promise<void> {
-    error = await alerts.endSilence(id).then(() => null, asApiError);
-    watched.soon();
-  }
+  const end = ({ id }: Silence) => ending.run(() => alerts.endSilence(id).finally(() => watched.now()));
 </script>
 
 {#snippet cell(id: string, silence: Silence)}
@@ -67,18 +64,16 @@
   {@const [active, silences] = watched.value}
   {#if active.length > 1}<Breakdown label="Alerts by rule" shares={sharesOf(active)} />{/if}
   <AlertTable alerts={active} none="An alert appears here when a rule's condition is met. To be notified, add a channel." onsilence={why ? undefined : begin} />
-  <Fault what="Could not end the silence" {error} />
+  <Fault what="Could not end the silence" error={ending.error} />
   {#if silences.length > 0}<Section title="Silences"><Table caption="Active silences" columns={COLUMNS} rows={silences} key={(silence) => silence.id} {cell} /></Section>{/if}
 {/if}
 
 {#if form}
   {@const silence = { ...form, project: form.project?.trim() || null }}
   <ConfirmDialog title="Silence alerts" action="Silence" act={() => alerts.silence(silence).then(() => watched.now())} onclose={() => (form = null)}>
-    <div class="form">
-      {#if !form.rule}<label>Project <input class="field" bind:value={form.project} placeholder="any" autocapitalize="none" /></label>{/if}
-      <label>Duration <select class="field" bind:value={form.duration_seconds}>{#each Object.entries(DURATIONS) as [name, seconds] (name)}<option value={seconds}>{name}</option>{/each}</select></label>
-      <label>Comment <input class="field" bind:value={form.comment} autocomplete="off" /></label>
-    </div>
+    {#if !form.rule}<label>Project <input class="field" bind:value={form.project} placeholder="any" autocapitalize="none" /></label>{/if}
+    <label>Duration <select class="field" bind:value={form.duration_seconds}>{#each Object.entries(DURATIONS) as [name, seconds] (name)}<option value={seconds}>{name}</option>{/each}</select></label>
+    <label>Comment <input class="field" bind:value={form.comment} autocomplete="off" /></label>
     <p><bdi>{oneLine(covers(silence), 300)}</bdi>: no notifications are sent until the silence ends.</p>
   </ConfirmDialog>
 {/if}

@@ -1,15 +1,13 @@
 <!-- Makes the one command that turns a machine into a host, shows it until the page is left and never again, and follows
      what comes of it. -->
 <script lang="ts">
-  import { asApiError, type ApiError } from '../lib/api';
   import { addCommand, LIFETIMES, worksHereOnly } from '../lib/host-words';
   import { hosts, type CreatedJoinToken, type Host } from '../lib/hosts';
   import { session } from '../lib/session.svelte';
   import { oneLine, visible } from '../lib/text';
   import Age from './Age.svelte';
-  import ActButton from './ActButton.svelte';
   import CodeView from './CodeView.svelte';
-  import Fault from './Fault.svelte';
+  import Form from './Form.svelte';
   import HostSteps from './HostSteps.svelte';
   import Notice from './Notice.svelte';
 
@@ -27,20 +25,10 @@
   let expires = $state('1h');
   let made = $state.raw<CreatedJoinToken | null>(null);
   let used = $state(false);
-  let busy = $state(false);
-  let error = $state.raw<ApiError | null>(null);
 
-  async function make(event: SubmitEvent): Promise<void> {
-    event.preventDefault();
-    busy = true;
-    error = null;
-    try {
-      made = await hosts.addToken(name.trim(), LIFETIMES.find((one) => one.words === expires)?.seconds ?? 3600, inPlaceOf);
-      onmade();
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-    busy = false;
+  async function make(): Promise<void> {
+    made = await hosts.addToken(name.trim(), LIFETIMES.find((one) => one.words === expires)?.seconds ?? 3600, inPlaceOf);
+    onmade();
   }
 </script>
 
@@ -63,7 +51,7 @@
   <p><button type="button" class="button" onclick={() => ((made = null), (used = false), (name = ''), (inPlaceOf = ''))}>Add another host</button></p>
 {:else}
   <p class="muted">Add a Linux machine with Docker 20.10 or newer by running one command. The host agent connects outbound to this server. The mesh between hosts uses UDP port 5050.</p>
-  <form class="fields" onsubmit={make}>
+  <Form row name="join {replace}" action="Generate join command" look="primary" why={session.whyNotEverywhere('operator')} act={make} what="Could not generate the join command">
     {#if known.length > 0}
       <label>Join as
         <select class="field" bind:value={inPlaceOf}>
@@ -74,10 +62,8 @@
     {/if}
     {#if inPlaceOf === ''}<label>Name <input class="field" bind:value={name} placeholder="defaults to the hostname" maxlength="63" autocomplete="off" spellcheck="false" autocapitalize="none" /></label>{/if}
     <label>Expires in <select class="field" bind:value={expires}>{#each LIFETIMES as one (one.words)}<option value={one.words}>{one.shown}</option>{/each}</select></label>
-    <ActButton submit look="primary" {busy} why={session.whyNot('operator')}>Generate join command</ActButton>
-  </form>
+  </Form>
   {#if inPlaceOf !== ''}<p class="muted">The machine inherits the name, labels and workloads of <bdi>{oneLine(inPlaceOf)}</bdi>; the old machine can no longer connect.</p>{/if}
-  <Fault what="Could not generate the join command" {error} />
   <p class="muted">or run <code>{visible(addCommand(name.trim(), expires, inPlaceOf))}</code></p>
 {/if}
 

@@ -3,15 +3,12 @@
   import { untrack } from 'svelte';
   import { addToProject, DATABASES } from '../lib/apps';
   import type { Schema } from '../lib/openapi';
-  import { changesServices, isDestructive, planOf, whyNotDeploy } from '../lib/plans';
-  import { deploymentHref, router } from '../lib/router.svelte';
-  import { deployWords } from '../lib/service-words';
-  import { projectPath, services, type Plan, type Project } from '../lib/services';
+  import type { Project } from '../lib/services';
   import { shellQuote } from '../lib/shell';
   import type { Source } from '../lib/sources';
   import { visible } from '../lib/text';
   import ConfirmDialog from './ConfirmDialog.svelte';
-  import PlanDialog from './PlanDialog.svelte';
+  import DeployDialog from './DeployDialog.svelte';
   import Prose from './Prose.svelte';
 
   interface Props {
@@ -35,7 +32,6 @@
   let path = $state('');
   let chosen = $state(apps.find((app) => app === 'web' || apps.length === 1) ?? '');
   let added = $state.raw<Schema['Added'] | null>(null);
-  let plan = $state.raw<Plan | null>(null);
 
   const service = $derived(hasService ? null : chosen);
   const receiver = $derived(service || source?.app?.service || 'The app');
@@ -53,29 +49,20 @@
     if (answer.source) ondone();
     else added = answer;
   }
-
-  async function redeploy(): Promise<void> {
-    const { value: started } = await services.deploy(name, body);
-    if (started) router.go(deploymentHref(started.id));
-  }
 </script>
 
 {#if added}
-  <PlanDialog
-    {title} action={plan ? deployWords(plan) : 'Deploy'} danger={isDestructive(plan)} request={planOf(projectPath(name), body)} onplan={(next) => (plan = next)}
-    why={whyNotDeploy(plan) ?? (plan && changesServices(plan) ? null : 'There is nothing to add.')} {command} act={redeploy} {onclose}>
+  <DeployDialog {title} project={name} {body} unchanged={{ why: 'There is nothing to add.' }} {command} {onclose}>
     {#each added.warnings as warning, at (at)}<p><bdi><Prose text={visible(warning)} /></bdi></p>{/each}
-  </PlanDialog>
+  </DeployDialog>
 {:else}
   <ConfirmDialog {title} action={isFromGit ? `Add ${kind}` : 'Review the plan'} {why} {command} act={add} onclose={() => added || onclose()}>
-    <div class="form">
-      {#if kind === 'database'}
-        <label>Database <select class="field" bind:value={database}>{#each offered as [id, { label }] (id)}<option value={id}>{label}</option>{/each}</select></label>
-      {:else}
-        <label>Directory in the container <input class="field" required pattern="\s*/.+" title="An absolute path" bind:value={path} placeholder="/app/uploads" autocapitalize="none" spellcheck="false" /></label>
-      {/if}
-      {#if !hasService && apps.length > 1}<label>For the service <select class="field" bind:value={chosen}>{#each apps as app (app)}<option>{app}</option>{/each}</select></label>{/if}
-    </div>
+    {#if kind === 'database'}
+      <label>Database <select class="field" bind:value={database}>{#each offered as [id, { label }] (id)}<option value={id}>{label}</option>{/each}</select></label>
+    {:else}
+      <label>Directory in the container <input class="field" required pattern="\s*/.+" title="An absolute path" bind:value={path} placeholder="/app/uploads" autocapitalize="none" spellcheck="false" /></label>
+    {/if}
+    {#if !hasService && apps.length > 1}<label>For the service <select class="field" bind:value={chosen}>{#each apps as app (app)}<option>{app}</option>{/each}</select></label>{/if}
     {#if kind === 'volume'}<p>{receiver} keeps this directory across deployments, with a daily backup. Files that its running containers wrote there are lost.</p>
     {:else if database}<p>{receiver} gets {DATABASES[database]?.variable}, with a generated password. The database is backed up daily.</p>{/if}
     {#if isFromGit}<p>The Git source adds it to every commit. {kind === 'volume' ? 'Starting on an empty volume waits for approval.' : 'It is deployed now.'}</p>{/if}

@@ -38,9 +38,10 @@ test('pinning says what to, and is sent', async () => {
   vi.spyOn(configs, 'list').mockResolvedValue({ items: [{ name: 'web', description: '', revision: 2, updated_at: '', author: '', assignments: 0, agents: 0 }], next_cursor: null, total: 1 });
   vi.spyOn(configs, 'history').mockResolvedValue({ items: [{ number: 2, author: '', message: '', created_at: '', hash: '', files: [], assignments: 0 }] });
   const write = vi.spyOn(api, 'write').mockResolvedValue({ value: {}, etag: null, status: 200 });
-  const { getByRole, findByRole } = render(AgentConfig, { props: { agent: detail(), ondone: () => {} } });
+  const { getByRole, findByRole } = render(AgentConfig, { props: { agent: { ...detail(), etag: '"1"' }, ondone: () => {} } });
   await fireEvent.click(getByRole('button', { name: 'Pin to a revision' }));
   const button = await findByRole('button', { name: 'Pin otelcol to web revision 2', hidden: true });
+  await vi.waitFor(() => expect(button).toHaveProperty('disabled', false));
   await fireEvent.submit(button.closest('form')!);
-  await vi.waitFor(() => expect(write).toHaveBeenCalledWith('PUT', '/agents/0195f0a0-7d0c-7cc0-8000-000000000001/config', { config: 'web', revision: 2 }));
+  await vi.waitFor(() => expect(write).toHaveBeenCalledWith('PUT', '/agents/0195f0a0-7d0c-7cc0-8000-000000000001/config', { config: 'web', revision: 2 }, '"1"'));
 });

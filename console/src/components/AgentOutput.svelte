@@ -1,9 +1,11 @@
 <!-- The last lines that an agent under Muster's supervisor printed. They are fetched from the agent on request. -->
 <script lang="ts">
-  import { asApiError, type AgentDetail, type ApiError } from '../lib/api';
+  import type { AgentDetail } from '../lib/api';
   import { problemsIn } from '../lib/collector-log';
   import { history } from '../lib/history';
   import { session } from '../lib/session.svelte';
+  import { Submission } from '../lib/submission.svelte';
+  import { plainText } from '../lib/tasks';
   import { visible } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import CopyButton from './CopyButton.svelte';
@@ -11,20 +13,13 @@
 
   const { agent, onlyErrors = false }: { agent: AgentDetail; onlyErrors?: boolean } = $props();
   let text = $state<string | null>(null);
-  let busy = $state(false);
-  let error = $state.raw<ApiError | null>(null);
+  const loading = new Submission();
   const why = $derived(session.whyNot('operator') ?? (agent.state === 'disconnected' ? 'The agent is disconnected.' : null));
 
-  async function load(): Promise<void> {
-    [busy, error] = [true, null];
-    try {
-      text = (await history.output(agent.instance_uid)).text;
-      if (onlyErrors) text = problemsIn(text).join('\n\n');
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-    busy = false;
-  }
+  const load = () => loading.run(async () => {
+    text = plainText((await history.output(agent.instance_uid)).text);
+    if (onlyErrors) text = problemsIn(text).join('\n\n');
+  });
 </script>
 
 <div class="form">
@@ -33,9 +28,9 @@
     <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
     {#key text}<pre role="region" aria-label={onlyErrors ? 'Errors' : 'Output'} tabindex="0" {@attach (node) => node.scrollTo(0, node.scrollHeight)}>{visible(text)}</pre>{/key}
   {:else if text === ''}<p class="muted">The agent has printed {onlyErrors ? 'no errors' : 'nothing'}.</p>{/if}
-  <Fault what="Could not fetch the output" {error} />
+  <Fault what="Could not fetch the output" error={loading.error} />
   <div class="actions">
-    <ActButton {why} {busy} onclick={load}>{text === null ? `Show recent ${onlyErrors ? 'errors' : 'output'}` : 'Refresh'}</ActButton>
+    <ActButton {why} busy={loading.busy} onclick={load}>{text === null ? `Show recent ${onlyErrors ? 'errors' : 'output'}` : 'Refresh'}</ActButton>
     {#if text}<CopyButton {text} what="output" />{/if}
   </div>
 </div>

@@ -50,6 +50,7 @@
   ]);
   const connection = $derived<Fact[]>([
     { name: 'Transport', value: agent.transport },
+    { name: 'Server messages', value: agent.signed_messages ? 'Signed' : 'Not signed' },
     { name: 'Address', value: agent.peer_address, code: true },
     { name: 'Connected', value: connectedSince },
     { name: 'Last seen', value: lastSeen },

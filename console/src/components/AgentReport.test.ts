@@ -38,3 +38,16 @@ test("the Collector's extension is told how to become configurable", () => {
   getByText('This agent is read-only.');
   getByText('How to run it under the supervisor');
 });
+
+test("the details say whether the server's messages are signed", async () => {
+  const { getByText, rerender } = render(AgentReport, { tab: 'details', agent: detail() });
+  getByText('Not signed');
+  await rerender({ agent: detail({ signed_messages: true }) });
+  getByText('Signed');
+});
+
+test('a package that could not be uninstalled says so', () => {
+  const packages = { tool: { status: 'uninstallfailed', agent_has_version: '1', error: 'in use' } };
+  const { getByText } = render(AgentReport, { agent: detail({ package_statuses: { packages } }) });
+  getByText('uninstall failed');
+});

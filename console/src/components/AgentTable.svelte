@@ -1,7 +1,7 @@
 <!-- The table of agents. It only draws rows, marks them and asks for another order; keeping rows fresh is
      agent-list.svelte.ts's. -->
 <script lang="ts">
-  import { columnsOf, DEFAULT_COLUMNS, labelText, revisionText } from '../lib/agent-columns';
+  import { columnsOf, DEFAULT_COLUMNS, labelText, revisionParts, revisionText } from '../lib/agent-columns';
   import type { Row } from '../lib/agent-list.svelte';
   import { nextSort } from '../lib/agent-query';
   import type { AgentSummary } from '../lib/api';
@@ -62,8 +62,11 @@
     {#if agent.replaces}<span class="muted extra" title="replaces {agent.replaces}">replacement</span>{/if}</div>
   {:else if id === 'health'}<StatusMark kind="health" word={healthWord(agent.healthy)} as={concernMark(agent)} detail={agent.health_status && oneLine(agent.health_status)} />
   {:else if id === 'config'}
-    <StatusMark kind="config" word={configWord(agent)} detail={agent.config?.reason && oneLine(agent.config.reason)} />
-    {#if revisionText(agent)}<span class="muted small">{oneLine(revisionText(agent))}</span>{/if}
+    {@const [config, revision] = revisionParts(agent)}
+    <span class="standing" title={oneLine(revisionText(agent))}>
+      <StatusMark kind="config" word={configWord(agent)} detail={agent.config?.reason && oneLine(agent.config.reason)} />
+      {#if config}<span class="muted small cut">{oneLine(config)}</span> <span class="muted small">{revision}</span>{/if}
+    </span>
   {:else if id === 'last_seen'}<Age time={agent.last_seen} />
   {:else if id === 'connected_since'}<Age time={agent.state === 'disconnected' ? null : agent.connected_since} none="not connected" />
   {:else if id === 'labels'}
@@ -90,6 +93,9 @@
   .agents :global(th.config) { width: 176px; }
   .agents :global(:is(th.transport, th.last_seen, th.connected_since)) { width: 84px; }
   .agents :global(th.address) { width: 150px; }
+  /* When room is short, the configuration's name gives way to its revision. */
+  .standing { display: inline-flex; align-items: baseline; gap: var(--u1); max-width: 100%; white-space: nowrap; }
+  .cut { min-width: 0; overflow: hidden; text-overflow: ellipsis; }
   .chip { margin-right: var(--u1); }
   a { overflow: hidden; text-overflow: ellipsis; flex: 0 1 auto; }
   a:focus-visible { outline-offset: -2px; }

@@ -1,14 +1,14 @@
 <!-- Where alerts are sent, with the outcome of the last delivery and a test button. -->
 <script lang="ts">
   import { alerts, type AlertChannel } from '../lib/alerts';
-  import { asApiError, type ApiError } from '../lib/api';
   import { scopeWords } from '../lib/scopes';
+  import { Submission } from '../lib/submission.svelte';
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import Age from './Age.svelte';
   import AlertChannelDialog, { CHANNEL_KINDS } from './AlertChannelDialog.svelte';
   import ConditionNotes from './ConditionNotes.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import Fault from './Fault.svelte';
   import PageTitle from './PageTitle.svelte';
   import Prose from './Prose.svelte';
@@ -24,17 +24,9 @@
   const channels = $derived(watched.value?.items ?? null);
   $effect(() => watched.follow());
   let editing = $state.raw<{ channel: AlertChannel | null } | null>(null);
-  let removing = $state<string | null>(null);
   let secret = $state<string | null>(null);
-  let testing = $state(false);
-  let error = $state.raw<ApiError | null>(null);
-
-  async function test(name: string): Promise<void> {
-    testing = true;
-    error = await alerts.testChannel(name).then(() => null, asApiError);
-    await watched.now();
-    testing = false;
-  }
+  const testing = new Submission();
+  const test = (name: string) => testing.run(() => alerts.testChannel(name).finally(() => watched.now()));
 </script>
 
 {#snippet cell(id: string, channel: AlertChannel)}
@@ -45,23 +37,21 @@
     {#if last}<StatusMark kind="task" word={last.state} /> <Age time={last.created_at} />{#if last.error}<bdi class="detail"><Prose text={oneLine(last.error, 400)} /></bdi>{/if}{:else}<span class="muted">none yet</span>{/if}
     {#if channel.pending > 0}<span class="detail">{count(channel.pending, 'message')} waiting</span>{/if}
   {:else}
-    <button type="button" class="button plain" aria-label="Test {name}" disabled={testing} onclick={() => test(name)}>Test</button>
+    <button type="button" class="button plain" aria-label="Test {name}" disabled={testing.busy} onclick={() => test(name)}>Test</button>
     <button type="button" class="button plain" aria-label="Edit {name}" onclick={() => (editing = { channel })}>Edit</button>
-    <button type="button" class="button plain danger" aria-label="Remove {name}" onclick={() => (removing = name)}>Remove</button>
+    <ConfirmButton
+      label="Remove" look="plain danger" name="Remove {name}" title="Remove the channel {name}?" action="Remove channel" danger
+      item={channel} act={(shown) => alerts.removeChannel(shown).then(() => watched.now())}>
+      <p>It receives no more alerts, and its waiting messages are dropped.</p>
+    </ConfirmButton>
   {/if}
 {/snippet}
 
 <PageTitle title="Alert channels" summary={channels && (channels.length === 0 ? 'No channels: nobody is notified of alerts.' : `${count(channels.length, 'channel')}.`)} />
 <Fault what="Could not load channels" error={watched.error} />
-<Fault what="Could not send the test" {error} />
+<Fault what="Could not send the test" error={testing.error} />
 {#if secret}<Secret title="Signing secret" name="signing secret" text={secret} onclose={() => (secret = null)} />{/if}
 <div class="actions"><button type="button" class="button primary" onclick={() => (editing = { channel: null })}>Add channel</button></div>
 {#if channels?.length}<Table caption="Channels" columns={COLUMNS} rows={channels} key={(channel) => channel.name} {cell} />{/if}
 
-{#if editing}<AlertChannelDialog channel={editing.channel} eventTypes={watched.value?.event_types ?? []} onsaved={(made) => ((secret = made), watched.soon())} onclose={() => (editing = null)} />{/if}
-{#if removing}
-  {@const name = removing}
-  <ConfirmDialog title="Remove the channel {name}?" action="Remove channel" danger act={() => alerts.removeChannel(name).then(() => watched.now())} onclose={() => (removing = null)}>
-    <p>It receives no more alerts, and its waiting messages are dropped.</p>
-  </ConfirmDialog>
-{/if}
+{#if editing}<AlertChannelDialog channel={editing.channel} eventTypes={watched.value?.event_types ?? []} onsaved={(made) => ((secret = made), watched.now())} onclose={() => (editing = null)} />{/if}

@@ -35,13 +35,12 @@
 {#if why}<p class="muted small">Editing: {why}</p>{/if}
 
 {#if form}
+  {@const rule = form}
   {@const { name, enabled, delay_seconds, resolve_after_seconds } = form}
-  <ConfirmDialog title={ruleWords(name)} action="Save rule" act={() => alerts.changeRule(name, { enabled, delay_seconds, resolve_after_seconds }).then(() => watched.now())} onclose={() => (form = null)}>
+  <ConfirmDialog title={ruleWords(name)} action="Save rule" act={() => alerts.changeRule(rule, { enabled, delay_seconds, resolve_after_seconds }).then(() => watched.now())} onclose={() => (form = null)}>
     <p><Prose text={form.description} />.</p>
-    <div class="form">
-      <label><input type="checkbox" bind:checked={form.enabled} /> Enabled</label>
-      <label>Fires after (seconds) <input class="field" type="number" min="0" required bind:value={form.delay_seconds} /></label>
-      <label>Resolves after (seconds) <input class="field" type="number" min="0" required bind:value={form.resolve_after_seconds} /></label>
-    </div>
+    <label><input type="checkbox" bind:checked={form.enabled} /> Enabled</label>
+    <label>Fires after (seconds) <input class="field" type="number" min="0" required bind:value={form.delay_seconds} /></label>
+    <label>Resolves after (seconds) <input class="field" type="number" min="0" required bind:value={form.resolve_after_seconds} /></label>
   </ConfirmDialog>
 {/if}

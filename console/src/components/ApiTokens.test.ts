@@ -9,7 +9,7 @@ afterEach(() => {
   session.user = null;
   vi.restoreAllMocks();
 });
-const token = { id: '3', label: 'dashboards', role: 'viewer' as const, created_by: 'olga', created_at: '2026-11-30T03:00:00.000Z', expires_at: null, revoked_at: null, last_used_at: null };
+const token = { id: '3', label: 'dashboards', role: 'viewer' as const, created_by: 'olga', created_at: '2026-11-30T03:00:00.000Z', expires_at: null, revoked_at: null, last_used_at: null, state: 'valid' as const };
 
 test('no role above the own one can be given, and the text is shown once', async () => {
   session.user = { name: 'olga', role: 'operator' };
@@ -29,4 +29,11 @@ test('a token is revoked after a question', async () => {
   await fireEvent.click(await findByRole('button', { name: 'Revoke dashboards' }));
   await fireEvent.submit(getByRole('button', { name: 'Revoke token', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(revoke).toHaveBeenCalledWith('3'));
+});
+
+test("a disabled user's token is not called valid, and can be revoked", async () => {
+  vi.spyOn(access, 'tokens').mockResolvedValue({ items: [{ ...token, state: 'suspended' }] });
+  const { findByRole, container } = render(ApiTokens);
+  await findByRole('button', { name: 'Revoke dashboards' });
+  expect(container.querySelector('tbody')?.textContent).toContain('suspended');
 });

@@ -11,19 +11,18 @@
   let form = $state(untrack(() => formOf(source.app)));
   const databases = untrack(() => source.app?.databases ?? []);
   const paths = untrack(() => source.volumes ?? []);
+  const { name, settings, etag } = untrack(() => source);
   let volumes = $state([...paths]);
 
   async function save(): Promise<void> {
-    await sources.set(source.name, { settings: source.settings, app: appOf(form), volumes });
+    await sources.set(name, { settings, app: appOf(form), volumes }, etag);
     ondone();
   }
 </script>
 
 <ConfirmDialog title="App settings" action="Save and deploy" act={save} {onclose}>
-  <div class="form">
-    <AppFields bind:form offered={databases} />
-    {#each paths as path (path)}<label><input type="checkbox" value={path} bind:group={volumes} /> <bdi>Volume at {visible(path)}</bdi></label>{/each}
-    <label>App service <input class="field" bind:value={form.service} placeholder="web, or the only one that is built" autocapitalize="none" /></label>
-  </div>
+  <AppFields bind:form offered={databases} />
+  {#each paths as path (path)}<label><input type="checkbox" value={path} bind:group={volumes} /> <bdi>Volume at {visible(path)}</bdi></label>{/each}
+  <label>App service <input class="field" bind:value={form.service} placeholder="web, or the only one that is built" autocapitalize="none" /></label>
   {#if databases.length + paths.length > 0}<p class="muted">Removing a database or a volume waits for approval, and keeps its data.</p>{/if}
 </ConfirmDialog>

@@ -14,29 +14,27 @@
   const names = $derived(keepHeaders ? [] : headers.map(({ name }) => name.trim().toLowerCase()).filter(Boolean));
 
   async function save(): Promise<void> {
-    await setAppTelemetry({ ...form, headers: keepHeaders ? null : Object.fromEntries(headers.map(({ name, value }) => [name.trim(), value])) }, newToken);
+    await setAppTelemetry({ ...form, headers: keepHeaders ? null : Object.fromEntries(headers.map(({ name, value }) => [name.trim(), value])) }, newToken, old.etag);
     await ondone();
   }
 </script>
 
 <ConfirmDialog title="Telemetry backend" action="Save settings" why={new Set(names).size < names.length ? 'Two headers have the same name.' : null} act={save} {onclose}>
-  <div class="form">
-    <label>OTLP/HTTP endpoint <input class="field" type="url" required bind:value={form.endpoint} placeholder="https://otlp.example.com" /></label>
-    {#if old.headers.length > 0}<label><input type="checkbox" bind:checked={keepHeaders} /> Keep the stored headers ({oneLine(old.headers.join(', '))})</label>{/if}
-    {#if !keepHeaders}
-      {#each headers as header, index (header)}
-        <div class="header">
-          <label>Header <input class="field" required bind:value={header.name} placeholder="x-api-key" autocomplete="off" spellcheck="false" /></label>
-          <label>Value <input class="field" type="password" required bind:value={header.value} autocomplete="new-password" /></label>
-          <button type="button" class="button plain" aria-label="Remove header {index + 1}" onclick={() => headers.splice(index, 1)}>Remove</button>
-        </div>
-      {/each}
-      <div><button type="button" class="button" onclick={() => headers.push({ name: '', value: '' })}>Add header</button></div>
-    {/if}
-    <label>Collector image <input class="field" required bind:value={form.image} spellcheck="false" /></label>
-    <label>Executable in the image <input class="field" required bind:value={form.executable} spellcheck="false" /></label>
-    {#if old.endpoint !== null}<label><input type="checkbox" bind:checked={newToken} /> Create another enrolment token for the Collectors</label>{/if}
-  </div>
+  <label>OTLP/HTTP endpoint <input class="field" type="url" required bind:value={form.endpoint} placeholder="https://otlp.example.com" /></label>
+  {#if old.headers.length > 0}<label><input type="checkbox" bind:checked={keepHeaders} /> Keep the stored headers ({oneLine(old.headers.join(', '))})</label>{/if}
+  {#if !keepHeaders}
+    {#each headers as header, index (header)}
+      <div class="header">
+        <label>Header <input class="field" required bind:value={header.name} placeholder="x-api-key" autocomplete="off" spellcheck="false" /></label>
+        <label>Value <input class="field" type="password" required bind:value={header.value} autocomplete="new-password" /></label>
+        <button type="button" class="button plain" aria-label="Remove header {index + 1}" onclick={() => headers.splice(index, 1)}>Remove</button>
+      </div>
+    {/each}
+    <div><button type="button" class="button" onclick={() => headers.push({ name: '', value: '' })}>Add header</button></div>
+  {/if}
+  <label>Collector image <input class="field" required bind:value={form.image} spellcheck="false" /></label>
+  <label>Executable in the image <input class="field" required bind:value={form.executable} spellcheck="false" /></label>
+  {#if old.endpoint !== null}<label><input type="checkbox" bind:checked={newToken} /> Create another enrolment token for the Collectors</label>{/if}
   <p class="muted">{old.endpoint === null ? 'This also creates an enrolment token for the Collectors.' : 'A project takes changed settings at its next deployment.'}</p>
 </ConfirmDialog>
 

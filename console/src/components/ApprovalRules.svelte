@@ -7,6 +7,7 @@
   import { oneLine } from '../lib/text';
   import { ORIGINS, trust, type ApprovalRule } from '../lib/trust';
   import ActButton from './ActButton.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Notice from './Notice.svelte';
   import SelectorInput from './SelectorInput.svelte';
@@ -21,14 +22,19 @@
   ];
   const why = $derived(session.whyNot('admin'));
   let draft = $state<ApprovalRule | null>(null);
-  let removing = $state('');
 </script>
 
 {#snippet cell(id: string, rule: ApprovalRule)}
   {#if id === 'name'}{rule.name}
   {:else if id === 'origin'}{ORIGINS[rule.origin]}
   {:else if id === 'selector'}<code>{oneLine(selectorWords(rule.selector))}</code>
-  {:else if !why}<button type="button" class="button plain danger" aria-label="Remove {rule.name}" onclick={() => (removing = rule.name)}>Remove</button>{/if}
+  {:else if !why}
+    <ConfirmButton
+      label="Remove" look="plain danger" name="Remove {rule.name}" title="Remove rule {rule.name}?" action="Remove rule" danger
+      command="muster certificates remove-rule {shellQuote(rule.name)}" act={() => trust.removeRule(rule.name).then(ondone)}>
+      <p>Agents that it approved stay approved.</p>
+    </ConfirmButton>
+  {/if}
 {/snippet}
 
 <Table caption="Rules" columns={COLUMNS} rows={rules} key={(rule) => rule.name} {cell} none="No rules" />
@@ -39,17 +45,11 @@
   <ConfirmDialog
     title="Add auto-approval rule" action="Save rule" act={() => trust.addRule(rule).then(ondone)} onclose={() => (draft = null)}
     command="muster certificates add-rule {shellQuote(rule.name || 'NAME')} --origin {rule.origin} {selectorFlag(rule.selector)}">
-    <div class="form">
-      <label>Name <input class="field" required bind:value={draft.name} /></label>
-      <label>Enrolled with
-        <select class="field" bind:value={draft.origin}>{#each Object.entries(ORIGINS) as [value, label] (value)}<option {value}>{label}</option>{/each}</select>
-      </label>
-    </div>
+    <label>Name <input class="field" required bind:value={draft.name} /></label>
+    <label>Enrolled with
+      <select class="field" bind:value={draft.origin}>{#each Object.entries(ORIGINS) as [value, label] (value)}<option {value}>{label}</option>{/each}</select>
+    </label>
     <SelectorInput label="Agent selector" value={rule.selector} placeholder="empty matches every agent" oninput={(text) => (rule.selector = text)} />
     {#if rule.origin === 'anonymous'}<Notice tone="warn" title="Anyone who can reach the OpAMP port can report matching attributes and be approved." />{/if}
-  </ConfirmDialog>
-{:else if removing}
-  <ConfirmDialog title="Remove rule {removing}?" action="Remove rule" danger command="muster certificates remove-rule {shellQuote(removing)}" act={() => trust.removeRule(removing).then(ondone)} onclose={() => (removing = '')}>
-    <p>Agents that it approved stay approved.</p>
   </ConfirmDialog>
 {/if}

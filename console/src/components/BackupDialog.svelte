@@ -59,42 +59,40 @@
 </script>
 
 <ConfirmDialog title={scheduled ? `Backup schedule of ${name}` : `Back up ${name}`} action={!scheduled ? 'Back up' : enabled ? 'Save schedule' : 'Remove schedule'} {why} {act} {onclose}>
-  <div class="form">
-    {#if scheduled && old?.declared_by}<p class="muted">This schedule comes from x-muster.backup of {old.declared_by}. One that you save here takes precedence until you remove it.</p>
-    {:else if scheduled && old?.by_default}<p class="muted">This is the default schedule. To end the backups, set x-muster.backup of its service to false.</p>
-    {:else if scheduled && old}<label><input type="checkbox" bind:checked={enabled} /> Back up on a schedule</label>{/if}
-    {#if enabled}
-      {#if scheduled}
-        <label><input type="checkbox" bind:checked={continuous} disabled={!canBeContinuous} /> Continuous: restore to any second</label>
-        {#if continuous}<p class="muted">The write-ahead log is stored every 30 seconds. A base backup is taken at once, and then on this schedule. The database does not restart.</p>
-        {:else if old?.continuous}<p class="warn">The continuous backup ends. The times until now stay restorable.</p>
-        {:else if !canBeContinuous}<p class="muted">That needs PostgreSQL 13 or newer, alone in its volume.</p>{/if}
-        <div class="row">
-          <label>Cron expression <input class="field mono" required bind:value={cron} spellcheck="false" /></label>
-          <label>Time zone <input class="field" required bind:value={zone} spellcheck="false" /></label>
-        </div>
-        <div class="row">
-          {#each Object.entries(PERIODS) as [period, label] (period)}<label>{label} <input class="field" type="number" min="0" required bind:value={retention[period as keyof Retention]} /></label>{/each}
-        </div>
-        <div class="row">
-          <label>Restore test <input class="field mono" bind:value={testCron} placeholder="never; or weekly" spellcheck="false" /></label>
-          <label>Check command <input class="field mono" disabled={!testCron} bind:value={check} placeholder={volume.database ? 'reads every table' : 'optional'} spellcheck="false" /></label>
-        </div>
-      {/if}
+  {#if scheduled && old?.declared_by}<p class="muted">This schedule comes from x-muster.backup of {old.declared_by}. One that you save here takes precedence until you remove it.</p>
+  {:else if scheduled && old?.by_default}<p class="muted">This is the default schedule. To end the backups, set x-muster.backup of its service to false.</p>
+  {:else if scheduled && old}<label><input type="checkbox" data-consent bind:checked={enabled} /> Back up on a schedule</label>{/if}
+  {#if enabled}
+    {#if scheduled}
+      <label><input type="checkbox" bind:checked={continuous} disabled={!canBeContinuous} /> Continuous: restore to any second</label>
+      {#if continuous}<p class="muted">The write-ahead log is stored every 30 seconds. A base backup is taken at once, and then on this schedule. The database does not restart.</p>
+      {:else if old?.continuous}<p class="warn">The continuous backup ends. The times until now stay restorable.</p>
+      {:else if !canBeContinuous}<p class="muted">That needs PostgreSQL 13 or newer, alone in its volume.</p>{/if}
       <div class="row">
-        <label>Target <select class="field" bind:value={options.target}>{#each targets as target (target.name)}<option>{target.name}</option>{/each}</select></label>
-        {#if !continuous}<label>Consistency <select class="field" bind:value={options.mode}>{#each Object.keys(MODES) as mode (mode)}<option>{mode}</option>{/each}</select></label>{/if}
+        <label>Cron expression <input class="field mono" required bind:value={cron} spellcheck="false" /></label>
+        <label>Time zone <input class="field" required bind:value={zone} spellcheck="false" /></label>
       </div>
-      {#if !continuous}<p class="muted">{MODES[options.mode ?? 'stop']}</p>{/if}
-      {#if !continuous && options.mode === 'dump'}
-        <label>Dump command <input class="field mono" required={!volume.database} bind:value={options.dump_command} placeholder={volume.database ? `automatic for ${volume.database}` : 'pg_dumpall -U postgres'} spellcheck="false" /></label>
-        <label>Restore command <input class="field mono" required={!volume.database} bind:value={options.restore_command} placeholder={volume.database ? `automatic for ${volume.database}` : 'psql -U postgres'} spellcheck="false" /></label>
-        {#if volume.services.length > 1 && options.dump_command}
-          <label>Service <select class="field" required bind:value={options.service}>{#each volume.services as service (service)}<option>{service}</option>{/each}</select></label>
-        {/if}
+      <div class="row">
+        {#each Object.entries(PERIODS) as [period, label] (period)}<label>{label} <input class="field" type="number" min="0" required bind:value={retention[period as keyof Retention]} /></label>{/each}
+      </div>
+      <div class="row">
+        <label>Restore test <input class="field mono" bind:value={testCron} placeholder="never; or weekly" spellcheck="false" /></label>
+        <label>Check command <input class="field mono" disabled={!testCron} bind:value={check} placeholder={volume.database ? 'reads every table' : 'optional'} spellcheck="false" /></label>
+      </div>
+    {/if}
+    <div class="row">
+      <label>Target <select class="field" bind:value={options.target}>{#each targets as target (target.name)}<option>{target.name}</option>{/each}</select></label>
+      {#if !continuous}<label>Consistency <select class="field" bind:value={options.mode}>{#each Object.keys(MODES) as mode (mode)}<option>{mode}</option>{/each}</select></label>{/if}
+    </div>
+    {#if !continuous}<p class="muted">{MODES[options.mode ?? 'stop']}</p>{/if}
+    {#if !continuous && options.mode === 'dump'}
+      <label>Dump command <input class="field mono" required={!volume.database} bind:value={options.dump_command} placeholder={volume.database ? `automatic for ${volume.database}` : 'pg_dumpall -U postgres'} spellcheck="false" /></label>
+      <label>Restore command <input class="field mono" required={!volume.database} bind:value={options.restore_command} placeholder={volume.database ? `automatic for ${volume.database}` : 'psql -U postgres'} spellcheck="false" /></label>
+      {#if volume.services.length > 1 && options.dump_command}
+        <label>Service <select class="field" required bind:value={options.service}>{#each volume.services as service (service)}<option>{service}</option>{/each}</select></label>
       {/if}
-    {:else}<p class="muted">Existing backups are kept.</p>{/if}
-  </div>
+    {/if}
+  {:else}<p class="muted">Existing backups are kept.</p>{/if}
 </ConfirmDialog>
 
 <style>

@@ -1,12 +1,14 @@
 <!-- Backups, newest first, with restore and delete. -->
 <script lang="ts">
+  import { backupData } from '../lib/backup-data';
   import { session } from '../lib/session.svelte';
   import { bytes, number, oneLine } from '../lib/text';
   import { absolute } from '../lib/time';
   import { volumes, type Backup } from '../lib/volumes';
   import Age from './Age.svelte';
+  import BackupBrowser from './BackupBrowser.svelte';
   import BackupFileDialog from './BackupFileDialog.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import Prose from './Prose.svelte';
   import RestoreDialog from './RestoreDialog.svelte';
   import StatusMark from './StatusMark.svelte';
@@ -30,9 +32,8 @@
   let volume = $state('');
   let shown = $derived(first);
   let restoring = $state.raw<Backup | null>(null);
-  let testing = $state.raw<Backup | null>(null);
+  let browsing = $state.raw<Backup | null>(null);
   let fetching = $state.raw<Backup | null>(null);
-  let deleting = $state.raw<Backup | null>(null);
   const nameOf = (backup: Backup): string => `${backup.project}/${backup.volume}`;
   const names = $derived([...new Set(backups.map(nameOf))].sort());
   const rows = $derived(backups.filter((backup) => !names.includes(volume) || nameOf(backup) === volume));
@@ -47,12 +48,24 @@
     {#each backup.warnings ?? [] as warning (warning)}<bdi class="detail">Warning: <Prose text={oneLine(warning, 400)} /></bdi>{/each}
   {:else if id === 'created'}<Age time={backup.created_at} /> <span class="muted">by {backup.scheduled ? 'schedule' : oneLine(backup.created_by, 60)}</span>
   {:else if id === 'size'}{backup.size_bytes === null ? '–' : bytes(backup.size_bytes)}
-  {:else if id === 'target'}<span title={backup.location}>{backup.target}</span>
+  {:else if id === 'target'}<span class="target" title={backup.location}>{backup.target}</span>
   {:else}
     {#if backup.restorable && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Restore {nameOf(backup)} from {absolute(backup.created_at)}" onclick={() => (restoring = backup)}>Restore</button>{/if}
-    {#if backup.state === 'succeeded' && backup.continuous?.kind !== 'restore_point' && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Test backup {backup.id}" onclick={() => (testing = backup)}>Test</button>{/if}
-    {#if backup.state === 'succeeded' && backup.location && !backup.continuous && !session.whyNot('admin')}<button type="button" class="button plain" aria-label="Get file of backup {backup.id}" onclick={() => (fetching = backup)}>Get file</button>{/if}
-    {#if backup.state !== 'deleting' && !session.whyNot('admin')}<button type="button" class="button plain danger" aria-label="Delete backup {backup.id}" onclick={() => (deleting = backup)}>Delete</button>{/if}
+    {#if backup.restorable && !backup.continuous && !session.whyNot('operator')}
+      {#if backup.mode === 'dump'}<a class="button plain" href={backupData.downloadUrl(backup.id)} download aria-label="Download backup {backup.id}">Download</a>
+      {:else}<button type="button" class="button plain" aria-label="Files of backup {backup.id}" onclick={() => (browsing = backup)}>Files</button>{/if}
+    {/if}
+    <ConfirmButton
+      label="Test" look="plain" name="Test backup {backup.id}" offered={backup.state === 'succeeded' && backup.continuous?.kind !== 'restore_point' && !session.whyNot('operator')}
+      title="Test this backup?" action="Start restore test" act={() => volumes.testRestore(backup).then(ondone)}>
+      <p>The backup of {nameOf(backup)} from {absolute(backup.created_at)} is restored into an isolated copy of its service and checked there. The running service is not affected.</p>
+    </ConfirmButton>
+    {#if backup.state === 'succeeded' && backup.location && !backup.continuous && !backup.snapshot && !session.whyNot('admin')}<button type="button" class="button plain" aria-label="Get file of backup {backup.id}" onclick={() => (fetching = backup)}>Get file</button>{/if}
+    <ConfirmButton
+      label="Delete" look="plain danger" name="Delete backup {backup.id}" offered={backup.state !== 'deleting' && !session.whyNot('admin')}
+      title="Delete this backup?" action="Delete backup" danger typed={backup.volume} act={() => volumes.removeBackup(backup).then(ondone)}>
+      <p>The backup of {nameOf(backup)} from {absolute(backup.created_at)} is {backup.state === 'running' ? 'cancelled' : backup.size_bytes === null ? 'deleted' : `moved to the trash, which later deletes it from ${backup.target}`}.</p>
+    </ConfirmButton>
   {/if}
 {/snippet}
 
@@ -63,16 +76,10 @@
 {#if rows.length > shown}<p class="fields"><button type="button" class="button plain" onclick={() => (shown += PAGE)}>Show more ({number(rows.length - shown)} left)</button></p>{/if}
 
 {#if restoring}<RestoreDialog backup={restoring} {all} {ondone} onclose={() => (restoring = null)} />{/if}
+{#if browsing}<BackupBrowser backup={browsing} {ondone} onclose={() => (browsing = null)} />{/if}
 {#if fetching}<BackupFileDialog backup={fetching} onclose={() => (fetching = null)} />{/if}
-{#if testing}
-  {@const backup = testing}
-  <ConfirmDialog title="Test this backup?" action="Start restore test" act={() => volumes.testRestore(backup).then(ondone)} onclose={() => (testing = null)}>
-    <p>The backup of {nameOf(backup)} from {absolute(backup.created_at)} is restored into an isolated copy of its service and checked there. The running service is not affected.</p>
-  </ConfirmDialog>
-{/if}
-{#if deleting}
-  {@const backup = deleting}
-  <ConfirmDialog title="Delete this backup?" action="Delete backup" danger typed={backup.volume} act={() => volumes.removeBackup(backup).then(ondone)} onclose={() => (deleting = null)}>
-    <p>The backup of {nameOf(backup)} from {absolute(backup.created_at)} is {backup.state === 'running' ? 'cancelled' : backup.size_bytes === null ? 'deleted' : `moved to the trash, which later deletes it from ${backup.target}`}.</p>
-  </ConfirmDialog>
-{/if}
+
+<style>
+  /* A long error must not squeeze the name into pieces. */
+  .target { display: inline-block; min-width: 8ch; }
+</style>

@@ -1,6 +1,6 @@
 <!-- Approves agents or rotates their credentials by selector. A dry run counts the affected agents first. -->
 <script lang="ts">
-  import { asApiError } from '../lib/api';
+  import { Answer } from '../lib/answer.svelte';
   import { selectorFlag } from '../lib/assignments';
   import { count } from '../lib/text';
   import { trust } from '../lib/trust';
@@ -8,24 +8,12 @@
   import SelectorInput from './SelectorInput.svelte';
 
   const { action, onclose }: { action: 'approve' | 'rotate'; onclose: () => void } = $props();
-  const DEBOUNCE_MS = 300;
   let selector = $state('');
-  let affected = $state(0);
-  let why = $state<string | null>(null);
-
-  async function dryRun(asked: string): Promise<void> {
-    try {
-      const { changed } = await trust.decide({ action, selector: asked, dry_run: true });
-      if (asked === selector) [affected, why] = [changed, changed === 0 ? 'No agents are affected.' : null];
-    } catch (cause) {
-      if (asked === selector) why = asApiError(cause).message;
-    }
-  }
-
-  $effect(() => {
-    [affected, why] = [0, 'Counting agents.'];
-    const timer = setTimeout(dryRun, DEBOUNCE_MS, selector);
-    return () => clearTimeout(timer);
+  const dryRun = new Answer(() => ({ action, selector, dry_run: true }), (decision) => trust.decide(decision));
+  const affected = $derived(dryRun.value?.changed ?? 0);
+  const why = $derived.by(() => {
+    if (!dryRun.value) return dryRun.error?.message ?? 'Counting agents.';
+    return affected === 0 ? 'No agents are affected.' : null;
   });
 </script>
 

@@ -67,15 +67,13 @@
 {#if uploading}<PackageUpload suggested={{ name, version, platform: `linux/${architectures[0] ?? 'amd64'}` }} ondone={toRollout} {onclose} />
 {:else}
   <ConfirmDialog title="Upgrade Collectors" action="Download and sign" act={fetchRelease} {why} {onclose}>
-    <div class="form">
-      <p>Next, you choose the agents and review the rollout. A Collector that does not stay healthy returns to its previous version.</p>
-      <label>Version <input class="field" required placeholder={COLLECTOR} bind:value={typed} autocomplete="off" /></label>
-      <label>Distribution <select class="field" bind:value={distribution}>{#each DISTRIBUTIONS as one (one)}<option>{one}</option>{/each}</select></label>
-      {#each offered as one (one)}<label><input type="checkbox" value={one} bind:group={architectures} /> linux/{one}</label>{/each}
-      {#if !session.whyNot('admin')}<label>Mirror or archive URL <input class="field" type="url" placeholder="the releases on GitHub" bind:value={mirror} /></label>{/if}
-      <PackageSigner bind:secret />
-      <p><button type="button" class="button" onclick={() => (uploading = true)}>Upload a file instead</button></p>
-      {#if step}<p role="status">{step}</p>{/if}
-    </div>
+    <p>Next, you choose the agents and review the rollout. A Collector that does not stay healthy returns to its previous version.</p>
+    <label>Version <input class="field" required placeholder={COLLECTOR} bind:value={typed} autocomplete="off" /></label>
+    <label>Distribution <select class="field" bind:value={distribution}>{#each DISTRIBUTIONS as one (one)}<option>{one}</option>{/each}</select></label>
+    {#each offered as one (one)}<label><input type="checkbox" value={one} bind:group={architectures} /> linux/{one}</label>{/each}
+    {#if !session.whyNot('admin')}<label>Mirror or archive URL <input class="field" type="url" placeholder="the releases on GitHub" bind:value={mirror} /></label>{/if}
+    <PackageSigner bind:secret />
+    <p><button type="button" class="button" onclick={() => (uploading = true)}>Upload a file instead</button></p>
+    {#if step}<p role="status">{step}</p>{/if}
   </ConfirmDialog>
 {/if}

@@ -9,5 +9,5 @@
 </script>
 
 {#each concerns({ conditions }) as condition, index (index)}
-  <span class="detail"><StatusMark kind="health" word={condition.health} as={conditionMark(condition)} /> <bdi><Prose text={oneLine(condition.message, 240)} /></bdi></span>
+  <span class="detail"><StatusMark kind="health" word={condition.health} as={conditionMark(condition)} />: <bdi><Prose text={oneLine(condition.message, 240)} /></bdi></span>
 {/each}

@@ -39,12 +39,10 @@
   <ConfirmDialog
     title="Send custom message" action="Send" act={() => commands.send(agent.instance_uid, capability, type, text).then(() => list.soon())} onclose={() => (draft = null)}
     command="muster agents send {agent.instance_uid} {shellQuote(capability)} {shellQuote(type || 'TYPE')} --data {shellQuote(text)}">
-    <div class="form">
-      <label>Capability
-        <select class="field" bind:value={draft.capability}>{#each agent.custom_capabilities as value (value)}<option {value}>{oneLine(value)}</option>{/each}</select>
-      </label>
-      <label>Message type <input class="field" required maxlength="256" bind:value={draft.type} /></label>
-      <label>Payload <textarea class="field mono" rows="4" bind:value={draft.text}></textarea></label>
-    </div>
+    <label>Capability
+      <select class="field" bind:value={draft.capability}>{#each agent.custom_capabilities as value (value)}<option {value}>{oneLine(value)}</option>{/each}</select>
+    </label>
+    <label>Message type <input class="field" required maxlength="256" bind:value={draft.type} /></label>
+    <label>Payload <textarea class="field mono" rows="4" data-secret bind:value={draft.text}></textarea></label>
   </ConfirmDialog>
 {/if}

@@ -11,7 +11,7 @@
   const { service }: { service: Service } = $props();
   const project = $derived(service.project);
   const isDatabase = $derived(connectionOf(service, []) !== null);
-  const variables = new Watched(() => services.variables(project));
+  const variables = new Watched(async () => (await services.variables(project)).items);
   $effect(() => (isDatabase ? variables.follow(['projects', project]) : undefined));
   const connection = $derived(variables.value && connectionOf(service, variables.value.map(({ name }) => name)));
   /** Viewers get no values. */

@@ -12,12 +12,13 @@
 </script>
 
 <script lang="ts">
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api } from '../lib/api';
   import { assignments } from '../lib/assignments';
   import type { Schema } from '../lib/openapi';
   import { editHref, type Graph } from '../lib/pipelines';
   import { agentHref, assignmentHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
+  import { Submission } from '../lib/submission.svelte';
   import { count, number, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import ActButton from './ActButton.svelte';
@@ -40,16 +41,9 @@
   }, { gapMs: 500, repeatMs: 1000 });
   $effect(() => watched.follow('assignments'));
 
-  let starting = $state(false);
-  let error = $state.raw<ApiError | null>(null);
+  const starting = new Submission();
   const rolling = $derived(['rolling', 'rolling back'].includes(watched.value?.assignment?.state ?? ''));
-
-  async function start(): Promise<void> {
-    starting = true;
-    error = await api.write('POST', '/dev/demo/bad-rollout').then(() => null, asApiError);
-    await watched.now();
-    starting = false;
-  }
+  const start = () => starting.run(() => api.write('POST', '/dev/demo/bad-rollout').finally(() => watched.now()));
 
   function toneOf(agent: Agent, assignment: Assignment): string {
     if (agent.connection !== 'connected') return 'idle';
@@ -79,9 +73,9 @@
           <p>The bad revision sends traces to a host that does not exist. The traffic is made up; OpAMP, the rollout and its gates are real.</p>
         {/if}
       </div>
-      <ActButton look="primary" why={session.whyNot('operator')} busy={starting || rolling} onclick={start}>Roll out a bad revision</ActButton>
+      <ActButton look="primary" why={session.whyNot('operator')} busy={starting.busy || rolling} onclick={start}>Roll out a bad revision</ActButton>
     </header>
-    <Fault what="Could not start the rollout" {error} />
+    <Fault what="Could not start the rollout" error={starting.error} />
     {#if assignment && agents.length > 0}
       <figure>
         <div class="agents" aria-hidden="true">

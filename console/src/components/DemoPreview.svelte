@@ -8,9 +8,11 @@
   import Section from './Section.svelte';
 
   const { uid, config, draft }: { uid: string; config: string; draft: string } = $props();
+  /** The made-up logs repeat after this many. */
+  const RECORDS = 14;
 
   async function preview(): Promise<Diff> {
-    const ids = (await samples.take(uid, { pipeline: 'logs' })).items.map(({ id }) => id);
+    const ids = (await samples.take(uid, { pipeline: 'logs', records: RECORDS })).items.map(({ id }) => id);
     return samples.preview(uid, config, [{ name: 'collector.yaml', body: draft }], ids);
   }
 </script>

@@ -1,9 +1,10 @@
 <!-- The demo's other two changes: a preview with its data diff, and an app's release that rolls back. -->
 <script lang="ts">
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api } from '../lib/api';
   import { deploymentHref, projectHref, router } from '../lib/router.svelte';
   import type { Deployment } from '../lib/services';
   import { session } from '../lib/session.svelte';
+  import { Submission } from '../lib/submission.svelte';
   import ActButton from './ActButton.svelte';
   import type { Demo } from './DemoFleet.svelte';
   import Fault from './Fault.svelte';
@@ -13,19 +14,12 @@
   const { app, draft, config, uid }: Pick<Demo, 'app' | 'draft'> & { config: string | undefined; uid: string | undefined } = $props();
   const loadPreview = () => import('./DemoPreview.svelte');
   let previewed = $state.raw<Record<string, unknown> | null>(null);
-  let deploying = $state(false);
-  let error = $state.raw<ApiError | null>(null);
+  const deploying = new Submission();
 
-  async function deploy(project: string): Promise<void> {
-    deploying = true;
-    try {
-      const { value } = await api.write<Deployment | null>('POST', '/dev/demo/app');
-      router.go(value ? deploymentHref(value.id) : projectHref(project));
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-    deploying = false;
-  }
+  const deploy = (project: string) => deploying.run(async () => {
+    const { value } = await api.write<Deployment | null>('POST', '/dev/demo/app');
+    router.go(value ? deploymentHref(value.id) : projectHref(project));
+  });
 </script>
 
 <div class="tours">
@@ -43,8 +37,8 @@
         {#if app.deployed}The next release of <a href={projectHref(app.project)}>{app.project}</a> crashes as it starts.{:else}Deploy a small shop, then come back to break it.{/if}
         {app.simulated ? 'Its host is simulated; the deployment and its rollback are real.' : "It runs in this machine's Docker, on 127.0.0.1:8480."}
       </p>
-      <ActButton why={session.whyNot('operator')} busy={deploying} onclick={() => deploy(app.project)}>{app.deployed ? 'Deploy a bad release' : 'Deploy the shop'}</ActButton>
-      <Fault what="Could not deploy" {error} />
+      <ActButton why={session.whyNot('operator')} busy={deploying.busy} onclick={() => deploy(app.project)}>{app.deployed ? 'Deploy a bad release' : 'Deploy the shop'}</ActButton>
+      <Fault what="Could not deploy" error={deploying.error} />
     </div>
   {/if}
 </div>

@@ -1,39 +1,26 @@
 <!-- What a deployment changes in each of its services. -->
 <script lang="ts">
   import { diffOf } from '../lib/release-diff';
-  import { services, type Deployment } from '../lib/services';
+  import type { Deployment } from '../lib/services';
   import { visible } from '../lib/text';
-  import { Watched } from '../lib/watched.svelte';
-  import Fault from './Fault.svelte';
+  import CodeView from './CodeView.svelte';
   import Prose from './Prose.svelte';
   import Section from './Section.svelte';
 
   const { deployment }: { deployment: Deployment } = $props();
   const TONES = { '+': 'ok', '−': 'bad', '~': 'info' };
-
-  async function read() {
-    const all = (await services.projects()).flatMap((project) => project.services);
-    const exists = (name: string): boolean => all.some((one) => one.project === deployment.project && one.name === name);
-    return Promise.all(deployment.services.map(async (one) => {
-      // A service that is being removed may be gone by the next request, and its diff needs no releases.
-      const releases = one.to !== null && exists(one.name) ? await services.releases(deployment.project, one.name) : [];
-      return { name: one.name, lines: diffOf(deployment, one, releases) };
-    }));
-  }
-  const watched = new Watched(read);
-  $effect(() => watched.follow());
-  const changed = $derived(watched.value?.filter(({ lines }) => lines.length > 0) ?? []);
+  const changed = $derived(deployment.services.map((one) => ({ name: one.name, lines: diffOf(one) })).filter(({ lines }) => lines.length > 0));
 </script>
 
 <Section title="Changes" picture>
-  <Fault what="Could not load the changes" error={watched.error} />
   {#each changed as { name, lines } (name)}
     <h3>{name}</h3>
     <ul class="mono">{#each lines as { sign, text }, at (at)}<li class="tone-{TONES[sign]}"><span>{sign}</span> <bdi><Prose text={visible(text)} /></bdi></li>{/each}</ul>
   {:else}
-    {#if watched.value}<p class="muted">No settings changed.</p>{/if}
+    <p class="muted">No settings changed.</p>
   {/each}
 </Section>
+{#if deployment.plan}<Section title="Plan" folded lazy><CodeView text={deployment.plan.join('\n')} name="text of the plan" numbers={false} /></Section>{/if}
 
 <style>
   h3 { padding-bottom: var(--u1); }

@@ -1,15 +1,14 @@
 <!-- Why a deployment failed, with the end of its log and the ways to fix it. -->
 <script lang="ts">
   import { failuresOf } from '../lib/failures';
-  import { changesServices, planOf, whyNotDeploy } from '../lib/plans';
-  import { deploymentHref, logsHref, router } from '../lib/router.svelte';
-  import { deploymentSentence, deployWords, hasFailed } from '../lib/service-words';
-  import { projectPath, services, type Deployment, type Plan } from '../lib/services';
+  import { deploymentHref, logsHref } from '../lib/router.svelte';
+  import { deploymentSentence, hasFailed } from '../lib/service-words';
+  import type { Deployment } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { taskPath } from '../lib/tasks';
   import { visible } from '../lib/text';
+  import DeployDialog from './DeployDialog.svelte';
   import Notice from './Notice.svelte';
-  import PlanDialog from './PlanDialog.svelte';
   import Prose from './Prose.svelte';
   import VariablesDialog from './VariablesDialog.svelte';
 
@@ -28,12 +27,6 @@
   const hasLog = $derived(failures.some(({ log }) => log));
   const body = $derived({ redeploy: { deployment: id }, message: `Retry deployment ${id}` });
   let dialog = $state<'variables' | 'retry' | null>(null);
-  let plan = $state.raw<Plan | null>(null);
-
-  async function retry(): Promise<void> {
-    const { value: started } = await services.deploy(project, body);
-    if (started) router.go(deploymentHref(started.id));
-  }
 </script>
 
 {#if failures[0]}
@@ -62,9 +55,7 @@
 
 {#if dialog === 'variables'}<VariablesDialog {project} deployment={id} onclose={() => (dialog = null)} />
 {:else if dialog === 'retry'}
-  <PlanDialog
-    title="Deploy the files of deployment {id} again?" action={plan ? deployWords(plan) : 'Deploy'} request={planOf(projectPath(project), body)} onplan={(next) => (plan = next)}
-    why={whyNotDeploy(plan) ?? (plan && changesServices(plan) ? null : 'These files are already deployed.')} act={retry} onclose={() => (dialog = null)} />
+  <DeployDialog title="Deploy the files of deployment {id} again?" {project} {body} unchanged={{ why: 'These files are already deployed.' }} onclose={() => (dialog = null)} />
 {/if}
 
 <style>

@@ -5,6 +5,7 @@
   import { oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import Age from './Age.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Table from './Table.svelte';
 
@@ -18,14 +19,19 @@
   const why = $derived(session.whyNot('admin'));
   const names = (certificate: DomainCertificate): string => oneLine(certificate.names.join(', '));
   let draft = $state<{ chain_pem: string; key_pem: string } | null>(null);
-  let removing = $state.raw<DomainCertificate | null>(null);
 </script>
 
 {#snippet cell(id: string, certificate: DomainCertificate)}
   {#if id === 'names'}{names(certificate)}
   {:else if id === 'issuer'}<bdi>{oneLine(certificate.issuer)}</bdi><span class="detail">{certificate.source === 'acme' ? 'ACME' : 'uploaded'}</span>
   {:else if id === 'expiry'}<Age time={certificate.not_after} />
-  {:else if !why}<button type="button" class="button plain danger" aria-label="Delete certificate for {names(certificate)}" onclick={() => (removing = certificate)}>Delete</button>{/if}
+  {:else if !why}
+    <ConfirmButton
+      label="Delete" look="plain danger" name="Delete certificate for {names(certificate)}" title="Delete certificate?" action="Delete" danger
+      command="muster ingress certificates rm {certificate.id}" act={() => ingress.removeCertificate(certificate.id).then(ondone)}>
+      <p>HTTPS for {names(certificate)} fails until another certificate covers it.</p>
+    </ConfirmButton>
+  {/if}
 {/snippet}
 
 <Table caption="Domain certificates" columns={COLUMNS} rows={certificates} key={(certificate) => certificate.id} {cell} none="No certificates yet" />
@@ -34,14 +40,7 @@
 {#if draft}
   {@const pair = draft}
   <ConfirmDialog title="Upload certificate" action="Upload" command="muster ingress certificates upload chain.pem key.pem" act={() => ingress.uploadCertificate(pair).then(ondone)} onclose={() => (draft = null)}>
-    <div class="form">
-      <label>Certificate chain (PEM) <textarea class="field mono" rows="5" required spellcheck="false" bind:value={draft.chain_pem}></textarea></label>
-      <label>Private key (PEM) <textarea class="field mono" rows="5" required spellcheck="false" autocomplete="off" bind:value={draft.key_pem}></textarea></label>
-    </div>
-  </ConfirmDialog>
-{:else if removing}
-  {@const { id } = removing}
-  <ConfirmDialog title="Delete certificate?" action="Delete" danger command="muster ingress certificates rm {id}" act={() => ingress.removeCertificate(id).then(ondone)} onclose={() => (removing = null)}>
-    <p>HTTPS for {names(removing)} fails until another certificate covers it.</p>
+    <label>Certificate chain (PEM) <textarea class="field mono" rows="5" required spellcheck="false" bind:value={draft.chain_pem}></textarea></label>
+    <label>Private key (PEM) <textarea class="field mono" rows="5" required spellcheck="false" autocomplete="off" data-secret bind:value={draft.key_pem}></textarea></label>
   </ConfirmDialog>
 {/if}

@@ -3,7 +3,7 @@
   import { ingress, routeName, rulesWords, type DomainRules } from '../lib/ingress';
   import { session } from '../lib/session.svelte';
   import { oneLine } from '../lib/text';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import DomainRulesDialog from './DomainRulesDialog.svelte';
   import Prose from './Prose.svelte';
   import Table from './Table.svelte';
@@ -11,7 +11,6 @@
   const { rules, ondone }: { rules: DomainRules[]; ondone: () => void } = $props();
   const COLUMNS = [{ id: 'name', head: 'Name', least: 150 }, { id: 'rules', head: 'Rules', least: 220, fold: 1, label: '' }, { id: 'buttons', head: 'Actions', least: 130 }];
   let editing = $state.raw<DomainRules | null>(null);
-  let removing = $state.raw<DomainRules | null>(null);
 </script>
 
 {#snippet cell(id: string, one: DomainRules)}
@@ -19,19 +18,17 @@
   {:else if id === 'rules'}<bdi>{oneLine(rulesWords(one), 400)}</bdi>{#each one.warnings as warning, at (at)}<bdi class="detail warning">Warning: <Prose text={oneLine(warning, 400)} /></bdi>{/each}
   {:else if !session.whyNot('operator')}
     <button type="button" class="button plain" aria-label="Edit the rules of {routeName(one)}" onclick={() => (editing = one)}>Edit</button>
-    <button type="button" class="button plain danger" aria-label="Remove the rules of {routeName(one)}" onclick={() => (removing = one)}>Remove</button>
+    <ConfirmButton
+      label="Remove" look="plain danger" name="Remove the rules of {routeName(one)}" title="Remove the rules of {routeName(one)}?" action="Remove rules" danger
+      item={one} act={(shown) => ingress.removeRules(shown).then(ondone)}>
+      <p>These rules stop applying: <bdi>{oneLine(rulesWords(one), 400)}</bdi>. Anyone can then reach the domain, unless it inherits other rules.</p>
+    </ConfirmButton>
   {/if}
 {/snippet}
 
 <Table caption="Rules by name" columns={COLUMNS} rows={rules} key={routeName} {cell} none="No rules. Select Access beside a domain to require a password, limit addresses or redirect." />
 
 {#if editing}<DomainRulesDialog route={editing} rules={editing} {ondone} onclose={() => (editing = null)} />{/if}
-{#if removing}
-  {@const one = removing}
-  <ConfirmDialog title="Remove the rules of {routeName(one)}?" action="Remove rules" danger act={() => ingress.removeRules(one).then(ondone)} onclose={() => (removing = null)}>
-    <p>These rules stop applying: <bdi>{oneLine(rulesWords(one), 400)}</bdi>. Anyone can then reach the domain, unless it inherits other rules.</p>
-  </ConfirmDialog>
-{/if}
 
 <style>
   .warning { color: var(--warn); }

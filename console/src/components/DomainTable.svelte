@@ -1,15 +1,15 @@
 <!-- Domains with their backend and certificate state, and why issuance failed. -->
 <script lang="ts">
-  import { asApiError, type ApiError } from '../lib/api';
   import { ingress, routeName, rulesWords, type Domain, type DomainRules } from '../lib/ingress';
   import { serviceHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
+  import { Submission } from '../lib/submission.svelte';
   import { absolute } from '../lib/time';
   import { count, oneLine, visible } from '../lib/text';
   import Age from './Age.svelte';
   import ConditionNotes from './ConditionNotes.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import DomainRulesDialog from './DomainRulesDialog.svelte';
   import Fault from './Fault.svelte';
   import Prose from './Prose.svelte';
@@ -23,16 +23,11 @@
     { id: 'certificate', head: 'Certificate', least: 280, fold: 1 },
     { id: 'buttons', head: 'Actions', least: 140, fold: 3, label: '' },
   ];
-  let removing = $state.raw<Domain | null>(null);
   let editing = $state.raw<Domain | null>(null);
   const rulesOf = (domain: Domain) => rules.find((one) => routeName(one) === routeName(domain));
   const answering = (domain: Domain) => domain.conditions?.filter((condition) => condition.rule === 'domain_failing') ?? [];
-  let error = $state.raw<ApiError | null>(null);
-
-  async function retry(name: string): Promise<void> {
-    error = await ingress.retry(name).then(() => null, asApiError);
-    ondone();
-  }
+  const ordering = new Submission();
+  const retry = (name: string) => ordering.run(() => ingress.retry(name).finally(ondone));
 </script>
 
 {#snippet cell(id: string, domain: Domain)}
@@ -54,17 +49,16 @@
   {:else if !session.whyNot('operator')}
     <button type="button" class="button plain" aria-label="Access to {routeName(domain)}" onclick={() => (editing = domain)}>Access</button>
     {#if domain.error}<button type="button" class="button plain" aria-label="Retry {routeName(domain)}" onclick={() => retry(domain.name)}>Retry</button>{/if}
-    {#if domain.source === 'manual'}<button type="button" class="button plain danger" aria-label="Remove {routeName(domain)}" onclick={() => (removing = domain)}>Remove</button>{/if}
+    <ConfirmButton
+      label="Remove" look="plain danger" name="Remove {routeName(domain)}" offered={domain.source === 'manual'} title="Remove {routeName(domain)}?" action="Remove domain" danger
+      command="muster domains rm {shellQuote(routeName(domain))}" act={() => ingress.removeDomain(domain).then(ondone)}>
+      <p>Its requests will no longer reach {domain.project}/{domain.service}. The service keeps running.</p>
+      {#if rulesOf(domain)}<p>Its access rules stay, and apply if you add it again.</p>{/if}
+    </ConfirmButton>
   {/if}
 {/snippet}
 
-<Fault what="Could not order the certificate" {error} />
+<Fault what="Could not order the certificate" error={ordering.error} />
 <Table caption="Domain routes" columns={COLUMNS} rows={domains} key={routeName} {cell} none="Add a domain to serve a service over HTTPS." />
 
 {#if editing}<DomainRulesDialog route={editing} rules={rulesOf(editing)} {ondone} onclose={() => (editing = null)} />{/if}
-{#if removing}
-  {@const domain = removing}
-  <ConfirmDialog title="Remove {routeName(domain)}?" action="Remove domain" danger command="muster domains rm {shellQuote(routeName(domain))}" act={() => ingress.removeDomain(domain).then(ondone)} onclose={() => (removing = null)}>
-    <p>Its requests will no longer reach {domain.project}/{domain.service}. The service keeps running.</p>
-  </ConfirmDialog>
-{/if}

@@ -12,17 +12,19 @@
     /** "It was not saved". */
     what: string;
     error: ApiError | null;
+    /** What to do if someone else has changed the object. */
+    advice?: string;
     children?: Snippet;
   }
-  const { what, error, children }: Props = $props();
+  const { what, error, advice = 'The latest version has been loaded. Review it and try again.', children }: Props = $props();
   /** Other failures are explained by the server's message, not by the name of their status code. */
-  const REASONS: Record<number, string> = { 0: 'server unreachable', 403: 'not permitted', 412: 'modified by another user' };
-  const reason = $derived(REASONS[error?.status ?? -1]);
+  const REASONS: Record<number, string> = { 0: 'server unreachable', 403: 'not permitted' };
+  const reason = $derived(error?.isStale ? 'modified by another user' : REASONS[error?.status ?? -1]);
 </script>
 
 {#if error}
   <Notice tone="bad" title={reason ? `${what}: ${reason}` : what}>
-    {#if error.status === 412}The latest version has been loaded. Review it and try again.{:else}<bdi><Prose text={visible(error.message)} /></bdi>{/if}
+    {#if error.isStale}{advice}{:else}<bdi><Prose text={visible(error.message)} /></bdi>{/if}
     <!-- The manual is on the server too. -->
     {#if error.status !== 0 && error.status !== 412}<ManualLink about={{ status: String(error.status) }} />{/if}
     {#if children}{@render children()}{/if}

@@ -12,7 +12,7 @@
   <label>Forge token <input class="field" type="password" required={form.waitForCi && !isKept} bind:value={form.token} placeholder={isKept ? 'unchanged' : 'GitHub, GitLab or Gitea'} autocomplete="new-password" /></label>
   <p class="muted small">
     {source?.forge && !isKept ? 'The stored token is not sent to another address, so enter it again.' : 'With a token, each commit gets a status.'}
-    <ManualLink to="reference/git#forge-tokens" />
+    <ManualLink to="reference/forges#forge-tokens" />
   </p>
   {#if form.token || source?.forge}
     <label>Forge URL <input class="field" type="url" bind:value={form.url} placeholder="the repository's host" autocapitalize="none" spellcheck="false" /></label>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Schema } from '../lib/openapi';
   import { count, number } from '../lib/text';
+  import Prose from './Prose.svelte';
 
   const { gates }: { gates: Schema['GateCoverage'] | null | undefined } = $props();
   const GATES = [
@@ -16,13 +17,13 @@
 {#if gates?.agents === 1}
   <p>
     {watched.length > 0 ? `Gates watch the agent's ${listed.format(watched)}.` : 'No gate watches the agent.'}
-    {#if gates.telemetry === 0}Its telemetry is not watched: {gates.telemetry_gap ?? 'lost data goes unnoticed'}.{/if}
+    {#if gates.telemetry === 0}Its telemetry is not watched: <Prose text={gates.telemetry_gap ?? 'lost data goes unnoticed'} />.{/if}
   </p>
 {:else if gates?.agents}
   <ul aria-label="Gate coverage">
     {#each GATES as [id, name, risk] (id)}
       {@const covered = gates[id]}
-      <li class:blind={covered === 0}>{name} gate: {covered === null ? 'off' : covered === 0 ? `covers no agent; ${(id === 'telemetry' ? gates.telemetry_gap : null) ?? risk}` : `covers ${number(covered)} of ${count(gates.agents, 'agent')}`}</li>
+      <li class:blind={covered === 0}>{name} gate: <Prose text={covered === null ? 'off' : covered === 0 ? `covers no agent; ${(id === 'telemetry' ? gates.telemetry_gap : null) ?? risk}` : `covers ${number(covered)} of ${count(gates.agents, 'agent')}`} /></li>
     {/each}
     {#if gates.validation !== null}<li>{gates.validation === 0 ? 'No agent' : count(gates.validation, 'agent')} can validate the revision before the first stage</li>{/if}
   </ul>

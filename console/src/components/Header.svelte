@@ -7,10 +7,12 @@
   import { live } from '../lib/live.svelte';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
+  import { Submission } from '../lib/submission.svelte';
   import { theme } from '../lib/theme.svelte';
   import { span } from '../lib/time';
 
   const { menuOpen, onmenu, onhelp, onsearch }: { menuOpen: boolean; onmenu: () => void; onhelp: () => void; onsearch: () => void } = $props();
+  const signOut = new Submission();
   const THEMES = { system: Monitor, light: Sun, dark: Moon };
   const lostFor = $derived(live.lostAt === null ? null : span(clock.now - live.lostAt));
 </script>
@@ -20,15 +22,16 @@
   <button type="button" class="button find" onclick={onsearch} aria-keyshortcuts="Control+K"><Icon icon={Search} /><span>Find anything</span><kbd aria-hidden="true">Ctrl K</kbd></button>
   <div class="right">
     <span class="live" role="status">
-      {#if live.status === 'lost'}
+      {#if signOut.error}<span class="lost">could not sign out; try again</span>
+      {:else if live.status === 'lost'}
         <span class="lost" title="Data may be stale. Reconnecting automatically.">not live{lostFor ? ` for ${lostFor}` : ''}, reconnecting</span>
       {:else if live.status === 'live'}<span class="muted on" title="Updates automatically">live</span>
-      {:else}<span class="muted">connecting</span>{/if}
+      {:else if !session.lacksSecondFactor}<span class="muted">connecting</span>{/if}
     </span>
     <a class="button icon" href="/manual?{new URLSearchParams({ page: router.path })}" target="_blank" aria-label="Help for this page" title="Help for this page"><Icon icon={BookOpen} /></a>
     <button type="button" class="button icon" onclick={() => theme.next()} aria-label="Theme: {theme.choice}" title="Theme: {theme.choice}"><Icon icon={THEMES[theme.choice]} /></button>
     <button type="button" class="button icon keys" onclick={onhelp} aria-label="Keyboard shortcuts" title="Keyboard shortcuts"><Icon icon={Keyboard} /></button>
-    <button type="button" class="button icon" onclick={() => session.signOut()} aria-label="Sign out" title="Sign out {session.user?.name ?? ''}"><Icon icon={LogOut} /></button>
+    <button type="button" class="button icon" onclick={() => signOut.run(() => session.signOut())} aria-label="Sign out" title="Sign out {session.user?.name ?? ''}"><Icon icon={LogOut} /></button>
     <button type="button" id="menu-button" class="button" aria-controls="side-nav" aria-expanded={menuOpen} onclick={onmenu}>Menu</button>
   </div>
 </header>

@@ -2,7 +2,7 @@
      in its place, remove it. Each says what it does before it is done. -->
 <script lang="ts">
   import { planOfDelete } from '../lib/plans';
-  import { setCommand, whyNotRemove } from '../lib/host-words';
+  import { setCommand, whyNotChange, whyNotRemove } from '../lib/host-words';
   import { hostPath, hosts, isDraining, type Host, type HostChange } from '../lib/hosts';
   import { hostHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
@@ -24,8 +24,10 @@
   const { host, etag, ondone }: Props = $props();
   let asking = $state<'name' | 'mode' | 'adopting' | 'remove' | null>(null);
   let name = $state('');
+  /** The version whose name is being edited. */
+  let named: string | null = null;
   let force = $state(false);
-  const why = $derived(session.whyNot('operator'));
+  const why = $derived(session.whyNot('operator') ?? whyNotChange(host));
   const called = $derived(oneLine(host.name, 40));
   const cordoned = $derived(host.mode === 'cordoned');
   const staying = $derived(host.replicas === 0 ? 'The host has no replicas.' : host.replicas === 1 ? 'Its replica keeps running until it is deployed elsewhere.' : `Its ${count(host.replicas, 'replica')} keep running until they are deployed elsewhere.`);
@@ -33,7 +35,7 @@
   const badName = $derived(/^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/.test(name) && name.length <= 63 ? null : 'Use up to 63 lowercase letters and digits, with “-” or “.” between them.');
 
   async function change(what: HostChange): Promise<void> {
-    const { value } = await hosts.change(host.id, what, etag).finally(ondone);
+    const { value } = await hosts.change(host.id, what, what.name === undefined ? etag : named).finally(ondone);
     if (what.name !== undefined) router.go(hostHref(value), true);
   }
 
@@ -50,10 +52,10 @@
   {#if !isDraining(host)}<ActButton {why} onclick={() => (asking = 'mode')}>{cordoned ? 'Uncordon' : 'Cordon'}</ActButton>{/if}
   {#if !why}
     <DrainActions {host} {ondone} />
-    {#if host.adopting}<ActButton onclick={() => (asking = 'adopting')}>Remove unknown containers</ActButton>{/if}
-    {#if host.state === 'offline'}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Replace host</a>{/if}
+    {#if host.adopting && !session.scope}<ActButton onclick={() => (asking = 'adopting')}>Remove unknown containers</ActButton>{/if}
+    {#if host.state === 'offline' && !session.scope}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Replace host</a>{/if}
     <Menu>
-      <ActButton onclick={() => ((name = host.name), (asking = 'name'))}>Rename</ActButton>
+      {#if !session.scope}<ActButton onclick={() => ((name = host.name), (named = etag), (asking = 'name'))}>Rename</ActButton>{/if}
       <ActButton look="danger" why={whyNotRemove(host)} onclick={() => ((force = false), (asking = 'remove'))}>Remove host</ActButton>
     </Menu>
   {/if}
@@ -77,10 +79,6 @@
 {:else if asking === 'remove'}
   <PlanDialog request={planOfDelete(hostPath(host.id), `?force=${force}`)} title="Remove {called}?" action="Remove {called}" danger typed={host.name} command="muster hosts rm {shellQuote(host.name)}{force ? ' --force' : ''}" act={remove} onclose={() => (asking = null)}>
     <p><strong><bdi>{oneLine(host.name)}</bdi></strong> ({host.state}): its token is revoked and its containers are left in place. On the machine, <code>muster agent leave</code> removes what Muster installed. This cannot be undone.</p>
-    {#if host.state === 'offline'}<div class="form"><label><input type="checkbox" bind:checked={force} /> Force: treat its remaining replicas and volumes as lost</label></div>{/if}
+    {#if host.state === 'offline'}<label><input type="checkbox" data-consent bind:checked={force} /> Force: treat its remaining replicas and volumes as lost</label>{/if}
   </PlanDialog>
 {/if}
-
-<style>
-  label { display: grid; gap: var(--u1); }
-</style>

@@ -13,6 +13,13 @@ afterEach(() => {
 });
 const show = (over = {}) => render(HostActions, { host: host(over), etag: '"7"', ondone: () => {} });
 
+test('a host that another scope shares offers no change', () => {
+  session.user = { name: 'olga', role: 'operator' };
+  const { getByRole, queryByRole } = show({ may_change: false });
+  expect((getByRole('button', { name: 'Cordon' }) as HTMLButtonElement).disabled).toBe(true);
+  expect(queryByRole('button', { name: /^Drain/ })).toBeNull();
+});
+
 test('a host is cordoned after its plan was shown', async () => {
   session.user = { name: 'olga', role: 'operator' };
   const change = vi.spyOn(hosts, 'change').mockResolvedValue({ value: host(), etag: null, status: 200 });
@@ -44,6 +51,7 @@ test('removing asks for the name', async () => {
   const button = getByRole('button', { name: 'Remove one', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
   await fireEvent.input(getByLabelText(/^Type one/), { target: { value: 'one' } });
+  await vi.waitFor(() => expect(button).toHaveProperty('disabled', false));
   await fireEvent.submit(button.closest('form')!);
   await vi.waitFor(() => expect(remove).toHaveBeenCalledWith('hst_1', false));
   await vi.waitFor(() => expect(go).toHaveBeenCalledWith('/hosts'));

@@ -1,7 +1,7 @@
 <!-- The labels of a host and the paths that containers may see of it: shown, and edited as lines. -->
 <script lang="ts">
   import { readLabels } from '../lib/bulk';
-  import { setCommand } from '../lib/host-words';
+  import { setCommand, whyNotChange } from '../lib/host-words';
   import { hosts, type Host, type HostChange } from '../lib/hosts';
   import { session } from '../lib/session.svelte';
   import { oneLine, visible } from '../lib/text';
@@ -19,6 +19,7 @@
   const called = $derived(oneLine(host.name, 40));
   const labels = $derived(Object.entries(host.labels));
   let editing = $state(false);
+  let version: string | null = null;
   let text = $state('');
   const read = $derived(readLabels(text));
   const paths = $derived([...new Set(text.split('\n').map((line) => line.trim()).filter(Boolean))]);
@@ -28,19 +29,18 @@
 
   function edit(): void {
     text = what === 'labels' ? labels.map(([key, value]) => `${key}=${value}`).join('\n') : host.allowed_paths.join('\n');
+    version = etag;
     editing = true;
   }
 
-  async function save(): Promise<void> {
-    await hosts.change(host.id, change, etag).finally(ondone);
-  }
+  const save = () => hosts.change(host.id, change, version).finally(ondone);
 </script>
 
 <div class="labels">
   {#if what === 'labels'}
     {#each labels as [key, value] (key)}<a class="label" href="/hosts?q={encodeURIComponent(`${key}=${value}`)}"><bdi>{oneLine(`${key}=${value}`)}</bdi></a>
     {:else}<span class="muted small">No labels.</span>{/each}
-    <ActButton look="plain" why={session.whyNot('operator')} onclick={edit}>Edit labels</ActButton>
+    <ActButton look="plain" why={session.whyNot('operator') ?? whyNotChange(host)} onclick={edit}>Edit labels</ActButton>
   {:else}
     {#each host.allowed_paths as path, at (at)}<code class="label"><bdi>{visible(path)}</bdi></code>
     {:else}<span class="muted small">No paths are allowed individually.</span>{/each}
@@ -59,5 +59,4 @@
 <style>
   .labels { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u1) var(--u2); font-size: var(--size); }
   .label { padding: 0 6px; border: 1px solid var(--line-strong); border-radius: 5px; background: var(--bg); color: var(--text); font-size: var(--size-small); overflow-wrap: anywhere; }
-  label { display: grid; gap: var(--u1); }
 </style>

@@ -1,10 +1,10 @@
 <!-- Whether the image tags of a project have moved, and the deployment of those that have. -->
 <script lang="ts">
-  import { asApiError, type ApiError } from '../lib/api';
   import { imageUpdates, type ImageUpdate } from '../lib/image-updates';
   import { deploymentHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
+  import { Submission } from '../lib/submission.svelte';
   import { count, oneLine, shortDigests } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import ActButton from './ActButton.svelte';
@@ -26,17 +26,11 @@
   $effect(() => watched.follow(['projects', project]));
   const outdated = $derived(watched.value?.filter(({ available }) => available) ?? []);
   const why = $derived(session.whyNot('operator') ?? (deploying ? 'Wait for the deployment to finish.' : null));
-  let checking = $state(false);
-  let error = $state.raw<ApiError | null>(null);
+  const checking = new Submission();
   let chosen = $state.raw<ImageUpdate[]>([]);
   const target = $derived(chosen.length === 1 ? `${project}/${chosen[0]?.service}` : project);
 
-  async function check(): Promise<void> {
-    checking = true;
-    error = await imageUpdates.check(project).then(() => null, asApiError);
-    await watched.now();
-    checking = false;
-  }
+  const check = () => checking.run(() => imageUpdates.check(project).finally(() => watched.now()));
 
   async function update(): Promise<void> {
     const { value } = await imageUpdates.deploy(project, chosen);
@@ -58,11 +52,11 @@
 {/snippet}
 
 <Fault what="Could not load image updates" error={watched.error} />
-<Fault what="Could not check the images" {error} />
+<Fault what="Could not check the images" error={checking.error} />
 {#if watched.value}
   <Table caption="Image tags of {project}" columns={COLUMNS} rows={watched.value} key={(row) => row.service} {cell} has={(column, row) => column !== 'checked' || row.checked_at !== null} none="No running services" />
   <div class="fields">
-    <ActButton {why} busy={checking} onclick={check}>{checking ? 'Checking…' : 'Check for updates'}</ActButton>
+    <ActButton {why} busy={checking.busy} onclick={check}>{checking.busy ? 'Checking…' : 'Check for updates'}</ActButton>
     {#if outdated.length > 1 && !why}<ActButton onclick={() => (chosen = outdated)}>Update {count(outdated.length, 'service')}</ActButton>{/if}
   </div>
 {/if}

@@ -19,10 +19,7 @@
   let asking = $state.raw<JoinToken | null>(null);
   const columns = $derived(COLUMNS.filter((column) => column.id !== 'does' || (mayRevoke && list.value?.items.some((token) => token.state === 'waiting'))));
   const mayRevoke = $derived(session.whyNot('operator') === null);
-
-  async function revoke(): Promise<void> {
-    if (asking) await hosts.revokeToken(asking.id).finally(() => list.soon());
-  }
+  const revoke = () => asking && hosts.revokeToken(asking.id).finally(() => list.soon());
 </script>
 
 {#snippet cell(id: string, token: JoinToken)}

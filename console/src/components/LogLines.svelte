@@ -2,8 +2,9 @@
      not trusted: it is text and nothing else. It stays at the end as long as the reader is there. -->
 <script lang="ts">
   import { tick } from 'svelte';
+  import { runsOf } from '../lib/ansi';
   import type { KeptLine } from '../lib/log-buffer';
-  import { marked, visible } from '../lib/text';
+  import { visible } from '../lib/text';
   import { absolute } from '../lib/time';
 
   interface Props {
@@ -41,7 +42,7 @@
 <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
 <div class="lines" role="log" aria-live="off" aria-label={label} tabindex="0" bind:this={box} onscroll={scrolled}>
   {#each lines as line (line.id)}
-    <div class="line" title={titleOf(line)}>{#if times}<time class="muted" datetime={line.at}>{(absolute(line.at, true) ?? line.at).slice(timeFrom, 23)}</time>{' '}{/if}<span class="who {colour(line.replica)}">{visible(line.replica)}</span>{' '.repeat(Math.max(0, most - line.replica.length) + 1)}{#if line.stream === 'err'}<span class="err">err</span>{' '}{/if}<bdi class="text">{#each marked(line.text, contains) as part, at (at)}{#if at % 2 === 1}<mark>{visible(part)}</mark>{:else}{visible(part)}{/if}{/each}</bdi></div>
+    <div class="line" title={titleOf(line)}>{#if times}<time class="muted" datetime={line.at}>{(absolute(line.at, true) ?? line.at).slice(timeFrom, 23)}</time>{' '}{/if}<span class="who {colour(line.replica)}">{visible(line.replica)}</span>{' '.repeat(Math.max(0, most - line.replica.length) + 1)}{#if line.stream === 'err'}<span class="err">err</span>{' '}{/if}<bdi class="text">{#each runsOf(line.text, contains) as { text, classes, isMatch }, at (at)}{#if isMatch}<mark>{visible(text)}</mark>{:else}<span class={classes}>{visible(text)}</span>{/if}{/each}</bdi></div>
   {/each}
 </div>
 
@@ -52,12 +53,15 @@
   }
   .line { padding: 0 var(--u2); white-space: pre-wrap; overflow-wrap: anywhere; }
   .line:hover { background: var(--bg-hover); }
-  .who { font-weight: 600; }
+  .who, .bold { font-weight: 600; }
   .err { padding: 0 3px; border: 1px solid var(--line-control); border-radius: 2px; color: var(--text-muted); }
   mark { border-radius: 2px; background: var(--mark); color: var(--text); }
-  .c0 { color: var(--who-1); }
-  .c1 { color: var(--who-2); }
-  .c2 { color: var(--who-3); }
+  .red { color: var(--bad); }
+  .green { color: var(--ok); }
+  .yellow { color: var(--warn); }
+  .c0, .blue { color: var(--who-1); }
+  .c1, .magenta { color: var(--who-2); }
+  .c2, .cyan { color: var(--who-3); }
   .c3 { color: var(--who-4); }
   .c4 { color: var(--who-5); }
   .c5 { color: var(--who-6); }

@@ -29,3 +29,10 @@ test('s38 what a program prints is text', () => {
   expect(container.textContent).not.toContain('\u202e');
   expect(container.querySelector('.text')?.textContent).toContain('\\u202e');
 });
+
+test('colour codes are shown as colours', () => {
+  const { container, getByText } = render(LogLines, { ...props, lines: [{ ...line, text: '\u001b[31mERROR\u001b[0m no' }] });
+  expect(container.querySelector('.text')?.textContent).toBe('ERROR no');
+  expect(getByText('ERROR').className).toContain('red');
+  expect(container.querySelector('[style]')).toBeNull();
+});

@@ -28,7 +28,7 @@
   <button type="button" class="button" class:primary disabled={conditions.length === 0} onclick={() => onedit({ kind: 'drop', conditions })}>{drop}</button>
   {#if signal !== 'metrics'}
     <input class="field percent" type="number" min="0.1" max="99.9" step="0.1" required aria-label="Percentage to keep" bind:value={percent} />
-    <button type="submit" class="button">Keep {percent} % of {signal === 'traces' ? 'all traces' : conditions.length > 0 ? 'them' : 'all logs'}</button>
+    <button type="submit" class="button">Keep {percent} % of {conditions.length > 0 ? 'them' : `all ${signal}`}</button>
   {/if}
 </form>
 

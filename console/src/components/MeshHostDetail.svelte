@@ -21,7 +21,7 @@
     { id: 'traffic', head: 'Received / sent', least: 150, fold: 3 },
   ];
   /** Holds the host too, because the page may show another one while the dialog is open. */
-  let draft = $state<(MeshSettings & { id: string; name: string }) | null>(null);
+  let draft = $state<(MeshSettings & Pick<MeshHost, 'name' | 'etag'>) | null>(null);
 </script>
 
 {#snippet cell(id: string, link: MeshLink)}
@@ -41,7 +41,7 @@
         { name: 'Endpoint', value: host.settings.endpoint ?? 'automatic' },
         { name: 'MTU', value: host.settings.mtu ?? 'automatic' },
       ]} />
-      <div class="fields"><ActButton why={session.whyNot('operator')} onclick={() => (draft = { ...host.settings, id: host.id, name: host.name })}>Edit settings</ActButton></div>
+      <div class="fields"><ActButton why={session.whyNot('operator')} onclick={() => (draft = { ...host.settings, name: host.name, etag: host.etag })}>Edit settings</ActButton></div>
     </Section>
   </div>
   <div>
@@ -54,11 +54,9 @@
 </div>
 
 {#if draft}
-  {@const { id, name, endpoint, mtu } = draft}
-  <ConfirmDialog title="Mesh settings of {name}" action="Save" act={() => mesh.configure(id, { endpoint: endpoint?.trim() || null, mtu }).then(ondone)} onclose={() => (draft = null)}>
-    <div class="form">
-      <label>Endpoint (IP:port) <input class="field" placeholder="automatic" bind:value={draft.endpoint} /></label>
-      <label>MTU <input class="field" type="number" min="1280" max="1420" placeholder="automatic" bind:value={draft.mtu} /></label>
-    </div>
+  {@const { name, endpoint, mtu, etag } = draft}
+  <ConfirmDialog title="Mesh settings of {name}" action="Save" act={() => mesh.configure(name, { endpoint: endpoint?.trim() || null, mtu }, etag).then(ondone)} onclose={() => (draft = null)}>
+    <label>Endpoint (IP:port) <input class="field" placeholder="automatic" bind:value={draft.endpoint} /></label>
+    <label>MTU <input class="field" type="number" min="1280" max="1420" placeholder="automatic" bind:value={draft.mtu} /></label>
   </ConfirmDialog>
 {/if}

@@ -17,12 +17,10 @@
 
 <PlanDialog request={planOf(movePath(project, service), request)} title="Move {name}?" action="Move" act={() => moves.start(project, service, request)} {onclose}
   command="muster services move {shellQuote(name)}{to ? ` --to ${shellQuote(to)}` : ''}">
-  <div class="form">
-    <label>New host
-      <select class="field" bind:value={to}>
-        <option value="">automatic</option>
-        {#each choices.value?.filter(({ state }) => state === 'online') ?? [] as host (host.id)}<option>{host.name}</option>{/each}
-      </select>
-    </label>
-  </div>
+  <label>New host
+    <select class="field" bind:value={to}>
+      <option value="">automatic</option>
+      {#each choices.value?.filter(({ state }) => state === 'online') ?? [] as host (host.id)}<option>{host.name}</option>{/each}
+    </select>
+  </label>
 </PlanDialog>

@@ -36,19 +36,17 @@
 </script>
 
 <ConfirmDialog title={existing ? `Upload to ${existing.name}` : 'Upload package'} action="Upload" act={upload} {why} {onclose}>
-  <div class="form">
-    {#if !existing}
-      <label>Name <input class="field" required bind:value={form.name} /></label>
-      <label>Type
-        <select class="field" bind:value={form.type}><option value="top-level">top-level (the agent itself)</option><option value="addon">addon</option></select>
-      </label>
-    {/if}
-    <label>Version <input class="field" required placeholder="1.2.0" bind:value={form.version} /></label>
-    <label>Platform <input class="field" placeholder="any, or such as linux/amd64" bind:value={form.platform} /></label>
-    <label>File <input type="file" required onchange={(event) => (file = event.currentTarget.files?.[0])} /></label>
-    <label>Signature (minisign) <input type="file" onchange={(event) => (signature = event.currentTarget.files?.[0])} /></label>
-    {#if !signature}<PackageSigner bind:secret />{/if}
-    <p class="muted">Agents that verify signatures reject unsigned packages. Uploading does not start a rollout.</p>
-    {#if progress !== null}<label>Uploading, {Math.round(progress * 100)} % <progress value={progress}></progress></label>{/if}
-  </div>
+  {#if !existing}
+    <label>Name <input class="field" required bind:value={form.name} /></label>
+    <label>Type
+      <select class="field" bind:value={form.type}><option value="top-level">top-level (the agent itself)</option><option value="addon">addon</option></select>
+    </label>
+  {/if}
+  <label>Version <input class="field" required placeholder="1.2.0" bind:value={form.version} /></label>
+  <label>Platform <input class="field" placeholder="any, or such as linux/amd64" bind:value={form.platform} /></label>
+  <label>File <input type="file" required onchange={(event) => (file = event.currentTarget.files?.[0])} /></label>
+  <label>Signature (minisign) <input type="file" onchange={(event) => (signature = event.currentTarget.files?.[0])} /></label>
+  {#if !signature}<PackageSigner bind:secret />{/if}
+  <p class="muted">Agents that verify signatures reject unsigned packages. Uploading does not start a rollout.</p>
+  {#if progress !== null}<label>Uploading, {Math.round(progress * 100)} % <progress value={progress}></progress></label>{/if}
 </ConfirmDialog>

@@ -1,8 +1,7 @@
 <!-- A confirmation that shows the server's plan. The action waits until the plan for the current input is shown. -->
 <script lang="ts">
   import type { ComponentProps, Snippet } from 'svelte';
-  import { asApiError, type ApiError } from '../lib/api';
-  import type { Impact as FleetPlan } from '../lib/assignments';
+  import { Answer } from '../lib/answer.svelte';
   import { plans, type PlanRequest } from '../lib/plans';
   import type { Plan } from '../lib/services';
   import { shortDigests, visible } from '../lib/text';
@@ -21,36 +20,16 @@
     children?: Snippet;
   }
   const { request, onplan, children, why = null, act, ...rest }: Props = $props();
-  const DEBOUNCE_MS = 250;
   /** The request whose plan is being carried out. The action changes the page's data, which must not be planned anew. */
-  let confirmed = $state<string | null>(null);
-  /** As text, so that a refresh of the page's data does not request the same plan again. */
-  const key = $derived(confirmed ?? JSON.stringify(request));
-  let current = $state.raw<{ plan?: Plan | FleetPlan; error?: ApiError } | null>(null);
-  const plan = $derived(current?.plan);
-  let delay = 0;
+  let confirmed = $state.raw<PlanRequest | null>(null);
+  const answer = new Answer(() => confirmed ?? request, (asked) => plans.load(asked));
+  const plan = $derived(answer.value);
   $effect(() => {
     onplan?.(plan && 'services' in plan ? plan : null);
   });
 
-  $effect(() => {
-    current = null;
-    const parsed = JSON.parse(key) as PlanRequest | null;
-    if (!parsed) return;
-    let isOutdated = false;
-    const show = (result: typeof current): void => {
-      if (!isOutdated) current = result;
-    };
-    const timer = setTimeout(() => void plans.load(parsed).then((plan) => show({ plan }), (cause: unknown) => show({ error: asApiError(cause) })), delay);
-    delay = DEBOUNCE_MS;
-    return () => {
-      isOutdated = true;
-      clearTimeout(timer);
-    };
-  });
-
   async function carryOut(reason: string): Promise<void> {
-    confirmed = key;
+    confirmed = $state.snapshot(request);
     try {
       await act(reason);
     } finally {
@@ -59,9 +38,9 @@
   }
 </script>
 
-<ConfirmDialog {...rest} act={carryOut} why={why ?? (request && !current ? 'Planning…' : null)}>
+<ConfirmDialog {...rest} act={carryOut} why={why ?? (answer.isPending ? 'Planning…' : null)}>
   {@render children?.()}
-  <Fault what="Could not plan this change" error={current?.error ?? null} />
+  <Fault what="Could not plan this change" error={answer.error} />
   {#if plan?.summary}<p><bdi><Prose text={visible(shortDigests(plan.summary))} /></bdi></p>{/if}
   {#if plan && 'services' in plan}
     {@const services = plan.services.filter(({ change }) => change !== 'unchanged')}
@@ -73,5 +52,5 @@
     {#each [...(plan.services.length === 0 ? plan.text.slice(plan.destructive.length) : []), ...plan.warnings] as line, at (at)}
       <p class="muted"><bdi><Prose text={visible(line)} /></bdi></p>
     {/each}
-  {:else}<Impact impact={plan} />{/if}
+  {:else}<Impact impact={plan ?? undefined} />{/if}
 </ConfirmDialog>

@@ -14,7 +14,7 @@
   import CodeView from './CodeView.svelte';
   import CommitChecks from './CommitChecks.svelte';
   import CommitName from './CommitName.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import KeyValues, { type Fact } from './KeyValues.svelte';
   import PreviewLogin from './PreviewLogin.svelte';
   import Prose from './Prose.svelte';
@@ -29,9 +29,8 @@
   }
   const { preview, initialData, onchange }: Props = $props();
   const { name, request, source, ended, data } = $derived(preview);
-  const title = $derived(request === null ? `Branch ${oneLine(source.settings.branch ?? '', 80)}` : `Pull request #${request}`);
-  let asking = $state<'approval' | 'reset' | 'removal' | null>(null);
-  const onclose = () => (asking = null);
+  const title = $derived(request === null ? `Branch ${oneLine(source.settings.branch ?? '', 80)}` : `Pull request #${request}${preview.request_title ? `: ${oneLine(preview.request_title, 120)}` : ''}`);
+  let approving = $state(false);
 </script>
 
 {#snippet phase()}<StatusMark kind="task" word={source.phase ?? source.state} as={phaseMark(source)} />{/snippet}
@@ -51,6 +50,7 @@
 
 <Section {title} aside={preview.is_fork ? `${name}, from a fork or a bot` : name}>
   <div class="preview">
+    {#if preview.request_url}<p><a href={preview.request_url} target="_blank" rel="noreferrer">Open pull request #{request}</a></p>{/if}
     {#if ended}<p>Ended, because {ended}.</p>
     {:else}
       {@const missing: Fact[] = preview.missing_variables.length > 0 ? [{ name: 'Missing variables', value: preview.missing_variables.join(', '), code: true }] : []}
@@ -66,25 +66,24 @@
     {/if}
     {#if !session.whyNot('operator')}
       <div class="actions">
-        {#if !ended && awaitsCi(source)}<button type="button" class="button" aria-label="Skip CI for {name}" onclick={() => (asking = 'approval')}>Skip CI</button>
-        {:else if !ended && source.state === 'waiting'}<button type="button" class="button" aria-label="Approve {name}" onclick={() => (asking = 'approval')}>Approve</button>{/if}
-        <button type="button" class="button" aria-label="Reset {name}" onclick={() => (asking = 'reset')}>Reset</button>
-        {#if !ended}<button type="button" class="button danger" aria-label="Remove {name}" onclick={() => (asking = 'removal')}>Remove</button>{/if}
+        {#if !ended && awaitsCi(source)}<button type="button" class="button" aria-label="Skip CI for {name}" onclick={() => (approving = true)}>Skip CI</button>
+        {:else if !ended && source.state === 'waiting'}<button type="button" class="button" aria-label="Approve {name}" onclick={() => (approving = true)}>Approve</button>{/if}
+        <ConfirmButton
+          label="Reset" name="Reset {name}" title="Reset {name}?" action="Reset preview" danger
+          command="muster previews reset {shellQuote(name)}" act={() => previews.reset(name).finally(onchange)}>
+          <p>Its data is deleted, and it is deployed again with {describeInitialData(initialData, preview.is_fork)}.</p>
+        </ConfirmButton>
+        <ConfirmButton
+          label="Remove" look="danger" name="Remove {name}" offered={!ended} title="Remove {name}?" action="Remove preview" danger
+          command="muster previews rm {shellQuote(name)}" act={() => previews.remove(name).finally(onchange)}>
+          <p>It is deleted with its data.{request === null ? '' : ' A push to its pull request brings it back.'}</p>
+        </ConfirmButton>
       </div>
     {/if}
   </div>
 </Section>
 
-{#if asking === 'approval'}<ApproveCommitDialog {source} ondone={onchange} {onclose} />
-{:else if asking === 'reset'}
-  <ConfirmDialog title="Reset {name}?" action="Reset preview" danger command="muster previews reset {shellQuote(name)}" act={() => previews.reset(name).finally(onchange)} {onclose}>
-    <p>Its data is deleted, and it is deployed again with {describeInitialData(initialData, preview.is_fork)}.</p>
-  </ConfirmDialog>
-{:else if asking === 'removal'}
-  <ConfirmDialog title="Remove {name}?" action="Remove preview" danger command="muster previews rm {shellQuote(name)}" act={() => previews.remove(name).finally(onchange)} {onclose}>
-    <p>It is deleted with its data.{request === null ? '' : ' A push to its pull request brings it back.'}</p>
-  </ConfirmDialog>
-{/if}
+{#if approving}<ApproveCommitDialog {source} ondone={onchange} onclose={() => (approving = false)} />{/if}
 
 <style>
   .preview { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 1fr); overflow-wrap: anywhere; }

@@ -1,29 +1,18 @@
 <!-- Where a project differs from its commit or its files, and the way to end that. -->
 <script lang="ts">
   import type { Schema } from '../lib/openapi';
-  import { changesServices, isDestructive, planOf, whyNotDeploy } from '../lib/plans';
-  import { deploymentHref, router } from '../lib/router.svelte';
-  import { deployWords } from '../lib/service-words';
-  import { projectPath, services, type Plan } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import ActButton from './ActButton.svelte';
   import CommitName from './CommitName.svelte';
+  import DeployDialog from './DeployDialog.svelte';
   import Notice from './Notice.svelte';
-  import PlanDialog from './PlanDialog.svelte';
 
   const { project, origin, onchange }: { project: string; origin: Schema['ProjectOrigin']; onchange: () => void } = $props();
   const BODY = { redeploy: { reset: true }, message: 'End overrides' };
   /** An edit is in the stored files, so deploying those again does not end it. */
   const edits = $derived(origin.commit ? origin.overrides.filter(({ kind }) => kind === 'edited') : []);
   let asking = $state(false);
-  let plan = $state.raw<Plan | null>(null);
-
-  async function reset(): Promise<void> {
-    const { value: started } = await services.deploy(project, BODY);
-    if (started) router.go(deploymentHref(started.id));
-    else onchange();
-  }
 </script>
 
 {#if origin.overrides.length > 0}
@@ -42,10 +31,9 @@
 {/if}
 
 {#if asking}
-  <PlanDialog
-    title="End the overrides of {project}?" action={plan && changesServices(plan) ? deployWords(plan) : 'End overrides'} danger={isDestructive(plan)}
-    request={planOf(projectPath(project), BODY)} onplan={(next) => (plan = next)} why={whyNotDeploy(plan)}
-    command="muster projects redeploy {shellQuote(project)} --reset" act={reset} onclose={() => (asking = false)} />
+  <DeployDialog
+    title="End the overrides of {project}?" {project} body={BODY} unchanged={{ action: 'End overrides' }}
+    command="muster projects redeploy {shellQuote(project)} --reset" onclose={() => ((asking = false), onchange())} />
 {/if}
 
 <style>

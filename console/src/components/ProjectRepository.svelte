@@ -1,9 +1,9 @@
 <!-- The Git source of a project: its repository and latest commit, and the ways to change it. -->
 <script lang="ts">
-  import { asApiError, type ApiError } from '../lib/api';
   import type { Schema } from '../lib/openapi';
   import { session } from '../lib/session.svelte';
   import { awaitsCi, phaseMark, sources, type Source } from '../lib/sources';
+  import { Submission } from '../lib/submission.svelte';
   import { oneLine } from '../lib/text';
   import AppDialog from './AppDialog.svelte';
   import ApproveCommitDialog from './ApproveCommitDialog.svelte';
@@ -22,7 +22,7 @@
   const { url = '', branch = '', path = '' } = $derived(source.settings);
   let editing = $state<'app' | 'approval' | 'domain' | 'source' | null>(null);
   let saved = $state.raw<Schema['SavedSource'] | null>(null);
-  let error = $state.raw<ApiError | null>(null);
+  const syncing = new Submission();
 
   const details = $derived.by(() => {
     const facts: Fact[] = [];
@@ -31,10 +31,7 @@
     return facts;
   });
 
-  async function retry(): Promise<void> {
-    error = await sources.sync(source.name).then(() => null, asApiError);
-    onchange();
-  }
+  const retry = () => syncing.run(() => sources.sync(source.name).finally(onchange));
 </script>
 
 {#snippet address()}{#if /^https?:/.test(url)}<a href={url.replace(/\.git$/, '')} target="_blank" rel="noreferrer">{url.replace(/^https?:\/\//, '')}</a>{:else}{url}{/if}{/snippet}
@@ -47,7 +44,7 @@
 <div class="repository">
   <KeyValues facts={[{ name: 'URL', value: address }, { name: 'Branch', value: path ? `${branch}, in ${path}` : branch }, { name: 'Latest commit', value: commit }, ...details]} />
   {#each source.warnings as warning, at (at)}<p class="muted small"><bdi><Prose text={oneLine(warning, 600)} /></bdi></p>{/each}
-  <Fault what="Could not start the sync" {error} />
+  <Fault what="Could not start the sync" error={syncing.error} />
   {#if saved?.secret}<WebhookSecret source={saved.source} secret={saved.secret} onclose={() => (saved = null)} />
   {:else}
     <details class="small">

@@ -13,7 +13,7 @@
 
   const { project }: { project: string } = $props();
   const COLUMNS = [{ id: 'name', head: 'Name', least: 120, class: 'mono' }, { id: 'set', head: 'Set', least: 170, fold: 1, label: '' }];
-  const watched = new Watched(() => services.variables(project));
+  const watched = new Watched(async () => (await services.variables(project)).items);
   $effect(() => watched.follow(['projects', project]));
   let editing = $state(false);
 

@@ -2,7 +2,7 @@
      they change in its text and in the data, and the way to a rollout. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { asApiError, type ApiError } from '../lib/api';
+  import { asApiError } from '../lib/api';
   import { configs } from '../lib/configs';
   import { keepDraft } from '../lib/drafts';
   import { layerTarget, pipelineTarget, saveEdits } from '../lib/edit-target';
@@ -10,6 +10,7 @@
   import { configHref, router } from '../lib/router.svelte';
   import { samples } from '../lib/samples';
   import { layerName, type Source } from '../lib/source-edits';
+  import { Submission } from '../lib/submission.svelte';
   import { oneLine } from '../lib/text';
   import DataDiff from './DataDiff.svelte';
   import DiffView from './DiffView.svelte';
@@ -30,8 +31,7 @@
     onundo: () => void;
   }
   const { uid, version, sample, source, pipeline, edits, onundo }: Props = $props();
-  let busy = $state(false);
-  let error = $state.raw<ApiError | null>(null);
+  const saving = new Submission();
   const message = $derived(oneLine(`${pipeline}: ${edits.map(describeEdit).join(', ')}`, 400));
 
   const layer = untrack(() => (source ? layerName(source) : ''));
@@ -41,20 +41,12 @@
     const base = await target;
     const files = all.reduce((draft, edit) => applyEdit(draft, pipeline, edit, version, layer), base.files);
     const diff = await configs.diffFiles(base.stored.length > 0 ? base.stored : files.map(({ name }) => ({ name, body: '' })), files);
-    return { base, files, diff, data: id ? samples.preview(uid, base.latest === null ? undefined : base.config, files, [id]) : null };
+    return { base, files, diff, data: id ? samples.preview(uid, base.revision === null ? undefined : base.config, files, [id]) : null };
   }
   const draft = $derived(draftOf(edits, sample));
   type Draft = Awaited<typeof draft>;
 
-  async function save({ base, files }: Draft): Promise<void> {
-    [busy, error] = [true, null];
-    try {
-      router.go(base.rolloutHref(await saveEdits(base, message, files)));
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-    busy = false;
-  }
+  const save = ({ base, files }: Draft) => saving.run(async () => router.go(base.rolloutHref(await saveEdits(base, message, files))));
 
   function openEditor({ base, files }: Draft): void {
     keepDraft(base.config, { files, message, basedOn: base.latest, name: base.config, description: '', at: new Date().toISOString() });
@@ -67,15 +59,15 @@
     {#await draft}<p class="muted" role="status">Writing the change</p>
     {:then ready}
       {@const { base, diff, data } = ready}
-      {#if base.revision !== null && base.revision !== base.latest}<Notice tone="warn" title="The agent runs revision {base.revision} of {base.config}. These changes build on revision {base.latest}, which the preview includes." />
-      {:else if base.revision === null && base.latest !== null}<Notice tone="warn" title="The agent does not have {base.config}. These changes build on its revision {base.latest}, which the preview includes." />{/if}
+      {#if base.base !== null && base.base !== base.revision}<Notice tone="warn" title="These changes build on revision {base.base} of {base.config}, which the agent is about to get. The preview includes it." />{/if}
+      {#if base.latest !== null && base.latest !== base.base}<Notice title="Revision {base.latest} of {base.config} is not rolled out to this agent, so these changes leave it out." />{/if}
       {#await data}<p class="muted" role="status">Replaying the sample on the agent</p>
       {:then result}{#if result}<DataDiff diff={result} />{:else}<p class="muted">Take a sample to see the effect on real records first. Without one, the rollout stops at the first dropped records, other than debug logs, until you accept the loss.</p>{/if}
       {:catch cause}<Fault what="Could not preview the change" error={asApiError(cause)} />{/await}
-      <details open={!data}><summary>{base.latest === null ? 'The new layer' : 'Changes to'} {base.config}</summary><DiffView {diff} label="Changes to" /></details>
-      <Fault what="Could not save" {error} />
+      <details open={!data}><summary>{base.base === null ? 'The new layer' : 'Changes to'} {base.config}</summary><DiffView {diff} label="Changes to" /></details>
+      <Fault what="Could not save" error={saving.error} />
       <div class="actions">
-        <button type="button" class="button primary" disabled={busy} onclick={() => save(ready)}>Save and roll out</button>
+        <button type="button" class="button primary" disabled={saving.busy} onclick={() => save(ready)}>Save and roll out</button>
         {#if base.latest !== null}<button type="button" class="button" onclick={() => openEditor(ready)}>Open in the editor</button>{/if}
         <button type="button" class="button plain" onclick={onundo}>Undo</button>
       </div>

@@ -3,10 +3,9 @@
   import { download } from '../lib/export';
   import { oneLine } from '../lib/text';
   import { volumes, type ServerBackup } from '../lib/volumes';
-  import ActButton from './ActButton.svelte';
   import Age from './Age.svelte';
   import CodeView from './CodeView.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import CopyButton from './CopyButton.svelte';
   import Notice from './Notice.svelte';
   import Prose from './Prose.svelte';
@@ -18,8 +17,6 @@
   }
   const { server, ondone }: Props = $props();
   const FILE_NAME = 'muster-recovery.txt';
-  let exporting = $state(false);
-  let downloading = $state(false);
   let key = $state<string | null>(null);
   let file = $state<string | null>(null);
 
@@ -59,20 +56,15 @@
   {/if}
 </div>
 <div class="fields">
-  <ActButton why={server ? null : 'Requires an admin without a scope.'} onclick={() => (downloading = true)}>Download recovery file</ActButton>
-  {#if server}<ActButton onclick={() => (exporting = true)}>Export backup key</ActButton>{/if}
-</div>
-
-{#if exporting}
-  <ConfirmDialog title="Export the backup key?" action="Show key" act={exportKey} onclose={() => (exporting = false)}>
-    <p>With this age identity, backups can be decrypted without Muster. The export is recorded in the audit log.</p>
-  </ConfirmDialog>
-{/if}
-{#if downloading}
-  <ConfirmDialog title="Download the recovery file?" action="Download" command="muster backups recovery-file > {FILE_NAME}" act={downloadFile} onclose={() => (downloading = false)}>
+  <ConfirmButton
+    label="Download recovery file" why={server ? null : 'Requires an admin without a scope.'}
+    title="Download the recovery file?" action="Download" command="muster backups recovery-file > {FILE_NAME}" act={downloadFile}>
     <p>It opens every backup and secret. The download is recorded in the audit log.</p>
-  </ConfirmDialog>
-{/if}
+  </ConfirmButton>
+  <ConfirmButton label="Export backup key" offered={server !== null} title="Export the backup key?" action="Show key" act={exportKey}>
+    <p>With this age identity, backups can be decrypted without Muster. The export is recorded in the audit log.</p>
+  </ConfirmButton>
+</div>
 
 <style>
   .recovery { display: grid; grid-template-columns: minmax(0, 1fr); gap: var(--u2); font-size: var(--size); }

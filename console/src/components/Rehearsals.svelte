@@ -1,9 +1,9 @@
 <!-- The latest rehearsals of a project, with their durations and the log of a failure. Empty if there are none. -->
 <script lang="ts">
-  import { asApiError, type ApiError } from '../lib/api';
   import { rehearsals, STEP_NAMES } from '../lib/rehearsals';
   import { deploymentHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
+  import { Submission } from '../lib/submission.svelte';
   import { taskPath } from '../lib/tasks';
   import { oneLine, visible } from '../lib/text';
   import { span } from '../lib/time';
@@ -19,18 +19,15 @@
   const watched = new Watched(() => rehearsals.list(project));
   $effect(() => watched.follow(['projects', project]));
   const shown = $derived(watched.value?.slice(0, limit) ?? []);
-  let error = $state.raw<ApiError | null>(null);
+  const cancelling = new Submission();
 
-  async function cancel(id: string): Promise<void> {
-    error = await rehearsals.cancel(project, id).then(() => null, asApiError);
-    await watched.now();
-  }
+  const cancel = (id: string) => cancelling.run(() => rehearsals.cancel(project, id).finally(() => watched.now()));
 </script>
 
 <Fault what="Could not load rehearsals" error={watched.error} />
 {#if shown.length > 0}
   <Section title="Rehearsals">
-    <Fault what="Could not cancel the rehearsal" {error} />
+    <Fault what="Could not cancel the rehearsal" error={cancelling.error} />
     {#each shown as rehearsal (rehearsal.id)}
       <article>
         <div class="actions">

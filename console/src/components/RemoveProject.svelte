@@ -25,13 +25,8 @@
 {#if asking}
   <PlanDialog request={planOfDelete(projectPath(project.name), volumes && !why ? '?volumes=true' : '')} title="Remove the project {project.name}?" action={volumes ? `Remove ${count(project.services.length, 'service')} and ${count(project.volumes.length, 'volume')}` : `Remove ${count(project.services.length, 'service')}`} danger typed={project.name} {why} command="muster projects rm {shellQuote(project.name)}{volumes ? ' --volumes' : ''}" act={remove} onclose={() => (asking = false)}>
     {#if project.volumes.length > 0}
-      <label class="check"><input type="radio" bind:group={volumes} value={false} /> <span>Keep {count(project.volumes.length, 'volume')}: {project.volumes.map((one) => one.name).join(', ')}. A later deployment can reuse {project.volumes.length === 1 ? 'it' : 'them'}.</span></label>
-      <label class="check"><input type="radio" bind:group={volumes} value={true} /> <span>Move the project and its data to the trash. You can restore it from the Volumes page until it expires.</span></label>
+      <label><input type="radio" data-consent bind:group={volumes} value={false} /> <span>Keep {count(project.volumes.length, 'volume')}: {project.volumes.map((one) => one.name).join(', ')}. A later deployment can reuse {project.volumes.length === 1 ? 'it' : 'them'}.</span></label>
+      <label><input type="radio" data-consent bind:group={volumes} value={true} /> <span>Move the project and its data to the trash. You can restore it from its page, or under Backups, until it expires.</span></label>
     {/if}
   </PlanDialog>
 {/if}
-
-<style>
-  .check { display: grid; grid-template-columns: 20px minmax(0, 1fr); align-items: start; }
-  .check input { margin: 3px 0 0; accent-color: var(--accent); }
-</style>

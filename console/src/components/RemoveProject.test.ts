@@ -23,7 +23,9 @@ test('volumes stay unless it is said otherwise, and the name must be typed', asy
   getByText('Requires the admin role; your role is operator.');
   await fireEvent.click(getByLabelText(/^Keep 1 volume: data/));
   await fireEvent.input(getByLabelText(/^Type/), { target: { value: 'shop' } });
-  await fireEvent.submit(getByRole('button', { name: 'Remove 1 service', hidden: true }).closest('form')!);
+  const button = getByRole('button', { name: 'Remove 1 service', hidden: true });
+  await vi.waitFor(() => expect(button).toHaveProperty('disabled', false));
+  await fireEvent.submit(button.closest('form')!);
   await vi.waitFor(() => expect(go).toHaveBeenCalledWith('/services'));
   expect(remove).toHaveBeenCalledWith('shop', false);
 });

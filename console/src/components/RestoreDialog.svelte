@@ -34,17 +34,15 @@
 
 <PlanDialog request={planOf('/restores', request)} title="Restore {backup.project}/{backup.volume}?" action="Restore" danger act={() => volumes.restore(request).then(ondone)} {onclose}
   command="muster backups restore {request.backups.map(shellQuote).join(' ')}{at ? ` --at ${at}` : ''}{host ? ` --host ${shellQuote(host)}` : ''}{empty ? ' --empty-volumes' : ''}{command ? ` --restore-command ${shellQuote(command)}` : ''}">
-  <div class="form">
-    {#if time}<label>Time, in your zone <input class="field" type="datetime-local" step="1" bind:value={local} /></label>
-    {:else}<p>The backup of {absolute(backup.restores_to ?? backup.created_at)} goes into a new volume.{backup.continuous ? '' : ' The current volume is kept until you delete it.'}</p>{/if}
-    <label>Host
-      <select class="field" bind:value={host}>
-        <option value="">automatic</option>
-        {#each choices.value?.filter(({ state }) => state === 'online') ?? [] as { id, name } (id)}<option>{name}</option>{/each}
-      </select>
-    </label>
-    {#if backup.mode === 'dump' && !backup.continuous}<label>Restore command <input class="field mono" placeholder={backup.restore_command} spellcheck="false" onchange={(event) => (command = event.currentTarget.value)} /></label>{/if}
-    {#each others as other (other.id)}<label><input type="checkbox" value={other.id} bind:group={also} /> Also restore {other.volume} from {absolute(other.created_at)}</label>{/each}
-    <label><input type="checkbox" bind:checked={empty} /> If a service moves, start its other volumes empty</label>
-  </div>
+  {#if time}<label>Time, in your zone <input class="field" type="datetime-local" step="1" bind:value={local} /></label>
+  {:else}<p>The backup of {absolute(backup.restores_to ?? backup.created_at)} goes into a new volume.{backup.continuous ? '' : ' The current volume is kept until you delete it.'}</p>{/if}
+  <label>Host
+    <select class="field" bind:value={host}>
+      <option value="">automatic</option>
+      {#each choices.value?.filter(({ state }) => state === 'online') ?? [] as { id, name } (id)}<option>{name}</option>{/each}
+    </select>
+  </label>
+  {#if backup.mode === 'dump' && !backup.continuous}<label>Restore command <input class="field mono" placeholder={backup.restore_command} spellcheck="false" onchange={(event) => (command = event.currentTarget.value)} /></label>{/if}
+  {#each others as other (other.id)}<label><input type="checkbox" value={other.id} data-consent bind:group={also} /> Also restore {other.volume} from {absolute(other.created_at)}</label>{/each}
+  <label><input type="checkbox" data-consent bind:checked={empty} /> If a service moves, start its other volumes empty</label>
 </PlanDialog>

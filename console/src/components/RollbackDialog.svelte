@@ -44,15 +44,13 @@
   title={to ? `Roll back to deployment ${to}?` : `Roll back ${project}?`} action={changed.length > 0 ? `Roll back ${count(changed.length, 'service')}` : 'Roll back'}
   {request} onplan={show} danger={isDestructive(plan)} {why} act={start} {onclose}>
   {#if differing.length > 1 && releases.length > 0}
-    <div class="form">
-      <label>What to roll back
-        <select class="field" bind:value={choice}>
-          <option value="">The whole project</option>
-          {#each releases as { name, release } (name)}<option value={name}>{name}, to release {release}</option>{/each}
-        </select>
-      </label>
-      {#if single}<p class="muted">The service gets its earlier image and settings until it is deployed anew. Data stays as it is.</p>{/if}
-    </div>
+    <label>What to roll back
+      <select class="field" bind:value={choice}>
+        <option value="">The whole project</option>
+        {#each releases as { name, release } (name)}<option value={name}>{name}, to release {release}</option>{/each}
+      </select>
+    </label>
+    {#if single}<p class="muted">The service gets its earlier image and settings until it is deployed anew. Data stays as it is.</p>{/if}
   {/if}
   {#if single}<Notice tone="warn" title="This does not change {others.join(', ')}, which a later deployment also updated." />{/if}
 </PlanDialog>

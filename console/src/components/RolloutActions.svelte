@@ -1,7 +1,7 @@
 <!-- What can be done with an assignment now: each with its consequence in words and a question before it happens. -->
 <script lang="ts">
-  import { untrack } from 'svelte';
-  import type { Assignment } from '../lib/api';
+  import { Answer } from '../lib/answer.svelte';
+  import { type Assignment, type Version } from '../lib/api';
   import { kindOf, revisionName, type RevisionChoice } from '../lib/assignable';
   import { allows, assignments, rollCommand, setCommand } from '../lib/assignments';
   import { batchWords, isStaged, selectorWords } from '../lib/rollout-words';
@@ -16,10 +16,12 @@
   import Notice from './Notice.svelte';
   import PlanDialog from './PlanDialog.svelte';
   import PlanWarnings from './PlanWarnings.svelte';
+  import Fault from './Fault.svelte';
   import GateCoverage from './GateCoverage.svelte';
   import Impact from './Impact.svelte';
   import MissingComponents from './MissingComponents.svelte';
   import Prose from './Prose.svelte';
+  import RetargetPlan from './RetargetPlan.svelte';
   import RetryDialog from './RetryDialog.svelte';
   import RolloutFindings from './RolloutFindings.svelte';
   import SelectorInput from './SelectorInput.svelte';
@@ -41,6 +43,7 @@
   let percent = $state(10);
   let clear = $state(false);
   let change = $state({ selector: '', priority: 0, percent: 10 });
+  let version: Version;
   let form = $state(formOf({}));
   const strategy = $derived(asking === 'back' || formProblem(form) ? undefined : strategyOf(form, assignment.strategy));
   /** Sent even if unchanged, because a batch size alone would replace the stored stages. */
@@ -75,6 +78,7 @@
     clear = assignment.layer === true;
     change = { selector: assignment.selector, priority: assignment.priority, percent: (['rolling', 'paused'].includes(assignment.state) ? assignment.rollout_batch_percent : null) ?? assignment.batch_percent };
     form = formOf(assignment.strategy ?? {});
+    version = assignment.etag;
     asking = question;
   }
 
@@ -95,7 +99,7 @@
     await assignments.roll(assignment.id, to, percent, asking === 'roll' ? { ...strategy, stages } : undefined).finally(ondone);
   }
   async function save(): Promise<void> {
-    await assignments.change(assignment.id, { selector: change.selector.trim(), priority: change.priority, batch_percent: change.percent, strategy }, etag).finally(ondone);
+    await assignments.change(assignment.id, { selector: change.selector.trim(), priority: change.priority, batch_percent: change.percent, strategy }, version).finally(ondone);
   }
   async function remove(): Promise<void> {
     await assignments.remove(assignment.id, clear, etag);
@@ -103,15 +107,21 @@
     else router.go('/assignments');
   }
   async function withdraw(): Promise<void> {
-    await assignments.remove(assignment.id, true, null);
-    router.go('/assignments');
+    await assignments.remove(assignment.id, true, null).finally(ondone);
   }
-  /** Requested once per choice, not on every refresh of the assignment. A failure does not block the action. */
-  const preview = $derived.by(() => {
-    if (asking !== 'roll' && asking !== 'back') return null;
-    const [revision, telemetry_gate] = [to, form.telemetry_gate === 'true'];
-    return untrack(() => assignments.preview({ ...assignment, config: qualified, revision, strategy: { ...assignment.strategy, telemetry_gate } }, assignment.id));
-  });
+  /** A failure does not block the action. */
+  const preview = new Answer(
+    () => (asking === 'roll' || asking === 'back' ? { revision: to, telemetry_gate: form.telemetry_gate === 'true' } : null),
+    ({ revision, telemetry_gate }) => assignments.preview({ ...assignment, config: qualified, revision, strategy: { ...assignment.strategy, telemetry_gate } }, assignment.id),
+  );
+  const retargeted = new Answer(newTarget, (target) => assignments.preview({ ...assignment, config: qualified, ...target }, assignment.id));
+
+  function newTarget(): { selector: string; priority: number } | null {
+    if (asking !== 'change' || !Number.isInteger(change.priority)) return null;
+    const target = { selector: change.selector.trim(), priority: change.priority };
+    return target.selector === assignment.selector && target.priority === assignment.priority ? null : target;
+  }
+
   const close = (): void => void (asking = null);
   const badPercent = $derived(!Number.isInteger(percent) || percent < 1 || percent > 100 ? 'Batch size must be 1 to 100 percent.' : null);
 </script>
@@ -123,7 +133,9 @@
     {#if allows(assignment, 'pause')}<button type="button" class="button" class:primary={!awaited} onclick={() => ask('pause')}>Pause</button>{/if}
     {#if hasFindings}<button type="button" class="button" onclick={() => ask('accept', assignment.revision)}>Accept</button>
     {:else if allows(assignment, 'resume')}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
-    {#if assignment.state === 'rolled back' && kindOf(assignment.config) === 'Configuration'}<a class="button primary" href="{configHref(assignment.config)}/edit">Fix the configuration</a>{/if}
+    {#if assignment.staged_secret}
+      {#if assignment.pause || assignment.state === 'aborted'}<a class="button" class:primary={!allows(assignment, 'resume')} href="/secrets?{new URLSearchParams({ replace: assignment.staged_secret })}">Replace the value</a>{/if}
+    {:else if assignment.state === 'rolled back' && kindOf(assignment.config) === 'Configuration'}<a class="button primary" href="{configHref(assignment.config)}/edit">Fix the configuration</a>{/if}
     {#if allows(assignment, 'retry') && !hasFindings}<button type="button" class="button" onclick={() => ask('retry')}>Retry</button>{/if}
     {#if allows(assignment, 'abort')}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if allows(assignment, 'withdraw')}<button type="button" class="button danger" onclick={() => ask('withdraw')}>Roll back</button>{/if}
@@ -142,7 +154,7 @@
 {#snippet another()}<ActButton why={others.length === 0 ? `${assignment.config} has no other revision.` : null} onclick={() => ask('roll')}>Roll out another revision</ActButton>{/snippet}
 
 {#snippet batches()}
-  <label>Batch size (% of agents) <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={percent} /> <span class="muted">{badPercent ?? pace}</span></span></label>
+  <label>Batch size (% of agents) <span class="actions"><input class="field number" type="number" min="1" max="100" bind:value={percent} /> <span class="muted">{badPercent ?? pace}</span></span></label>
 {/snippet}
 
 {#if asking === 'approve'}
@@ -171,9 +183,16 @@
 {:else if asking === 'roll' || asking === 'back'}
   {@const dismisses = asking === 'back' && to === former && allows(assignment, 'dismiss')}
   <ConfirmDialog title={dismisses ? `Dismiss the failure and keep ${named(to)}?` : asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action={dismisses ? 'Dismiss' : `${asking === 'back' ? 'Roll back' : 'Roll out to'} ${count(p.eligible, 'agent')}`} danger={asking === 'back'} why={badPercent ?? formProblem(form)} planning={asking === 'roll' ? preview : null} command={dismisses ? `muster rollouts dismiss ${id}` : rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent, { ...strategy, stages })} act={rollOut} onclose={close}>
-    {#await preview then found}<Impact impact={found?.impact} /><PlanWarnings warnings={found?.warnings} />{#if found?.base_revision && found.base_revision !== to && assignment.kind === 'config'}<p><a href="{configHref(assignment.config, to)}?against={found.base_revision}">Compare with {named(found.base_revision)}, which agents run</a></p>{/if}<MissingComponents missing={found?.missing_components} />{#if asking === 'roll'}<GateCoverage gates={found?.gates} />{/if}{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
+    {#if preview.value}
+      {@const { impact, warnings, base_revision: base, missing_components, gates } = preview.value}
+      <Impact {impact} />
+      <PlanWarnings {warnings} />
+      {#if base && base !== to && assignment.kind === 'config'}<p><a href="{configHref(assignment.config, to)}?against={base}">Compare with {named(base)}, which agents run</a></p>{/if}
+      <MissingComponents missing={missing_components} />
+      {#if asking === 'roll'}<GateCoverage {gates} />{/if}
+    {:else if preview.error}<p class="muted">Could not check what this deletes or stops.</p>{/if}
     <label>Revision
-      <select class="field" bind:value={to}>
+      <select class="field" data-consent bind:value={to}>
         {#each others as one (one.number)}<option value={one.number}>{one.number}: {messageOf(one.number)}</option>{/each}
       </select>
     </label>
@@ -187,26 +206,20 @@
     <p>This rollout has run no earlier revision, so the rollback removes it.</p>
   </PlanDialog>
 {:else if asking === 'change'}
-  <ConfirmDialog title="Edit rollout" action={widened ? 'Assign to every agent' : 'Save rollout'} danger={widened} why={formProblem(form)} command={setCommand(assignment.id, change, strategy)} act={save} onclose={close}>
+  <ConfirmDialog title="Edit rollout" action={widened ? 'Assign to every agent' : 'Save rollout'} danger={widened} why={formProblem(form)} planning={retargeted} command={setCommand(assignment.id, change, strategy)} act={save} onclose={close}>
     <SelectorInput label="Agent selector" value={change.selector} oninput={(selector) => (change.selector = selector)} />
     {#if widened}<Notice tone="warn" title="An empty selector matches every agent." />{/if}
     <label>Priority <input class="field number" type="number" step="1" bind:value={change.priority} /></label>
+    {#if retargeted.value}<RetargetPlan preview={retargeted.value} />{/if}
+    <Fault what="Could not plan this change" error={retargeted.error} />
     <label>Batch size of the next rollout (%) <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
     <StrategyFields bind:form />
-    <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `${named(assignment.settled_revision)}`}. Agents that no longer match {assignment.layer ? 'lose the layer at once, unless it is all that they run' : `keep their ${noun} unless another rollout applies`}. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, layer: String(assignment.layer === true), selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
+    <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `${named(assignment.settled_revision)}`}. Agents that no longer match {assignment.layer ? 'lose the layer at once, unless it is all that they run' : `keep their ${noun} unless another rollout applies`}.</p>
   </ConfirmDialog>
 {:else if asking === 'delete'}
   <PlanDialog request={{ method: 'GET', path: `/assignments/${encodeURIComponent(assignment.id)}/${clear ? 'clear' : 'delete'}-preview` }} title="Delete this rollout?" action={clear ? `Clear ${noun} on ${count(p.eligible, 'agent')}` : 'Delete rollout'} danger command="muster rollouts rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
     <p>{assignment.config} will no longer be assigned to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
-    {#if !assignment.layer}<label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current {noun} on {count(p.eligible, 'agent')}, unmanaged.</span></label>{/if}
-    {#if allows(assignment, 'clear')}<label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: {clears}</span></label>{/if}
+    {#if !assignment.layer}<label><input type="radio" data-consent bind:group={clear} value={false} /> <span>Keep the current {noun} on {count(p.eligible, 'agent')}, unmanaged.</span></label>{/if}
+    {#if allows(assignment, 'clear')}<label><input type="radio" data-consent bind:group={clear} value={true} /> <span>Clear it: {clears}</span></label>{/if}
   </PlanDialog>
 {/if}
-
-<style>
-  label { display: grid; gap: var(--u1); }
-  .line { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u2); }
-  .number { width: 96px; }
-  .check { grid-template-columns: 20px minmax(0, 1fr); align-items: start; }
-  .check input { margin: 3px 0 0; accent-color: var(--accent); }
-</style>

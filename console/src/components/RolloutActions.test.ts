@@ -61,3 +61,11 @@ test('a rollout that stopped for its findings offers to accept them or roll back
   await fireEvent.submit(getByText(detail).closest('form')!);
   await vi.waitFor(() => expect(retry).toHaveBeenCalledWith('7', { revision: stopped.revision, accept_findings: true }));
 });
+
+test("a secret's value that was rolled back is replaced, and its layer is not offered for editing", () => {
+  session.user = { name: 'olga', role: 'operator' };
+  const failed = assignment({ state: 'rolled back', config: 'KEY.staged', staged_secret: 'KEY', pause: { kind: 'failed', agent: 'a', agent_name: null, host: null, text: 'a failed' } });
+  const { getByRole, queryByRole } = render(RolloutActions, { props: { ...props, assignment: failed } });
+  expect(getByRole('link', { name: 'Replace the value' }).getAttribute('href')).toBe('/secrets?replace=KEY');
+  expect(queryByRole('link', { name: 'Fix the configuration' })).toBeNull();
+});

@@ -21,14 +21,12 @@
 </script>
 
 <ConfirmDialog title="Run a one-off job" action="Run" command="muster jobs run {shellQuote(target || 'PROJECT/SERVICE')} -- sh -c {shellQuote(script || 'COMMAND')}" act={run} {onclose}>
-  <div class="form">
-    <Fault what="Could not load services" error={choices.error} />
-    <label>Service
-      <select class="field" required bind:value={target}>
-        {#each choices.value ?? [] as { id, project, name } (id)}<option>{project}/{name}</option>{/each}
-      </select>
-    </label>
-    <label>Shell command <input class="field mono" required bind:value={script} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
-    <p class="muted">It runs in a new container with the service's image, environment, secrets and volumes.</p>
-  </div>
+  <Fault what="Could not load services" error={choices.error} />
+  <label>Service
+    <select class="field" required bind:value={target}>
+      {#each choices.value ?? [] as { id, project, name } (id)}<option>{project}/{name}</option>{/each}
+    </select>
+  </label>
+  <label>Shell command <input class="field mono" required bind:value={script} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
+  <p class="muted">It runs in a new container with the service's image, environment, secrets and volumes.</p>
 </ConfirmDialog>

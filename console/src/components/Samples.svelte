@@ -1,7 +1,7 @@
 <!-- An agent's samples: taking one, its sources and records, and the edits that are made from them. A link from the
      Usage page names a source, whose edits become a layer. -->
 <script lang="ts">
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api, asApiError } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
   import type { Graph } from '../lib/pipelines';
   import type { Edit } from '../lib/record-edits';
@@ -9,6 +9,7 @@
   import { nounOf, samples, type TelemetryRecord } from '../lib/samples';
   import { session } from '../lib/session.svelte';
   import { isOfSource, layerName, readSource, sourceTraits } from '../lib/source-edits';
+  import { Submission } from '../lib/submission.svelte';
   import { bytes, count, oneLine } from '../lib/text';
   import { absolute, ago } from '../lib/time';
   import { Watched } from '../lib/watched.svelte';
@@ -38,7 +39,7 @@
   let picked = $state('');
   let capturing = $state(false);
   let notes = $state.raw<string[]>([]);
-  let error = $state.raw<ApiError | null>(null);
+  const changing = new Submission();
   let record = $state.raw<TelemetryRecord | null>(null);
   let edits = $state.raw<{ pipeline: string; edit: Edit }[]>([]);
   const offered = $derived(list.value?.items.filter(({ pipeline }) => !source || pipeline === chosenPipeline) ?? []);
@@ -53,10 +54,7 @@
     record = null;
   }
 
-  async function change(action: Promise<unknown>): Promise<void> {
-    error = await action.then(() => null, asApiError);
-    await list.now();
-  }
+  const change = (request: () => Promise<unknown>) => changing.run(() => request().finally(() => list.now()));
 </script>
 
 {#if why}<Notice title="Samples hold real telemetry."><Prose text={why} /></Notice>
@@ -68,14 +66,14 @@
       <select class="field" aria-label="Sample" value={id} onchange={(event) => (picked = event.currentTarget.value)}>
         {#each offered as one (one.id)}<option value={one.id}>{oneLine(one.pipeline, 60)}, {count(one.records, nounOf(one.signal))}, {ago(one.taken_at, clock.now)}</option>{/each}
       </select>
-      <button type="button" class="button plain" onclick={() => change(samples.save(uid, id, Boolean(expires_at)))}>{expires_at ? 'Save' : 'Stop saving'}</button>
+      <button type="button" class="button plain" onclick={() => change(() => samples.save(uid, id, Boolean(expires_at)))}>{expires_at ? 'Save' : 'Stop saving'}</button>
       <a class="button plain" href={samples.downloadHref(uid, id)} download="sample.jsonl">Download</a>
-      <button type="button" class="button plain danger" onclick={() => change(samples.remove(uid, id))}>Delete</button>
+      <button type="button" class="button plain danger" onclick={() => change(() => samples.remove(uid, id))}>Delete</button>
       <span class="muted small">{bytes(sample.bytes)}, {expires_at ? `kept until ${absolute(expires_at)}` : 'saved'}</span>
     {/if}
   </div>
   <Fault what="Could not load the samples" error={list.error} />
-  <Fault what="Action failed" {error} />
+  <Fault what="Action failed" error={changing.error} />
   {#each notes as note, at (at)}<p class="muted small"><bdi><Prose text={oneLine(note, 400)} /></bdi></p>{/each}
   <Fault what="Could not load the pipelines" error={graph.error} />
   {#if source && graph.value}

@@ -63,6 +63,7 @@
       onchange?.(text.trim());
     } else if (event.key === 'Escape' && found.length > 0) {
       open = false;
+      event.preventDefault();
       event.stopPropagation();
     }
   }

@@ -96,8 +96,3 @@
   {@const verb = OPERATIONS[operation]}
   <PlanDialog request={planOf(`${path}/${operation}`)} title="{verb} {fullName(service)}?" action="{verb} 1 service" danger={operation === 'stop'} command={`muster services ${operation} ${shellQuote(fullName(service))}`} act={() => operate(operation)} onclose={close} />
 {/if}
-
-<style>
-  label { display: grid; gap: var(--u1); }
-  .number { width: 96px; }
-</style>

@@ -43,6 +43,6 @@
       {#if backups.every(({ target }) => target === 'server')}<p class="fields">They are only on the server's disk, and would be lost with it. <a href="/backups">View buckets</a></p>{/if}
     </Section>
   {/if}
-  {#if restores.length > 0}<Section title="Recent restores"><RestoreTable restores={restores.slice(0, RECENT)} /></Section>{/if}
+  {#if restores.length > 0}<Section title="Recent restores"><RestoreTable restores={restores.slice(0, RECENT)} {ondone} /></Section>{/if}
   {#if tests.length > 0}<Section title="Last restore test"><RestoreTestTable {tests} /></Section>{/if}
 {/if}

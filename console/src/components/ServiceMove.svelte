@@ -35,7 +35,7 @@
   {#if isCancelling}
     <PlanDialog request={planOf(cancelPath(move), { force })} title="Cancel the move?" action="Cancel move" danger={force} act={() => moves.cancel(move, force)} onclose={() => (isCancelling = false)}
       command="muster services move {shellQuote(`${project}/${service}`)} --cancel{force ? ' --force' : ''}">
-      {#if move.state === 'starting'}<label><input type="checkbox" bind:checked={force} /> If {move.to} is unreachable, give up what was written there</label>{/if}
+      {#if move.state === 'starting'}<label><input type="checkbox" data-consent bind:checked={force} /> If {move.to} is unreachable, give up what was written there</label>{/if}
     </PlanDialog>
   {/if}
 {:else if move?.state === 'failed' && Date.now() - Date.parse(move.finished_at ?? '') < FAILURE_SHOWN_MS}

@@ -5,11 +5,11 @@ import SideNav from './SideNav.svelte';
 
 const props = { page: 'revision', open: true, onnavigate: () => {} } as const;
 
-test('pages are grouped by Fleet, Hosting and Administration', () => {
+test('pages are grouped by Fleet, Apps and Administration', () => {
   const { getByRole } = render(SideNav, props);
   const links = (name: string) => within(getByRole('group', { name })).getAllByRole('link').map((link) => link.textContent);
   expect(links('Fleet')).toEqual(['Agents', 'Configurations', 'Rollouts', 'Usage', 'Packages']);
-  expect(links('Hosting')).toEqual(['Services', 'Hosts', 'Backups']);
+  expect(links('Apps')).toEqual(['Projects', 'Hosts', 'Backups']);
   expect(links('Administration')).toEqual(['Activity', 'Settings']);
 });
 

@@ -3,10 +3,12 @@
   import { ChartLine, Cpu, Eraser, FileText, Flame, Funnel, Network, type IconNode } from 'lucide';
   import { configSecrets } from '../lib/configs';
   import { DESTINATIONS, presetOf, QUEUE_DIRECTORY, type Destination } from '../lib/destinations';
+  import { session } from '../lib/session.svelte';
   import { STARTERS, starterText, type Starter } from '../lib/starters';
   import type { Vocabulary } from '../lib/vocabulary';
   import { Watched } from '../lib/watched.svelte';
   import ConfigSecretDialog from './ConfigSecretDialog.svelte';
+  import Form from './Form.svelte';
   import Icon from './Icon.svelte';
   import Section from './Section.svelte';
 
@@ -24,8 +26,7 @@
   const canPersist = $derived(!vocabulary?.builds || vocabulary.find('extensions', 'file_storage') !== undefined);
   let adding = $state(false);
 
-  function use(event: SubmitEvent): void {
-    event.preventDefault();
+  function use(): void {
     if (chosen) onuse(chosen.id, chosen.description, starterText(chosen, input, { ...destination, ...(!canPersist && { queue: '' }) }, (kind, name) => vocabulary?.find(kind, name) ?? name));
   }
 
@@ -44,35 +45,37 @@
     {/each}
   </div>
   {#if chosen}
-    <form class="form" onsubmit={use}>
-      {#if chosen.input}<label>{chosen.input.label} <input class="field" bind:value={input} required spellcheck="false" /></label>{/if}
-      <label>Destination
-        <select class="field" bind:value={destination.kind} onchange={() => (destination.endpoint = presetOf(destination).endpoint ?? '')}>
-          {#each Object.entries(DESTINATIONS) as [kind, { label }] (kind)}<option value={kind}>{label}</option>{/each}
-        </select>
-      </label>
-      {#if preset.hint}<p class="muted small">{preset.hint}</p>{/if}
-      {#if preset.exporter !== 'debug'}
-        <label>{preset.exporter === 'datadog' ? 'Site' : 'Endpoint'}
-          <input class="field" type={preset.exporter === 'datadog' ? 'text' : 'url'} bind:value={destination.endpoint} required placeholder={preset.example} spellcheck="false" />
+    <Form name="starter" action="Use this starter" look="primary" act={use}>
+      <div class="form">
+        {#if chosen.input}<label>{chosen.input.label} <input class="field" bind:value={input} required spellcheck="false" /></label>{/if}
+        {#if chosen.input?.hint}<p class="muted small">{chosen.input.hint}</p>{/if}
+        <label>Destination
+          <select class="field" bind:value={destination.kind} onchange={() => (destination.endpoint = presetOf(destination).endpoint ?? '')}>
+            {#each Object.entries(DESTINATIONS) as [kind, { label }] (kind)}<option value={kind}>{label}</option>{/each}
+          </select>
         </label>
-        <div class="secret">
-          <label>API key
-            <select class="field" bind:value={destination.secret} required={preset.hint !== undefined}>
-              <option value="">None</option>
-              {#each secrets.value ?? [] as { name } (name)}<option value={name}>Secret {name}</option>{/each}
-            </select>
+        {#if preset.hint}<p class="muted small">{preset.hint}</p>{/if}
+        {#if preset.exporter !== 'debug'}
+          <label>{preset.exporter === 'datadog' ? 'Site' : 'Endpoint'}
+            <input class="field" type={preset.exporter === 'datadog' ? 'text' : 'url'} bind:value={destination.endpoint} required placeholder={preset.example} spellcheck="false" />
           </label>
-          <button type="button" class="button" onclick={() => (adding = true)}>Add secret</button>
-        </div>
-        {#if destination.secret && !preset.hint}<label>Header (Authorization sends a bearer token) <input class="field" bind:value={destination.header} required spellcheck="false" /></label>{/if}
-        {#if canPersist}
-          <label>Queue directory <input class="field" bind:value={destination.queue} spellcheck="false" /></label>
-          <p class="muted small">Data waits here during an outage, and survives a restart. The Collector must be able to write to it. Leave it empty to queue in memory.</p>
+          <div class="secret">
+            <label>API key
+              <select class="field" bind:value={destination.secret} required={preset.hint !== undefined}>
+                <option value="">None</option>
+                {#each secrets.value ?? [] as { name } (name)}<option value={name}>Secret {name}</option>{/each}
+              </select>
+            </label>
+            {#if !session.whyNot('operator')}<button type="button" class="button" onclick={() => (adding = true)}>Add secret</button>{/if}
+          </div>
+          {#if destination.secret && !preset.hint}<label>Header (Authorization sends a bearer token) <input class="field" bind:value={destination.header} required spellcheck="false" /></label>{/if}
+          {#if canPersist}
+            <label>Queue directory <input class="field" bind:value={destination.queue} spellcheck="false" /></label>
+            <p class="muted small">Data waits here during an outage, and survives a restart. The Collector must be able to write to it. Leave it empty to queue in memory.</p>
+          {/if}
         {/if}
-      {/if}
-      <p><button type="submit" class="button primary">Use this starter</button></p>
-    </form>
+      </div>
+    </Form>
   {/if}
 </Section>
 
@@ -84,6 +87,6 @@
   .starters button:hover { background: var(--bg-hover); }
   .starters button[aria-pressed='true'] { border-color: var(--accent); background: var(--accent-bg); }
   strong { color: var(--text); font-weight: 600; }
-  form { max-width: 480px; padding-top: var(--u4); font-size: var(--size); }
+  .form { max-width: 480px; padding-top: var(--u4); }
   .secret { display: grid; grid-template-columns: minmax(0, 1fr) auto; align-items: end; gap: var(--u2); }
 </style>

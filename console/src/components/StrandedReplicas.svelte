@@ -34,11 +34,9 @@
     request={planOf(`${hostPath(host.id)}/${verb}`, { project: project || null, empty_volumes: emptyVolumes })} title="{action} {host.name}?" {action} danger typed={host.name} act={() => availability[verb](host.id, project, emptyVolumes).then(ondone)} onclose={() => (draft = null)}
     command="muster hosts {verb} {shellQuote(host.name)}{project ? ` --project ${project}` : ''}{emptyVolumes ? ' --empty-volumes' : ''}">
     <p>The host is cordoned and its {verb === 'fence' ? 'singletons' : 'services'} start elsewhere. <strong>Make sure that it is powered off</strong>, or they run twice until it reconnects.</p>
-    <div class="form">
-      <label>Project
-        <select class="field" bind:value={draft.project}><option value="">all projects</option>{#each projects as name (name)}<option>{name}</option>{/each}</select>
-      </label>
-      <label><input type="checkbox" bind:checked={draft.emptyVolumes} /> Also start services with {verb === 'fence' ? 'data' : 'data that has no backup'}, on new empty volumes. The old data stays on the host.</label>
-    </div>
+    <label>Project
+      <select class="field" bind:value={draft.project}><option value="">all projects</option>{#each projects as name (name)}<option>{name}</option>{/each}</select>
+    </label>
+    <label><input type="checkbox" data-consent bind:checked={draft.emptyVolumes} /> Also start services with {verb === 'fence' ? 'data' : 'data that has no backup'}, on new empty volumes. The old data stays on the host.</label>
   </PlanDialog>
 {/if}

@@ -1,19 +1,18 @@
 <!-- Makes an enrolment token. Its text is shown in this one place until the page is left, and can never be shown again. -->
 <script lang="ts">
-  import { api, ApiError, type CreatedToken } from '../lib/api';
+  import { api, type CreatedToken } from '../lib/api';
   import { readLabels } from '../lib/bulk';
+  import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { tokenLines } from '../lib/snippets';
   import { count } from '../lib/text';
   import { absolute } from '../lib/time';
   import CodeView from './CodeView.svelte';
-  import Fault from './Fault.svelte';
+  import Form from './Form.svelte';
 
   /** The token, kept by the page, so that it stays while tabs are changed. */
   let { made = $bindable(null) }: { made?: CreatedToken | null } = $props();
-  let error = $state.raw<ApiError | null>(null);
   let label = $state('my-agents');
-  let busy = $state(false);
   let open = $state(false);
   let hours = $state<number | null>(24);
   let minutes = $state<number | null>(null);
@@ -21,16 +20,8 @@
   const { labels, fault } = $derived(readLabels(lines));
   const flags = $derived([hours && `--expires ${hours}h`, minutes && `--agent-expiry ${minutes}m`, ...Object.entries(labels).map((pair) => `--agent-label ${shellQuote(pair.join('='))}`)].filter(Boolean).join(' '));
 
-  async function make(event: SubmitEvent): Promise<void> {
-    event.preventDefault();
-    busy = true;
-    error = null;
-    try {
-      made = await api.createToken(label.trim(), hours && hours * 3600, { agent_labels: labels, agent_expiry_seconds: minutes && minutes * 60 });
-    } catch (cause) {
-      error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
-    }
-    busy = false;
+  async function make(): Promise<void> {
+    made = await api.createToken(label.trim(), hours && hours * 3600, { agent_labels: labels, agent_expiry_seconds: minutes && minutes * 60 });
   }
 </script>
 
@@ -41,10 +32,9 @@
   <CodeView text={tokenLines(made.token)} name="token" numbers={false} />
 {:else}
   <p>Create an enrolment token. It enrols new agents {hours ? `for ${count(hours, 'hour')}` : 'indefinitely'}; enrolled agents keep access until it is revoked.</p>
-  <form class="fields" onsubmit={make}>
+  <Form row name="enrolment token" action="Create token" why={session.whyNot('operator') ?? (label.trim() === '' ? 'Enter a label.' : fault)} act={make} what="Could not create the token">
     <label>Label <input class="field" bind:value={label} required maxlength="100" autocomplete="off" spellcheck="false" /></label>
-    <button type="submit" class="button" disabled={busy || label.trim() === '' || fault !== null}>Create token</button>
-    <span class="muted">or run <code>muster tokens create {shellQuote(label.trim() || 'LABEL')} {flags}</code></span>
+    {#snippet more()}<span class="muted">or run <code>muster tokens create {shellQuote(label.trim() || 'LABEL')} {flags}</code></span>{/snippet}
     <details bind:open>
       <summary class="muted">Token options</summary>
       {#if open}
@@ -55,13 +45,11 @@
         </div>
       {/if}
     </details>
-    {#if fault}<p role="alert">{fault}</p>{/if}
-  </form>
-  <Fault what="Could not create the token" {error} />
+  </Form>
 {/if}
 
 <style>
   p { margin-bottom: var(--u1); }
-  details { flex-basis: 100%; }
+  details { flex-basis: 100%; order: 1; }
   summary { width: fit-content; padding: 2px 0; }
 </style>

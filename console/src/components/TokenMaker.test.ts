@@ -1,8 +1,12 @@
 // Making a token: shown once, and what went wrong is said.
 import { fireEvent, render } from '@testing-library/svelte';
-import { expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { api, ApiError } from '../lib/api';
+import { session } from '../lib/session.svelte';
 import TokenMaker from './TokenMaker.svelte';
+
+beforeEach(() => void (session.user = { name: 'olga', role: 'operator' }));
+afterEach(() => void (session.user = null));
 
 test('a token is made for a day and shown with the line that uses it', async () => {
   const made = { id: '1', label: 'eu', expires_at: '2026-12-01T03:15:00.000Z', token: "t'ok", agents: 0, created_at: '2026-11-30T03:15:00.000Z', last_used_at: null, revoked_at: null };
@@ -22,4 +26,9 @@ test('a refusal names the reason', async () => {
   await findByText('Could not create the token: not permitted');
   await findByText('not an administrator');
   vi.restoreAllMocks();
+});
+
+test('a viewer is not offered a token', () => {
+  session.user = { name: 'eve', role: 'viewer' };
+  expect(render(TokenMaker).getByRole('button', { name: 'Create token' })).toHaveProperty('disabled', true);
 });

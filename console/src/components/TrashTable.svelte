@@ -12,6 +12,7 @@
   import Prose from './Prose.svelte';
   import Table from './Table.svelte';
 
+  const { project }: { project?: string } = $props();
   const COLUMNS = [
     { id: 'name', head: 'Name', least: 160 }, { id: 'deleted', head: 'Deleted', least: 180, fold: 2 },
     { id: 'expires', head: 'Expires', least: 120, fold: 1 }, { id: 'controls', head: 'Actions', least: 160 },
@@ -45,13 +46,13 @@
 {/snippet}
 
 <Fault what="Could not load the trash" error={watched.error} />
-{#if watched.value}<Table caption="Trash" columns={COLUMNS} rows={watched.value.filter(inScope)} key={(entry) => entry.id} {cell} none="The trash is empty" />{/if}
+{#if watched.value}<Table caption="Trash" columns={COLUMNS} rows={watched.value.filter((entry) => (project ? entry.project === project : inScope(entry)))} key={(entry) => entry.id} {cell} none="The trash is empty" />{/if}
 
 {#if asking?.verb === 'restore'}
   {@const { entry } = asking}
   <PlanDialog request={{ method: 'POST', path: `${entryPath(entry)}/restore/plan${query}` }} title="Restore the {entry.kind} {entry.name}?" action="Restore {entry.kind}" danger={switching}
     command="muster trash restore {entry.id}{switching ? ' --switch' : ''}" act={() => restore(entry)} {onclose}>
-    {#if entry.kind === 'volume'}<div class="form"><label><input type="checkbox" bind:checked={switching} /> If another volume has its name, restart the services on this one</label></div>{/if}
+    {#if entry.kind === 'volume'}<label><input type="checkbox" data-consent bind:checked={switching} /> If another volume has its name, restart the services on this one</label>{/if}
   </PlanDialog>
 {:else if asking}
   {@const { entry } = asking}

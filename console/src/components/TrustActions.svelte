@@ -1,6 +1,7 @@
 <!-- Approve, reject, rotate, revoke or reset one agent, after confirmation. -->
 <script lang="ts">
   import { ApiError } from '../lib/api';
+  import { agentName } from '../lib/sentence';
   import { session } from '../lib/session.svelte';
   import { oneLine } from '../lib/text';
   import { actionsFor, ORIGINS, trust, type AgentTrust, type TrustAction } from '../lib/trust';
@@ -42,7 +43,7 @@
 {#if asking}
   {@const { label, danger, effect } = ACTIONS[asking.action]}
   <ConfirmDialog
-    title="{label} {name}?" action={label} {danger} act={decide} onclose={() => (asking = null)}
+    title="{label} {agentName(agent)}?" action={label} {danger} act={decide} onclose={() => (asking = null)}
     command="muster certificates {asking.action} {agent.instance_uid}{asking.fingerprint ? ` --csr-fingerprint ${asking.fingerprint}` : ''}">
     <p>{effect}</p>
     {#if asking.action === 'revoke'}<HeldCredentials load={() => trust.decide({ action: 'revoke', agents: [agent.instance_uid], dry_run: true })} />{/if}

@@ -1,5 +1,6 @@
 <!-- Shows and edits who needs approval and which credentials the server issues. -->
 <script lang="ts">
+  import type { Version } from '../lib/api';
   import { session } from '../lib/session.svelte';
   import { span } from '../lib/time';
   import { trust, type TrustPolicy } from '../lib/trust';
@@ -7,21 +8,19 @@
   import ConfirmDialog from './ConfirmDialog.svelte';
   import KeyValues from './KeyValues.svelte';
 
-  const { policy, ondone }: { policy: TrustPolicy; ondone: () => void } = $props();
+  const { policy, etag, ondone }: { policy: TrustPolicy; etag: Version; ondone: () => void } = $props();
   const DAY_SECONDS = 86_400;
   let draft = $state<TrustPolicy | null>(null);
   let days = $state(0);
-  let original: Record<string, unknown> = {};
+  let version: Version;
 
   function edit(): void {
-    [draft, original, days] = [{ ...policy }, { ...policy }, policy.lifetime_seconds / DAY_SECONDS];
+    draft = { ...policy };
+    days = policy.lifetime_seconds / DAY_SECONDS;
+    version = etag;
   }
 
-  /** Sends only the edited fields, so that concurrent changes to the others survive. */
-  function save(): Promise<unknown> {
-    const fields = Object.entries({ ...draft, lifetime_seconds: Math.round(days * DAY_SECONDS) });
-    return trust.setPolicy(Object.fromEntries(fields.filter(([key, value]) => value !== original[key]))).then(ondone);
-  }
+  const save = () => trust.setPolicy({ ...draft, lifetime_seconds: Math.round(days * DAY_SECONDS) }, version).then(ondone);
 </script>
 
 <KeyValues facts={[
@@ -35,18 +34,16 @@
 
 {#if draft}
   <ConfirmDialog title="Edit trust policy" action="Save policy" act={save} onclose={() => (draft = null)}>
-    <div class="form">
-      <label><input type="checkbox" bind:checked={draft.require_approval} /> Require approval for new agents</label>
-      <label><input type="checkbox" bind:checked={draft.trust_on_first_use} /> Trust on first use: let agents without a credential join the queue</label>
-      <label>Credential to issue
-        <select class="field" bind:value={draft.issue}>
-          <option value="none">none</option>
-          <option value="certificate">client certificate (mTLS)</option>
-          <option value="token">per-agent token</option>
-        </select>
-      </label>
-      <label>Lifetime in days <input class="field" type="number" min="0" max="366" step="any" required bind:value={days} /></label>
-      <label>Bootstrap CA (PEM, optional) <textarea class="field mono" rows="3" bind:value={draft.bootstrap_ca}></textarea></label>
-    </div>
+    <label><input type="checkbox" bind:checked={draft.require_approval} /> Require approval for new agents</label>
+    <label><input type="checkbox" bind:checked={draft.trust_on_first_use} /> Trust on first use: let agents without a credential join the queue</label>
+    <label>Credential to issue
+      <select class="field" bind:value={draft.issue}>
+        <option value="none">none</option>
+        <option value="certificate">client certificate (mTLS)</option>
+        <option value="token">per-agent token</option>
+      </select>
+    </label>
+    <label>Lifetime in days <input class="field" type="number" min="0" max="366" step="any" required bind:value={days} /></label>
+    <label>Bootstrap CA (PEM, optional) <textarea class="field mono" rows="3" bind:value={draft.bootstrap_ca}></textarea></label>
   </ConfirmDialog>
 {/if}

@@ -36,19 +36,17 @@
 </script>
 
 <ConfirmDialog title="Upgrade host agents" action="Start upgrade" act={start} why={planned ? null : 'The plan appears here once the files are accepted.'} {onclose}>
-  <div class="form">
-    <label>Binaries and their .minisig files <input type="file" multiple required onchange={(event) => (files = [...(event.currentTarget.files ?? [])])} /></label>
-    <label>Hosts <input class="field" placeholder="all, or names separated by spaces" onchange={(event) => (hosts = event.currentTarget.value.split(/[\s,]+/).filter(Boolean))} /></label>
-    <label>Most hosts per wave <input class="field" type="number" min="1" required bind:value={batch} /></label>
-    <label>Roll back unless reconnected within (seconds) <input class="field" type="number" min="10" max="3600" required bind:value={timeout} /></label>
-    {#if plan}
-      {#await plan}<p class="muted">Checking</p>
-      {:then upgrade}
-        {@const others = upgrade.hosts.filter(({ state }) => state !== 'pending')}
-        <p>{count(upgrade.hosts.length - others.length, 'host')} will be upgraded. Containers and traffic continue.</p>
-        {#each others.slice(0, 10) as host (host.id)}<p class="muted">{host.name}: <Prose text={oneLine(host.reason ?? host.state)} /></p>{/each}
-      {:catch error}<Notice tone="bad" title="Cannot upgrade"><Prose text={oneLine(error.message, 400)} /></Notice>{/await}
-    {/if}
-    {#if progress !== null}<label>Uploading, {Math.round(progress * 100)} % <progress value={progress}></progress></label>{/if}
-  </div>
+  <label>Binaries and their .minisig files <input type="file" multiple required onchange={(event) => (files = [...(event.currentTarget.files ?? [])])} /></label>
+  <label>Hosts <input class="field" placeholder="all, or names separated by spaces" onchange={(event) => (hosts = event.currentTarget.value.split(/[\s,]+/).filter(Boolean))} /></label>
+  <label>Most hosts per wave <input class="field" type="number" min="1" required bind:value={batch} /></label>
+  <label>Roll back unless reconnected within (seconds) <input class="field" type="number" min="10" max="3600" required bind:value={timeout} /></label>
+  {#if plan}
+    {#await plan}<p class="muted">Checking</p>
+    {:then upgrade}
+      {@const others = upgrade.hosts.filter(({ state }) => state !== 'pending')}
+      <p>{count(upgrade.hosts.length - others.length, 'host')} will be upgraded. Containers and traffic continue.</p>
+      {#each others.slice(0, 10) as host (host.id)}<p class="muted">{host.name}: <Prose text={oneLine(host.reason ?? host.state)} /></p>{/each}
+    {:catch error}<Notice tone="bad" title="Cannot upgrade"><Prose text={oneLine(error.message, 400)} /></Notice>{/await}
+  {/if}
+  {#if progress !== null}<label>Uploading, {Math.round(progress * 100)} % <progress value={progress}></progress></label>{/if}
 </ConfirmDialog>

@@ -1,18 +1,21 @@
 <!-- Who may sign in, and as what. For admins; the last enabled admin cannot be taken away, which the server says. -->
 <script lang="ts">
   import { access, ROLE_WORDS, ROLES, type User } from '../lib/access';
-  import { asApiError, type ApiError, type Role } from '../lib/api';
+  import { asApiError, type Role } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
   import { scopeWords, type Scope } from '../lib/scopes';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
-  import ActButton from './ActButton.svelte';
   import Age from './Age.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import Dialog from './Dialog.svelte';
   import Fault from './Fault.svelte';
+  import Form from './Form.svelte';
   import ScopeFields from './ScopeFields.svelte';
   import Secret from './Secret.svelte';
+  import SessionList from './SessionList.svelte';
   import Table from './Table.svelte';
 
   const COLUMNS = [
@@ -27,42 +30,39 @@
   let name = $state('');
   let role = $state<Role>('viewer');
   let scope = $state.raw<Scope | null>(null);
-  let scoping = $state<{ name: string; scope: Scope | null } | null>(null);
+  let scoping = $state<{ user: User; scope: Scope | null } | null>(null);
+  let granting = $state<{ user: User; role: Role } | null>(null);
+  let sessionsOf = $state<string | null>(null);
   let secret = $state.raw<{ title: string; text: string } | null>(null);
-  let error = $state.raw<ApiError | null>(null);
   let asking = $state.raw<{ what: 'disable' | 'enable' | 'reset' | 'delete'; user: User } | null>(null);
 
   const why = $derived(/^[a-z0-9][a-z0-9._@-]{0,62}$/.test(name.trim()) ? null : name.trim() === '' ? 'Enter a name.' : 'Use 1 to 63 characters: a-z, 0-9, ".", "_", "@" and "-".');
 
-  function keep(made: User): void {
+  async function keep(made: User): Promise<void> {
     if (made.invite_url) secret = { title: `Invite link for ${made.name}`, text: made.invite_url };
-    list.soon();
+    // An admin who gives up the role can no longer read the list.
+    await (isOwn(made) ? session.refresh() : list.now());
   }
 
-  async function tried(what: () => Promise<void>): Promise<void> {
-    error = null;
-    try {
-      await what();
-    } catch (cause) {
-      error = asApiError(cause);
-      list.soon();
-    }
+  async function add(): Promise<void> {
+    const { value } = await access.addUser(name.trim(), role, scope);
+    name = '';
+    await keep(value);
   }
 
-  const add = (event: SubmitEvent): void => {
-    event.preventDefault();
-    void tried(async () => {
-      keep((await access.addUser(name.trim(), role, scope)).value);
-      name = '';
-    });
-  };
+  const change = async (user: User, what: Schema['AccountChange']) => keep((await access.changeUser(user, what)).value);
+
+  /** The list keeps showing the stored role until the server has accepted another. */
+  function askRole(user: User, select: HTMLSelectElement): void {
+    granting = { user, role: select.value as Role };
+    select.value = user.role;
+  }
 
   async function act(): Promise<void> {
     if (!asking) return;
     const { what, user } = asking;
-    if (what === 'delete') await access.removeUser(user.name);
-    else keep((await access.changeUser(user.name, what === 'reset' ? { password: true } : { disabled: what === 'disable' })).value);
-    list.soon();
+    if (what === 'delete') await access.removeUser(user).then(() => list.now());
+    else await change(user, what === 'reset' ? { password: true } : { disabled: what === 'disable' });
   }
   const words = (user: string) => ({
     disable: [`Disable ${user}?`, 'Disable 1 user', 'The user is signed out everywhere and cannot sign in until enabled again. Their API tokens also stop working, and their unused join tokens are revoked.', 'set --disable'],
@@ -75,15 +75,17 @@
 {#snippet cell(id: string, user: User)}
   {#if id === 'name'}<bdi>{oneLine(user.name)}</bdi>{#if isOwn(user)}{' '}<span class="muted">(you)</span>{/if}{#if user.disabled}{' '}<span class="muted">disabled</span>{/if}
   {:else if id === 'role'}
-    <select class="field" aria-label="Role of {user.name}" value={user.role} onchange={(event) => tried(async () => keep((await access.changeUser(user.name, { role: event.currentTarget.value as Role })).value))}>
+    <select class="field" aria-label="Role of {user.name}" value={user.role} onchange={(event) => askRole(user, event.currentTarget)}>
       {#each ROLES as one (one)}<option>{one}</option>{/each}
     </select>
   {:else if id === 'scope'}<bdi class:muted={!user.scope}>{oneLine(scopeWords(user.scope), 300)}</bdi>
   {:else if id === 'made'}<Age time={user.created_at} />
   {:else}
     <div class="does">
-      {#if user.role !== 'admin'}<button type="button" class="button plain" aria-label="Scope of {user.name}" onclick={() => (scoping = { name: user.name, scope: user.scope ?? null })}>Scope</button>{/if}
-      <button type="button" class="button plain" onclick={() => (asking = { what: 'reset', user })}>Reset password</button>
+      {#if user.role !== 'admin'}<button type="button" class="button plain" aria-label="Scope of {user.name}" onclick={() => (scoping = { user, scope: user.scope ?? null })}>Scope</button>{/if}
+      <button type="button" class="button plain" aria-label="Sessions of {user.name}" onclick={() => (sessionsOf = user.name)}>Sessions</button>
+      {#if isOwn(user)}<a class="button plain" href="/settings/account">Change password</a>
+      {:else}<button type="button" class="button plain" onclick={() => (asking = { what: 'reset', user })}>Reset password</button>{/if}
       <button type="button" class="button plain" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: user.disabled ? 'enable' : 'disable', user })}>{user.disabled ? 'Enable' : 'Disable'}</button>
       <button type="button" class="button plain danger" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: 'delete', user })}>Delete</button>
       {#if isOwn(user)}<span class="own muted small" id={own}>only another admin can change your account</span>{/if}
@@ -92,22 +94,33 @@
 {/snippet}
 
 {#if secret}<Secret title={secret.title} text={secret.text} name="invite link" advice="Send it to them privately. It works once, within 7 days." onclose={() => (secret = null)} />{/if}
-<Fault what="Action failed" {error} />
 <Fault what="Could not load users" error={list.error} />
 {#if list.value}
   <Table caption="Users" columns={COLUMNS} rows={list.value.items} key={(user) => user.name} {cell} />
 {/if}
-<form class="fields" onsubmit={add}>
+<Form row name="invitation" action="Invite user" {why} act={add}>
   <label>Name <input class="field" bind:value={name} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>Role <select class="field" bind:value={role}>{#each ROLES as one (one)}<option>{one}</option>{/each}</select></label>
   <ScopeFields bind:scope />
-  <ActButton submit {why}>Invite user</ActButton>
-</form>
+</Form>
 <p class="muted small">{role}: {ROLE_WORDS[role]}. You get a link at which the user chooses a password.</p>
 
+{#if sessionsOf}<Dialog title="Sessions of {sessionsOf}" onclose={() => (sessionsOf = null)}><SessionList user={sessionsOf} /></Dialog>{/if}
+{#if granting}
+  {@const { user, role } = granting}
+  {@const unscoped = role === 'admin' && Boolean(user.scope)}
+  <ConfirmDialog
+    title="Change the role of {user.name}?" action="Make {role}" danger={role === 'admin' || isOwn(user)} why={role === user.role ? 'Choose another role.' : null}
+    act={() => change(user, { role, unscoped })} onclose={() => (granting = null)}>
+    <label>New role <select class="field" data-consent bind:value={granting.role}>{#each ROLES as one (one)}<option>{one}</option>{/each}</select></label>
+    <p>From {user.role} to {role}: {ROLE_WORDS[role]}.</p>
+    {#if unscoped}<p><strong>An admin has no scope, so the role applies everywhere.</strong></p>{/if}
+    {#if isOwn(user)}<p><strong>Only another admin can give you your role back.</strong></p>{/if}
+  </ConfirmDialog>
+{/if}
 {#if scoping}
-  {@const { name, scope } = scoping}
-  <ConfirmDialog title="Scope of {name}" action="Save scope" act={async () => keep((await access.changeUser(name, scope ? { scope } : { unscoped: true })).value)} onclose={() => (scoping = null)}>
+  {@const { user, scope } = scoping}
+  <ConfirmDialog title="Scope of {user.name}" action="Save scope" act={() => change(user, scope ? { scope } : { unscoped: true })} onclose={() => (scoping = null)}>
     <ScopeFields bind:scope={scoping.scope} />
     <p>The role will apply {scope ? 'to ' : ''}<bdi>{scopeWords(scope)}</bdi>. This also limits the user's API tokens.</p>
   </ConfirmDialog>

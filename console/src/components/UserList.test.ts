@@ -25,20 +25,25 @@ test('on an own account nothing is offered that locks one out, and it is said wh
   vi.spyOn(access, 'users').mockResolvedValue({ items: [olga, { ...olga, name: 'eve' }] });
   session.user = { name: 'olga', role: 'admin' };
   vi.spyOn(access, 'createdBy').mockResolvedValue({ items: [{ kind: 'token', name: '3', label: 'rack' }] });
-  const { findAllByRole, findByText, getByText, getByRole } = render(UserList);
+  const { findAllByRole, findByText, getAllByRole, getByText, getByRole } = render(UserList);
   const [own, other] = (await findAllByRole('button', { name: 'Delete' })) as HTMLButtonElement[];
   expect([own?.disabled, other?.disabled]).toEqual([true, false]);
   expect(own?.getAttribute('aria-describedby')).toBe(getByText('only another admin can change your account').id);
+  expect(getAllByRole('button', { name: 'Reset password' }).map((button) => button.closest('tr'))).toEqual([other?.closest('tr')]);
   await fireEvent.click(other!);
   getByText('muster users rm eve');
   await findByText('3 (rack)');
   getByRole('heading', { name: 'Delete eve?', hidden: true });
 });
 
-test('the last admin stays, and it is said why', async () => {
+test('a role changes only after a question, and a refused one is not shown', async () => {
   vi.spyOn(access, 'users').mockResolvedValue({ items: [olga] });
-  vi.spyOn(access, 'changeUser').mockRejectedValue(new ApiError(409, 'the last admin', 'there must be one'));
-  const { findByLabelText, findByText } = render(UserList);
-  await fireEvent.change(await findByLabelText('Role of olga'), { target: { value: 'viewer' } });
+  const change = vi.spyOn(access, 'changeUser').mockRejectedValue(new ApiError(409, 'the last admin', 'there must be one'));
+  const { findByLabelText, findByText, getByRole } = render(UserList);
+  const select = (await findByLabelText('Role of olga')) as HTMLSelectElement;
+  await fireEvent.change(select, { target: { value: 'viewer' } });
+  expect(change).not.toHaveBeenCalled();
+  await fireEvent.submit(getByRole('button', { name: 'Make viewer', hidden: true }).closest('form')!);
   await findByText('there must be one');
+  expect(select.value).toBe('admin');
 });

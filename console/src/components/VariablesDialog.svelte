@@ -1,16 +1,13 @@
 <!-- Edits all variables of a project, and deploys its stored files once with the changes. -->
 <script lang="ts">
-  import { onMount } from 'svelte';
-  import { asApiError, type ApiError } from '../lib/api';
-  import { formatDotenv, type Variables } from '../lib/dotenv';
-  import { parsedVariables } from '../lib/parsed-variables.svelte';
+  import { VariablesForm } from '../lib/parsed-variables.svelte';
   import { changesServices, isDestructive, planOf, whyNotDeploy } from '../lib/plans';
   import { deploymentHref, router } from '../lib/router.svelte';
   import { deployWords } from '../lib/service-words';
   import { projectPath, services, type Plan } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { oneLine } from '../lib/text';
-  import { describeChanges, editableVariables, isGeneratedPassword, projectVariables, variableChanges } from '../lib/variables';
+  import { editableVariables, isGeneratedPassword, valuesOf } from '../lib/variables';
   import Fault from './Fault.svelte';
   import PlanDialog from './PlanDialog.svelte';
   import VariablesField from './VariablesField.svelte';
@@ -22,43 +19,26 @@
     onclose: () => void;
   }
   const { project, deployment, onclose }: Props = $props();
-  let stored = $state.raw<{ own: Variables; shown: Variables; deployable: boolean }>();
-  let error = $state.raw<ApiError | null>(null);
-  let text = $state('');
+  const form = new VariablesForm(async () => {
+    const [list, source] = await Promise.all([services.variables(project), services.source(project, deployment)]);
+    const own = valuesOf(list);
+    return { own, shown: editableVariables(own, source?.variables ?? {}), deployable: source?.complete ?? false, version: list.etag };
+  });
   let plan = $state.raw<Plan | null>(null);
 
-  onMount(async () => {
-    try {
-      const [own, source] = await Promise.all([projectVariables(project), services.source(project, deployment)]);
-      stored = { own, shown: editableVariables(own, source?.variables ?? {}), deployable: source?.complete ?? false };
-      text = formatDotenv(stored.shown);
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-  });
-
-  const parsed = parsedVariables(() => text);
-  const values = $derived(parsed.current?.error === null ? parsed.current.values : null);
-  const changes = $derived(stored && values ? variableChanges(stored.shown, values, stored.own) : {});
-  const description = $derived(describeChanges(changes));
+  const { stored, values, changes, description } = $derived(form);
   const unremovable = $derived(values ? Object.keys(stored?.shown ?? {}).filter((name) => !(name in values) && !(name in changes)) : []);
   const body = $derived({ redeploy: { deployment, variables: changes }, message: oneLine(`Variables: ${description}`) });
-  const why = $derived.by(() => {
-    if (!stored) return error ? 'The variables are unavailable.' : 'Loading variables.';
-    if (!stored.deployable && session.scope) return 'A user with a scope can change variables once the project has been deployed.';
-    if (!parsed.current) return 'Reading the variables.';
-    if (parsed.current.error) return 'Fix the variables.';
-    return description ? null : 'No changes yet.';
-  });
+  const why = $derived(stored?.deployable === false && session.scope ? 'A user with a scope can change variables once the project has been deployed.' : form.why);
   const request = $derived(stored?.deployable && !why ? planOf(projectPath(project), body) : null);
 
   /** A deployment that changes no service still saves the variables, and unlike PATCH it is allowed within a scope. */
   async function save(): Promise<void> {
     if (!stored?.deployable) {
-      await services.changeVariables(project, changes);
+      await services.changeVariables(project, changes, stored?.version);
       return;
     }
-    const { value: started } = await services.deploy(project, body);
+    const { value: started } = await services.deploy(project, body, stored.version);
     if (started) router.go(deploymentHref(started.id));
   }
 </script>
@@ -66,9 +46,9 @@
 <PlanDialog
   title="Edit variables" action={plan && changesServices(plan) ? deployWords(plan) : 'Save variables'} danger={isDestructive(plan)}
   {request} onplan={(next) => (plan = next)} why={why ?? (request && whyNotDeploy(plan))} act={save} {onclose}>
-  <Fault what="Could not load variables" {error} />
+  <Fault what="Could not load variables" error={form.loading.error} />
   {#if stored}
-    <VariablesField bind:text error={parsed.current?.error ?? null} rows={10} />
+    <VariablesField bind:text={form.text} error={form.parsed.current?.error ?? null} rows={10} />
     {#if deployment}<p class="muted">This deploys the files of deployment {deployment} again, with your changes.</p>{/if}
     {#if Object.keys(stored.own).some(isGeneratedPassword)}<p class="muted">Generated database passwords are kept, and not shown.</p>{/if}
     {#if unremovable.length > 0}<p class="muted">Kept, because they came with the deployment: {oneLine(unremovable.join(', '))}.</p>{/if}

@@ -10,7 +10,7 @@
 <div>
   <label for={id}>Variables</label>
   <textarea
-    {id} class="field mono" {rows} bind:value={text} placeholder="NAME=value" aria-invalid={error !== null} aria-describedby="{id}-help"
+    {id} class="field mono" {rows} bind:value={text} data-secret placeholder="NAME=value" aria-invalid={error !== null} aria-describedby="{id}-help"
     autocomplete="off" autocapitalize="none" spellcheck="false"></textarea>
   <p id="{id}-help" class="small {error ? 'error' : 'muted'}" aria-live="polite"><Prose text={visible(error ?? 'One per line, or paste a .env file.')} /></p>
 </div>

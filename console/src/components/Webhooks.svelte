@@ -1,12 +1,14 @@
 <!-- Webhooks: creating, testing and removing them, and their recent deliveries. -->
 <script lang="ts">
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api } from '../lib/api';
   import type { Schema } from '../lib/openapi';
   import { shellQuote } from '../lib/shell';
+  import { Submission } from '../lib/submission.svelte';
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import Age from './Age.svelte';
   import ConditionNotes from './ConditionNotes.svelte';
+  import ConfirmButton from './ConfirmButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Dialog from './Dialog.svelte';
   import Fault from './Fault.svelte';
@@ -22,22 +24,15 @@
   $effect(() => watched.follow());
   let form = $state<{ name: string; url: string; events: string[] } | null>(null);
   let secret = $state<string | null>(null);
-  let testing = $state<string | null>(null);
   let history = $state<string | null>(null);
-  let removing = $state<string | null>(null);
-  let error = $state.raw<ApiError | null>(null);
+  const testing = new Submission();
   const path = (name: string): string => `/webhooks/${encodeURIComponent(name)}`;
 
   async function create(): Promise<void> {
     secret = (await api.write<Schema['CreatedWebhook']>('POST', '/webhooks', form)).value.secret;
     await watched.now();
   }
-  async function test(name: string): Promise<void> {
-    testing = name;
-    error = await api.write('POST', `${path(name)}/test`).then(() => null, asApiError);
-    await watched.now();
-    testing = null;
-  }
+  const test = (name: string) => testing.run(() => api.write('POST', `${path(name)}/test`).finally(() => watched.now()));
 </script>
 
 {#snippet result(delivery: Delivery)}
@@ -52,14 +47,18 @@
   {:else if id === 'events'}{events.join(', ') || 'all'}
   {:else if id === 'last'}{#if last_delivery}{@render result(last_delivery)}{:else}<span class="muted">no deliveries</span>{/if}
   {:else}
-    <button type="button" class="button plain" aria-label="Test {name}" disabled={testing !== null} onclick={() => test(name)}>Test</button>
+    <button type="button" class="button plain" aria-label="Test {name}" disabled={testing.busy} onclick={() => test(name)}>Test</button>
     <button type="button" class="button plain" aria-label="History of {name}" onclick={() => (history = name)}>History</button>
-    <button type="button" class="button plain danger" aria-label="Remove {name}" onclick={() => (removing = name)}>Remove</button>
+    <ConfirmButton
+      label="Remove" look="plain danger" name="Remove {name}" title="Remove the webhook {name}?" action="Remove webhook" danger
+      command="muster webhooks rm {shellQuote(name)}" act={() => api.write('DELETE', path(name)).then(() => watched.now())}>
+      <p>Its pending deliveries are dropped.</p>
+    </ConfirmButton>
   {/if}
 {/snippet}
 
 <Fault what="Could not load webhooks" error={watched.error} />
-<Fault what="Could not send the test" {error} />
+<Fault what="Could not send the test" error={testing.error} />
 {#if secret}<Secret title="Signing secret" name="signing secret" text={secret} onclose={() => (secret = null)} />{/if}
 {#if watched.value?.items.length}<Table caption="Webhooks" columns={COLUMNS} rows={watched.value.items} key={(webhook) => webhook.name} {cell} />
 {:else if watched.value}<p class="muted small">No webhooks. They report stopped rollouts, offline hosts, and failed deployments, backups and certificates.</p>{/if}
@@ -67,12 +66,10 @@
 
 {#if form}
   <ConfirmDialog title="Add a webhook" action="Create webhook" command="muster webhooks create {shellQuote(form.name || 'NAME')} URL{form.events.map((event) => ` --event ${event}`).join('')}" act={create} onclose={() => (form = null)}>
-    <div class="form">
-      <label>Name <input class="field" required maxlength="63" bind:value={form.name} /></label>
-      <label>URL <input class="field" type="url" required autocomplete="off" placeholder="your endpoint, or a Slack incoming webhook" bind:value={form.url} /></label>
-      <p class="muted">Events to send. With none selected, all are sent. Alerts and held changes go to alert channels.</p>
-      {#each watched.value?.event_types ?? [] as event (event)}<label><input type="checkbox" value={event} bind:group={form.events} /> {event}</label>{/each}
-    </div>
+    <label>Name <input class="field" required maxlength="63" bind:value={form.name} /></label>
+    <label>URL <input class="field" type="url" required autocomplete="off" placeholder="your endpoint, or a Slack incoming webhook" data-secret bind:value={form.url} /></label>
+    <p class="muted">Events to send. With none selected, all are sent. Alerts and held changes go to alert channels.</p>
+    {#each watched.value?.event_types ?? [] as event (event)}<label><input type="checkbox" value={event} bind:group={form.events} /> {event}</label>{/each}
   </ConfirmDialog>
 {/if}
 {#if history}
@@ -84,12 +81,6 @@
       </ul>
     {:catch cause}<Fault what="Could not load deliveries" error={cause} />{/await}
   </Dialog>
-{/if}
-{#if removing}
-  {@const name = removing}
-  <ConfirmDialog title="Remove the webhook {name}?" action="Remove webhook" danger command="muster webhooks rm {shellQuote(name)}" act={() => api.write('DELETE', path(name)).then(() => watched.now())} onclose={() => (removing = null)}>
-    <p>Its pending deliveries are dropped.</p>
-  </ConfirmDialog>
 {/if}
 
 <style>

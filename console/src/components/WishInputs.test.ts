@@ -1,16 +1,10 @@
-// What a file wants: variables are given on, a missing secret is set where it is missed.
+// What a file wants: variables are given on, and so is the value of a missing secret.
 import { fireEvent, render } from '@testing-library/svelte';
-import { afterEach, expect, test, vi } from 'vitest';
-import { services } from '../lib/services';
-import { session } from '../lib/session.svelte';
+import { expect, test, vi } from 'vitest';
 import WishInputs from './WishInputs.svelte';
 
-afterEach(() => {
-  session.user = null;
-  vi.restoreAllMocks();
-});
 const missing = { variables: ['TAG'], files: ['./web.env'], secrets: ['db'] };
-const props = { project: 'shop', variables: ['TAG', 'PORT'], missing, given: { variables: {}, files: {} }, onchange: () => {}, onset: () => {} };
+const props = { variables: ['TAG', 'PORT'], missing, given: { variables: {}, files: {} }, onchange: () => {} };
 
 test('a variable is marked while it is missing, and its value is handed on', async () => {
   const onchange = vi.fn();
@@ -21,13 +15,12 @@ test('a variable is marked while it is missing, and its value is handed on', asy
   expect(onchange).toHaveBeenCalledWith({ variables: { TAG: '2' }, files: {} });
 });
 
-test('a secret is set in place, and then it is asked again', async () => {
-  session.user = { name: 'olga', role: 'operator' };
-  const set = vi.spyOn(services, 'setSecret').mockResolvedValue({ value: undefined, etag: null, status: 204 });
-  const onset = vi.fn();
-  const { getByLabelText, getByRole } = render(WishInputs, { ...props, onset });
-  await fireEvent.input(getByLabelText(/^The secret db of shop is/), { target: { value: 'hush' } });
-  await fireEvent.submit(getByRole('button', { name: 'Set secret' }).closest('form')!);
-  await vi.waitFor(() => expect(onset).toHaveBeenCalled());
-  expect(set).toHaveBeenCalledWith('shop', 'db', new TextEncoder().encode('hush'));
+test('the value of a missing secret is handed on, and stays editable', async () => {
+  const onchange = vi.fn();
+  const { getByLabelText, rerender } = render(WishInputs, { ...props, onchange });
+  await fireEvent.input(getByLabelText(/^db\s+not set/), { target: { value: 'hush' } });
+  const given = { variables: {}, files: {}, secrets: { db: 'hush' } };
+  expect(onchange).toHaveBeenCalledWith(given);
+  await rerender({ given, missing: { ...missing, secrets: [] } });
+  expect((getByLabelText('db') as HTMLInputElement).value).toBe('hush');
 });

@@ -6,6 +6,7 @@ import type { Scope } from './scopes';
 export type CreatedAccess = Schema['CreatedAccess'];
 export type User = Schema['Account'];
 export type ApiToken = Schema['ApiToken'];
+export type LoginSession = Schema['UserSession'];
 export type CreatedApiToken = Schema['CreatedApiToken'];
 export type EnrolToken = Schema['Token'];
 export type TokenRotation = Schema['TokenRotation'];
@@ -24,9 +25,11 @@ const user = (name: string): string => `/users/${encodeURIComponent(name)}`;
 export const access = {
   users: (): Promise<Schema['AccountList']> => api.get('/users'),
   addUser: (name: string, role: Role, scope: Scope | null): Promise<Tagged<User>> => api.write('POST', '/users', { name, role, scope }),
-  changeUser: (name: string, change: Schema['AccountChange']): Promise<Tagged<User>> => api.write('PATCH', user(name), change),
+  changeUser: ({ name, etag }: User, change: Schema['AccountChange']): Promise<Tagged<User>> => api.write('PATCH', user(name), change, etag),
+  sessions: async (name: string) => (await api.get<Schema['UserSessionList']>(`${user(name)}/sessions`)).items,
+  endSession: (name: string, id: string) => api.write('DELETE', `${user(name)}/sessions/${encodeURIComponent(id)}`),
   createdBy: (name: string): Promise<Schema['CreatedAccessList']> => api.get(`${user(name)}/access`),
-  removeUser: (name: string): Promise<Tagged<void>> => api.write('DELETE', user(name)),
+  removeUser: (seen: User) => api.remove(user(seen.name), seen),
   tokens: (): Promise<Schema['ApiTokenList']> => api.get('/api-tokens'),
   addToken: (label: string, role: Role, days: number | null, scope: Scope | null): Promise<Tagged<CreatedApiToken>> =>
     api.write('POST', '/api-tokens', { label, role, scope, ...(days ? { expires_in: `${days}d` } : {}) }),

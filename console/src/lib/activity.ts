@@ -2,7 +2,9 @@
 import { api } from './api';
 import { assignments } from './assignments';
 import { ACTIONS, actionSentence, audit, objectWords, type AuditItem } from './audit';
+import type { Schema } from './openapi';
 import { configHref, deploymentHref } from './router.svelte';
+import { scopeWords } from './scopes';
 import { bytes, count, plain, shortDigests } from './text';
 
 /** Names for objects that the log knows only by ID, such as "assignment/7". */
@@ -35,6 +37,22 @@ function objectOf({ object, action }: AuditItem, fields: Fields, names: Names): 
 
 type Change = Pick<AuditItem, 'action' | 'before' | 'after'>;
 
+/** A longer value, such as a certificate, is only under "Details". */
+const LONGEST_VALUE = 100;
+
+function differences(old: Fields, now: Fields): string[] {
+  // An entry omits a scope that is not set.
+  const keys = new Set([...Object.keys(now), ...('scope' in old ? ['scope'] : [])]);
+  return [...keys].flatMap((key) => {
+    const [from = '', to = ''] = [old[key], now[key]].map((value) => (key === 'scope' ? scopeWords(value as Schema['Scope']) : plain(value)));
+    const name = key.replaceAll('_', ' ');
+    if (from === to) return [];
+    if (key === 'password' || to.length > LONGEST_VALUE) return [name];
+    const hasFrom = (key in old || key === 'scope') && from.length <= LONGEST_VALUE;
+    return [hasFrom ? `${name} from ${from} to ${to}` : `${name} to ${to}`];
+  });
+}
+
 function factList({ action, before, after }: Change): unknown[] {
   const [old, now] = [fieldsOf(before), fieldsOf(after)];
   const revision = now.revision && `revision ${now.revision}`;
@@ -44,9 +62,7 @@ function factList({ action, before, after }: Change): unknown[] {
   if (action === 'assignment.release') return [revision, typeof now.released === 'number' && `to ${count(now.released, 'agent')}`];
   if (action === 'agent.pin') return [`${now.config} ${revision}`];
   if (action === 'deployment.approve') return [plain(now.stages)];
-  if (action.endsWith('.change') || action === 'app-telemetry.set') {
-    return Object.keys(now).filter((key) => plain(old[key]) !== plain(now[key])).map((key) => `${key.replaceAll('_', ' ')}${typeof now[key] === 'object' || plain(now[key]).length > 60 ? '' : ` ${key in old ? `from ${plain(old[key])} ` : ''}to ${plain(now[key])}`}`);
-  }
+  if (action.endsWith('.change') || action === 'app-telemetry.set') return differences(old, now);
   if (action.startsWith('assignment.')) return [revision, fieldsOf(now.pause).text ?? now.reason];
   const size = typeof now.size_bytes === 'number' && bytes(now.size_bytes);
   return [revision, now.version && `version ${now.version}`, size, now.platform, now.role && `role ${now.role}`, now.service && `service ${now.service}`, now.hosts && plain(now.hosts), now.cron, quoted, now.reason];
@@ -66,10 +82,35 @@ export function sentenceOf(item: AuditItem, names: Names = {}): Sentence {
   return sentence;
 }
 
+/** Words that join the parts of a sentence. No entry stores them. */
+const JOINING = new Set(['a', 'an', 'the', 'of', 'on', 'in', 'for', 'from', 'to', 'or', 'no', 'none', 'every', 'everywhere']);
+/** Words that a sentence adds to the facts of an action. */
+const FACT_WORDS: Record<string, string> = {
+  'assignment.create': 'agent', 'assignment.release': 'agents', 'label.change': 'removed agents', 'user.change': 'configurations', 'config.validate': 'agent',
+};
+/** The API's limit. */
+const MOST_WORDS = 12;
+
 /** The API's `q`. The log stores "project.deploy" where a sentence says "deployed", so a word also names the actions that are worded with it. */
 export function searchOf(text: string): string {
-  const worded = (word: string): string[] => ACTIONS.filter((action) => !action.includes(word) && actionSentence(action).toLowerCase().split(' ').some((said) => (word.length > 2 ? said.startsWith(word) : said === word)));
-  return text.split(/[\s|]+/).filter(Boolean).map((word) => [word, ...worded(word.toLowerCase())].join('|')).join(' ');
+  const wordsOf = (action: string): string[] => `${actionSentence(action)} ${FACT_WORDS[action] ?? ''}`.toLowerCase().split(' ');
+  const worded = (word: string): string[] => ACTIONS.filter((action) => !action.includes(word) && wordsOf(action).some((said) => (word.length > 2 ? said.startsWith(word) : said === word)));
+  const typed = text.replaceAll('(API token)', '').split(/[\s|=]+/).map((word) => word.replace(/^[(“]+|[)”:;,.…]+$/g, '')).filter(Boolean);
+  const meant = typed.filter((word) => !JOINING.has(word.toLowerCase()));
+  return (meant.length > 0 ? meant : typed).slice(0, MOST_WORDS).map((word) => [word, ...worded(word.toLowerCase())].join('|')).join(' ');
+}
+
+/** The API's bound for a local day such as "2027-01-08". `until` is exclusive, so it is the start of the next day. */
+export function boundOf(key: 'since' | 'until', day: string): string {
+  const at = new Date(`${day}T00:00:00`);
+  if (key === 'until') at.setDate(at.getDate() + 1);
+  return Number.isNaN(at.getTime()) ? '' : at.toISOString();
+}
+
+/** The first or last local day that a bound includes. */
+export function dayOf(key: 'since' | 'until', bound = ''): string {
+  const at = new Date(Date.parse(bound) - (key === 'until' ? 1 : 0));
+  return Number.isNaN(at.getTime()) ? '' : new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
 }
 
 const MOST_AGENTS = 20;

@@ -49,10 +49,14 @@ export function labelText(agent: Pick<AgentSummary, 'labels'>): string {
   return Object.entries(agent.labels ?? {}).map(([key, value]) => `${key}=${value}`).join(', ');
 }
 
-/** "web 3", and whether the agent is pinned to it. After a layer's failure, that layer. */
 export function revisionText(agent: Pick<AgentSummary, 'config'>): string {
+  return revisionParts(agent).join(' ');
+}
+
+/** "web" and "3", with whether the agent is pinned to it. After a layer's failure, that layer. */
+export function revisionParts(agent: Pick<AgentSummary, 'config'>): string[] {
   const { config, revision, override, state, reason } = agent.config ?? {};
   const layer = state === 'failed' && /^(layer [^:]+): /.exec(reason ?? '')?.[1];
-  if (layer) return layer;
-  return config && revision ? `${config} ${revision}${override ? ', pinned' : ''}` : '';
+  if (layer) return [layer];
+  return config && revision ? [config, `${revision}${override ? ', pinned' : ''}`] : [];
 }

@@ -14,15 +14,15 @@ export const alerts = {
   list: () => items<Alert>('/alerts'),
   history: () => items<Alert>('/alerts/history?limit=200'),
   rules: () => items<AlertRule>('/alert-rules'),
-  changeRule: (name: string, change: Schema['AlertRuleChange']) => api.write('PATCH', `/alert-rules/${name}`, change),
+  changeRule: ({ name, etag }: AlertRule, change: Schema['AlertRuleChange']) => api.write('PATCH', `/alert-rules/${name}`, change, etag),
   silences: () => items<Silence>('/alert-silences'),
   silence: (silence: Schema['NewSilence']) => api.write('POST', '/alert-silences', silence),
   endSilence: (id: number) => api.write('DELETE', `/alert-silences/${id}`),
   channels: () => api.get<Schema['AlertChannelList']>('/alert-channels'),
   addChannel: (body: Schema['NewAlertChannel']) => api.write<Schema['SavedAlertChannel']>('POST', '/alert-channels', body),
-  changeChannel: (name: string, change: Schema['AlertChannelChange']) => api.write<Schema['SavedAlertChannel']>('PATCH', channel(name), change),
+  changeChannel: ({ name, etag }: AlertChannel, change: Schema['AlertChannelChange']) => api.write<Schema['SavedAlertChannel']>('PATCH', channel(name), change, etag),
   testChannel: (name: string) => api.write<Schema['WebhookDelivery']>('POST', `${channel(name)}/test`),
-  removeChannel: (name: string) => api.write('DELETE', channel(name)),
+  removeChannel: (seen: AlertChannel) => api.remove(channel(seen.name), seen),
 };
 
 /** "host_offline" is "Host offline". */

@@ -1,6 +1,6 @@
 // The API client: problems become errors with their field, sessions that end are told, writes carry the csrf token.
 import { expect, test, vi } from 'vitest';
-import { Api, ApiError } from './api';
+import { Api, ApiError, CREATE } from './api';
 
 const json = (status: number, body: unknown, headers: Record<string, string> = {}): Response =>
   new Response(JSON.stringify(body), { status, headers: { 'content-type': 'application/json', ...headers } });
@@ -50,4 +50,23 @@ test("ages follow the server's clock when ours is off", async () => {
   const api = new Api(async () => json(200, {}, { date: ahead }));
   await api.overview();
   expect(Math.round(api.skew / 60_000)).toBe(10);
+});
+
+test('a write sends its condition', async () => {
+  const sent: unknown[] = [];
+  const api = new Api(async (_, init) => (sent.push(init?.headers), json(200, {})));
+  await api.write('PUT', '/sources/shop', {}, CREATE);
+  await api.write('PUT', '/sources/shop', {}, '"3"');
+  expect(sent).toMatchObject([{ 'if-none-match': '*' }, { 'if-match': '"3"' }]);
+});
+
+test('a POST that is sent again after a lost answer keeps its key, and a later one gets another', async () => {
+  const keys: string[] = [];
+  const statuses = [504, 201, 201];
+  const api = new Api(async (_, init) => (keys.push(new Headers(init?.headers).get('idempotency-key') ?? ''), json(statuses.shift() ?? 500, {})));
+  const create = () => api.write('POST', '/api-tokens', { label: 'ci' });
+  await expect(create()).rejects.toMatchObject({ status: 504 });
+  await create();
+  await create();
+  expect([keys[1] === keys[0], keys[2] === keys[0]]).toEqual([true, false]);
 });

@@ -10,7 +10,7 @@ export type AgentSummary = Schema['AgentSummary'];
 export type Attribute = Schema['Attribute'];
 export type Health = Schema['Health'];
 export type ConfigFile = Schema['ConfigFile'];
-export type AgentDetail = Schema['AgentDetail'];
+export type AgentDetail = Versioned<Schema['AgentDetail']>;
 export type Strategy = Schema['RolloutStrategy'];
 export type Stage = Schema['RolloutStage'];
 export type Assignment = Schema['Assignment'];
@@ -23,6 +23,13 @@ export interface Tagged<T> {
   etag: string | null;
   status: number;
 }
+
+/** An object with its `ETag` header. The items of a list have that field already. */
+export type Versioned<T> = T & { etag?: string | null };
+/** The condition of a write: the version that filled the form, or `CREATE`. */
+export type Version = string | null | undefined;
+/** Refuses to replace an object that exists. */
+export const CREATE = '*';
 
 export type CreatedToken = Schema['CreatedToken'];
 export type Session = Schema['Session'];
@@ -48,6 +55,15 @@ export class ApiError extends Error {
     this.retryAfter = retryAfter;
     this.said = said;
   }
+
+  is(problem: string): boolean {
+    return this.said.type === `urn:muster:problem:${problem}`;
+  }
+
+  /** Whether someone else changed the object after it was read. */
+  get isStale(): boolean {
+    return this.status === 412 && !this.is('exists') && !this.is('unsupported-condition');
+  }
 }
 
 /** Whatever was thrown, as the one error that pages show. */
@@ -57,13 +73,20 @@ export function asApiError(cause: unknown): ApiError {
 
 type Fetch = (input: string, init?: RequestInit) => Promise<Response>;
 
+/** How long the same POST counts as a retry of one whose answer was lost. */
+const RETRY_MS = 120_000;
+
 export class Api {
   readonly base = '/api/v1';
   /** How far the server's clock is ahead of ours, in ms; ages are told by the server's clock. */
   skew = 0;
   /** Called when the server no longer knows our session. */
   onSignedOut: () => void = () => {};
+  /** Called when the server refuses a request, because the user's rights may have changed. */
+  onForbidden: () => void = () => {};
   #csrf = '';
+  /** The idempotency keys of POSTs that may have taken effect, by request. */
+  readonly #unanswered = new Map<string, string>();
   readonly #fetch: Fetch;
 
   constructor(fetcher: Fetch = (input, init) => fetch(input, init)) {
@@ -83,7 +106,7 @@ export class Api {
   }
 
   async signOut(): Promise<void> {
-    await this.#call<void>('DELETE', '/session');
+    await this.#call<void>('DELETE', '/session', undefined, false).catch((error: ApiError) => (error.status === 401 ? null : Promise.reject(error)));
   }
 
   overview(): Promise<Overview> {
@@ -101,7 +124,7 @@ export class Api {
   }
 
   agent(uid: string): Promise<AgentDetail> {
-    return this.#call('GET', `/agents/${encodeURIComponent(uid)}`);
+    return this.versioned(`/agents/${encodeURIComponent(uid)}`);
   }
 
   forget(uid: string): Promise<void> {
@@ -138,35 +161,55 @@ export class Api {
     return this.#exchange('GET', path, undefined, {}, true);
   }
 
-  /**
-   * Changes something. With an etag only if nobody else has changed it meanwhile. A POST carries a key of its own, so
-   * that it can be sent once more when its answer was lost on the way.
-   */
-  async write<T>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', path: string, body?: unknown, etag: string | null = null): Promise<Tagged<T>> {
-    const headers: Record<string, string> = etag ? { 'if-match': etag } : {};
-    if (method !== 'POST') return this.#exchange(method, path, body, headers, true);
-    headers['idempotency-key'] = randomKey();
+  async versioned<T extends object>(path: string): Promise<Versioned<T>> {
+    const { value, etag } = await this.tagged<T>(path);
+    return { ...value, etag };
+  }
+
+  /** Changes something, if it still has this version. */
+  write<T>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', path: string, body?: unknown, version?: Version): Promise<Tagged<T>> {
+    const headers: Record<string, string> = version ? { [version === CREATE ? 'if-none-match' : 'if-match']: version } : {};
+    return method === 'POST' ? this.#post(path, body, headers) : this.#exchange(method, path, body, headers, true);
+  }
+
+  /** Deletes an object, unless someone has changed it since it was read as `seen`. */
+  remove(path: string, seen: { etag?: Version }): Promise<Tagged<void>> {
+    return this.write('DELETE', path, undefined, seen.etag);
+  }
+
+  /** Takes effect once: after a lost answer, both our retry and the user's carry the first attempt's key. */
+  async #post<T>(path: string, body: unknown, headers: Record<string, string>): Promise<Tagged<T>> {
+    const request = JSON.stringify([path, body, headers]);
+    const key = this.#unanswered.get(request) ?? randomKey();
+    this.#unanswered.delete(request);
+    const send = () => this.#exchange<T>('POST', path, body, { ...headers, 'idempotency-key': key }, true);
     try {
-      return await this.#exchange<T>(method, path, body, headers, true);
-    } catch (error) {
-      if (!(error instanceof ApiError) || error.status !== 0) throw error;
-      return this.#exchange(method, path, body, headers, true);
+      return await send().catch((error: ApiError) => (error.status === 0 ? send() : Promise.reject(error)));
+    } catch (cause) {
+      const error = asApiError(cause);
+      if (error.status < 400 || error.status >= 500 || error.is('in-progress')) {
+        this.#unanswered.set(request, key);
+        setTimeout(() => this.#unanswered.get(request) === key && this.#unanswered.delete(request), RETRY_MS);
+      }
+      throw error;
     }
   }
 
-  /** PUTs a file. Uses XMLHttpRequest because fetch cannot report upload progress. */
-  async upload<T = void>(path: string, file: Blob, { signal, onprogress }: { signal: AbortSignal; onprogress: (share: number) => void }): Promise<T> {
+  /** Sends a file. Uses XMLHttpRequest because fetch cannot report upload progress. */
+  async upload<T = void>(path: string, file: Blob, { signal, onprogress, method = 'PUT' }: { signal: AbortSignal; onprogress: (share: number) => void; method?: 'PUT' | 'PATCH' }): Promise<T> {
     signal.throwIfAborted();
     const request = new XMLHttpRequest();
-    request.open('PUT', this.base + path);
+    request.open(method, this.base + path);
     request.setRequestHeader('content-type', 'application/octet-stream');
     request.setRequestHeader('x-csrf-token', this.#csrf);
     request.upload.onprogress = ({ loaded, total }) => onprogress(loaded / (total || 1));
-    signal.addEventListener('abort', () => request.abort());
+    const abort = (): void => request.abort();
+    signal.addEventListener('abort', abort);
     await new Promise((resolve) => {
       request.onloadend = resolve;
       request.send(file);
     });
+    signal.removeEventListener('abort', abort);
     if (request.status === 0) throw new ApiError(0, 'no answer', 'the upload was interrupted; check the connection and try again');
     await this.#checked(new Response(request.responseText || null, { status: request.status }), true);
     return JSON.parse(request.responseText || 'null') as T;
@@ -205,6 +248,7 @@ export class Api {
     this.#readClock(answer);
     if (answer.ok) return answer;
     if (answer.status === 401 && needsSession) this.onSignedOut();
+    if (answer.status === 403 && needsSession) this.onForbidden();
     throw await problem(answer);
   }
 

@@ -1,11 +1,10 @@
-// Names for new projects, the address of the Open button, and a password that must not land on another site.
-import { afterEach, expect, test, vi } from 'vitest';
+// Names for new projects, and the address of the Open button.
+import { expect, test } from 'vitest';
 import { replica, service } from '../testing/services';
-import { formOf, nameFrom, openUrl, protect } from './apps';
+import { nameFrom, openUrl } from './apps';
 import type { Host } from './hosts';
-import { ingress, type Domain } from './ingress';
+import type { Domain } from './ingress';
 
-afterEach(() => vi.restoreAllMocks());
 const domain = (name: string, path = '/') => ({ name, path, project: 'shop', service: 'web', url: `https://${name}${path}` }) as Domain;
 
 test('a project is named after its repository or image', () => {
@@ -20,12 +19,4 @@ test('an app opens at its domain, or at a published port that a browser can reac
   expect(url(['2222/tcp → 22', '53/udp → 53', '127.0.0.1:81/tcp → 80', '8080/tcp → 80'])).toBe('http://[2001:db8::1]:8080');
   expect(url(['192.0.2.1:444/tcp → 443'])).toBe('https://192.0.2.1:444');
   expect([url(['5432/tcp → 5432']), url(['8080/tcp → 80'], [domain('shop.test')], 0)]).toEqual([null, null]);
-});
-
-test('a password is set only on a domain that nobody serves', async () => {
-  vi.spyOn(ingress, 'domains').mockResolvedValue([domain('shop.test')]);
-  const change = vi.spyOn(ingress, 'changeRules').mockResolvedValue({ value: undefined, etag: null, status: 200 });
-  await expect(protect({ ...formOf(), domain: 'Shop.test.', password: 'x' })).rejects.toThrow('already used by shop/web');
-  await protect({ ...formOf(), domain: 'shop.test/new/', password: 'x' });
-  expect(change.mock.calls).toEqual([[{ name: 'shop.test', path: '/new' }, { users: [{ name: 'admin', password: 'x' }] }]]);
 });

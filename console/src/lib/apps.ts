@@ -1,7 +1,8 @@
 // What "New project" adds to an app, and the address at which a running one opens.
-import { api, ApiError } from './api';
+import { api } from './api';
+import type { Variables } from './dotenv';
 import type { Host } from './hosts';
-import { ingress, type Domain } from './ingress';
+import type { Domain } from './ingress';
 import type { Schema } from './openapi';
 import { projectPath, type Service } from './services';
 
@@ -31,19 +32,16 @@ export const appOf = ({ service, port, domain, databases, target }: AppForm): Ap
   service: service.trim() || null, port, domain: domain.trim() || null, databases, backup_target: target === 'server' ? null : target,
 });
 
-export const appFiles = async (project: string, body: Schema['NewApp']) => (await api.write<Schema['AppFiles']>('POST', `${projectPath(project)}/app-files`, body)).value;
+/** Stores nothing: the generated `passwords` go to `createProject` as variables. */
+export const appFiles = async (project: string, body: Schema['NewApp']) =>
+  (await api.write<Schema['AppFiles']>('POST', `${projectPath(project)}/app-files`, { ...body, dry_run: true })).value;
+
+export const createProject = async (body: Schema['NewProject']) => (await api.write<Schema['CreatedProject']>('POST', '/projects', body)).value;
+
+/** What "New project" passes to the Deploy page, by project. These are secrets, so they are not stored with the draft. */
+export const draftSecrets = new Map<string, { variables: Variables; password: string }>();
 
 export const addToProject = async (project: string, body: Schema['Additions']) => (await api.write<Schema['Added']>('POST', `${projectPath(project)}/additions`, body)).value;
-
-/** Sets the password before anything serves the domain. A name that is in use is refused, because its site would get the password. */
-export async function protect({ domain, user, password }: Pick<AppForm, 'domain' | 'user' | 'password'>): Promise<void> {
-  if (domain.trim() === '' || password === '') return;
-  const { hostname, pathname } = new URL(`https://${domain.trim()}`);
-  const route = { name: hostname.replace(/\.$/, ''), path: pathname.replace(/(.)\/+$/, '$1') };
-  const other = (await ingress.domains()).find(({ name, path }) => name === route.name && path === route.path);
-  if (other) throw new ApiError(409, 'Conflict', `${domain.trim()} is already used by ${other.project}/${other.service}.`);
-  await ingress.changeRules(route, { users: [{ name: user.trim(), password }] });
-}
 
 /** A project name from the last part of a repository URL or an image. */
 export function nameFrom(text: string): string {

@@ -1,5 +1,5 @@
 // Assignments as the API has them: calls, the preview, and the commands that do the same.
-import { api, type Assignment, type Strategy, type Tagged } from './api';
+import { api, type Assignment, type Strategy, type Tagged, type Version } from './api';
 import type { Schema } from './openapi';
 import { assignmentHref, configHref } from './router.svelte';
 import { shellQuote } from './shell';
@@ -61,7 +61,7 @@ export const assignments = {
     (await api.write<Impact>('POST', `/agents/${encodeURIComponent(uid)}/config/preview`, { config, revision })).value,
   agents: (id: string, state: string): Promise<Schema['AssignedPage']> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
   ofAgent: (uid: string): Promise<Schema['AgentAssignmentList']> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
-  change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent' | 'strategy'>>, etag: string | null): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
+  change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent' | 'strategy'>>, etag: Version): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
   // A rollout that moves changes its version with each batch: what stops it or turns it round must not be refused for that.
   roll: (id: string, revision: number, batchPercent: number, strategy?: Strategy): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent, strategy }),
   approve: (id: string): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/approve`),

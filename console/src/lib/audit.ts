@@ -52,11 +52,11 @@ const DONE: Record<string, string> = {
   'join-token.revoke': 'revoked', 'label.change': 'changed the labels of', 'project.adopt': 'adopted', 'project.deploy': 'deployed', 'project.remove': 'removed', 'registry.remove': 'removed', 'registry.set': 'set',
   'secret.remove': 'removed', 'secret.set': 'set', 'service.remove': 'removed', 'service.rollback': 'rolled back', 'project.rollback': 'rolled back', 'service.scale': 'scaled', 'session.begin': 'signed in', 'session.end': 'signed out',
   'token.create': 'created', 'token.revoke': 'revoked', 'user.change': 'changed', 'user.change-password': 'changed the password of', 'user.create': 'added', 'user.delete': 'deleted',
-  'user.reset-login': 'reset the login of', 'view.create': 'saved', 'view.delete': 'deleted',
+  'user.revoke-session': 'ended a session of', 'user.reset-login': 'reset the login of', 'view.create': 'saved', 'view.delete': 'deleted',
   'agent.approve': 'approved', 'agent.reject': 'rejected', 'agent.revoke': 'revoked', 'agent.reset': 'reset', 'agent.rotate': 'rotated the credential of',
   'agent.issue': 'issued a credential to', 'agent.restart': 'restarted', 'agent.send': 'sent a message to', 'trust.update': 'updated', 'token.rotate': 'rotated',
   'connection.set': 'saved', 'connection.delete': 'deleted', 'package.upload': 'uploaded', 'package.delete': 'deleted', 'package.sign': 'signed', 'package.set-key': 'set',
-  'host.drain': 'drained', 'host.undrain': 'undrained', 'host.failover': 'failed over', 'host.fence': 'fenced', 'host.rotate-token': 'requested a new token for', 'host.confirm-token': 'rotated the token of', 'host.return': 'recorded the return of',
+  'host.drain': 'drained', 'host.undrain': 'undrained', 'host.failover': 'failed over', 'host.fence': 'fenced', 'host.take-over': 'took over', 'host.rotate-token': 'requested a new token for', 'host.confirm-token': 'rotated the token of', 'host.return': 'recorded the return of',
   'host.mesh': 'changed the mesh settings of', 'domain.add': 'added', 'domain.remove': 'removed', 'domain.retry': 'retried the certificate of', 'ingress.change': 'changed',
   'ingress-certificate.issue': 'obtained', 'ingress-certificate.upload': 'uploaded', 'ingress-certificate.remove': 'deleted',
   'assignment.approve': 'approved a stage of', 'assignment.await-approval': 'requested approval for', 'assignment.failure': 'tolerated a failure in',
@@ -66,11 +66,12 @@ const DONE: Record<string, string> = {
   'image.push': 'pushed', 'image.delete': 'deleted', 'image.prune': 'pruned', 'volume.delete': 'deleted',
   'trash.restore': 'restored', 'trash.purge': 'purged', 'trash.expire': 'purged the expired',
   'backup.start': 'started a backup of', 'backup.delete': 'deleted', 'backup.expire': 'expired', 'backup-key.export': 'exported', 'backup-key.import': 'imported',
+  'backup.download': 'downloaded from a backup of', 'backup.import': 'uploaded a dump for', 'restore.file': 'restored a file in',
   'setup.dismiss': 'dismissed', 'setup.undismiss': 'reopened',
   'backup-schedule.declare': 'applied x-muster.backup to', 'restore-test.start': 'started a restore test of',
   'backup-schedule.set': 'scheduled backups of', 'backup-schedule.delete': 'removed the backup schedule of', 'backup-target.set': 'set', 'backup-target.scan': 'scanned', 'backup-target.delete': 'removed',
   'move.start': 'started a move of', 'move.switch': 'switched the host of', 'move.return': 'began to move back', 'move.cancel': 'cancelled the move of', 'move.end': 'recorded the end of the move of',
-  'restore.start': 'started a restore in', 'restore.switch': 'switched to restored volumes in', 'restore.fail': 'recorded a failed restore in',
+  'restore.start': 'started a restore in', 'restore.switch': 'switched to restored volumes in', 'restore.cancel': 'cancelled a restore in', 'restore.undo': 'undid a restore in', 'restore.fail': 'recorded a failed restore in',
   'agent-binary.upload': 'uploaded', 'host-upgrade.start': 'started', 'host-upgrade.cancel': 'cancelled', 'host-upgrade.end': 'finished',
   'service.exec': 'ran a command in', 'service.port-forward': 'forwarded a port of', 'webhook.create': 'created', 'webhook.delete': 'deleted', 'webhook.test': 'tested',
   'approval-rule.create': 'created', 'approval-rule.delete': 'deleted', 'client-ca.create': 'created', 'client-ca.retire': 'retired', 'database.rewind': 'detected lost changes in', 'registry.grant': 'changed the grants of',
@@ -100,6 +101,7 @@ export function actionSentence(action: string): string {
 
 /** What actions are about, where their name does not say. */
 const OBJECTS: Record<string, string> = {
+  'backup.download': 'volume', 'backup.import': 'volume', 'restore.file': 'volume',
   agent_binary: 'agent-binary', host_upgrade: 'host-upgrade',
   'domain-rules': 'domain', label: 'agent', 'build.cancel': 'task', 'build.start': 'project', 'job.cancel': 'task', 'job.run': 'service', restore: 'project', 'backup.start': 'volume', 'backup-schedule': 'volume', 'restore-test': 'volume',
 };

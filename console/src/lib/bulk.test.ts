@@ -3,18 +3,15 @@ import { expect, test, vi } from 'vitest';
 import { summary } from '../testing/agents';
 import { readQuery } from './agent-query';
 import { api } from './api';
-import { labelCommand, labelAgents, readLabels, selectorOf } from './bulk';
+import { labelCommand, readLabels, selectorOf, targetOf } from './bulk';
 
 test('a list that only a selector filters is meant by it; other filters are resolved to agents', async () => {
-  const write = vi.spyOn(api, 'write').mockResolvedValue({ value: { matched: 2, changed: 2 }, etag: null, status: 200 });
   const agents = vi.spyOn(api, 'agents').mockImplementation(async (query) => ({ items: [summary({ instance_uid: query.includes('cursor') ? 'b' : 'a' })], next_cursor: query.includes('cursor') ? null : 'c', total: 2 }));
   const by = (search: string) => ({ kind: 'all' as const, query: readQuery(search), total: 2 });
   expect(selectorOf(by('?selector=env%3Dprod'))).toBe('env=prod');
   expect(selectorOf({ kind: 'some', uids: ['a'] })).toBeNull();
-  await labelAgents(by('?selector=env%3Dprod'), { a: '1' }, []);
-  expect(write).toHaveBeenLastCalledWith('POST', '/labels', { selector: 'env=prod', set: { a: '1' }, remove: [] });
-  await labelAgents(by('?state=silent'), {}, ['a']);
-  expect(write).toHaveBeenLastCalledWith('POST', '/labels', { agents: ['a', 'b'], set: {}, remove: ['a'] });
+  expect(await targetOf(by('?selector=env%3Dprod'))).toEqual({ selector: 'env=prod' });
+  expect(await targetOf(by('?state=silent'))).toEqual({ agents: ['a', 'b'] });
   expect(agents).toHaveBeenCalledTimes(2);
   vi.restoreAllMocks();
 });

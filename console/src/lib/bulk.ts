@@ -29,7 +29,7 @@ async function uidsOf(chosen: Chosen): Promise<string[]> {
   return found.map((agent) => agent.instance_uid);
 }
 
-async function targetOf(chosen: Chosen): Promise<{ agents: string[] } | { selector: string }> {
+export async function targetOf(chosen: Chosen): Promise<{ agents: string[] } | { selector: string }> {
   const selector = selectorOf(chosen);
   return selector === null ? { agents: await uidsOf(chosen) } : { selector };
 }
@@ -38,9 +38,7 @@ export async function forgetAgents(chosen: Chosen, dry_run: boolean): Promise<Sc
   return (await api.write<Schema['ForgottenAgents']>('POST', '/agents/forget', { ...(await targetOf(chosen)), dry_run })).value;
 }
 
-export async function labelAgents(chosen: Chosen, set: Record<string, string>, remove: string[]): Promise<Schema['LabelOutcome']> {
-  return (await api.write<Schema['LabelOutcome']>('POST', '/labels', { ...(await targetOf(chosen)), set, remove })).value;
-}
+export const labelAgents = async (change: object) => (await api.write<Schema['LabelOutcome']>('POST', '/labels', change)).value;
 
 const KEY = /^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$/;
 

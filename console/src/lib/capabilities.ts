@@ -25,6 +25,8 @@ const ROWS: Row[] = [
   { name: 'AcceptsRemoteConfig', words: 'Accepts remote configuration', missing: 'Enable remote configuration in the OpAMP client of this agent.' },
   { name: 'ReportsRemoteConfig', words: 'Reports remote configuration status', missing: 'Muster cannot confirm that a configuration was applied.' },
   { name: 'AcceptsRestartCommand', words: 'Accepts restart commands', missing: 'Restart it on its own machine.' },
+  { name: 'ReportsCommandStatus', words: 'Reports the result of a restart', missing: 'A restart is inferred from its start time.' },
+  { name: 'RequiresPayloadTrustVerification', words: 'Requires signed messages', missing: 'It accepts any message that arrives on its connection.' },
   { name: 'AcceptsOpAMPConnectionSettings', words: 'Accepts OpAMP connection settings', missing: 'It keeps the credential it enrolled with. Change that in its own configuration.' },
   { name: 'AcceptsOtherConnectionSettings', words: 'Accepts other connection settings', missing: 'Its other destinations are set in its own configuration.' },
   { name: 'ReportsConnectionSettingsStatus', words: 'Reports connection settings status', missing: 'New settings are confirmed only when the agent connects with them.' },
@@ -40,7 +42,7 @@ const ROWS: Row[] = [
 const EXTENSION =
   "The Collector's opamp extension accepts no configuration. Run it under the supervisor to make it configurable.";
 
-/** Every capability of the specification, in the order an operator asks for them. */
+/** The specification's lasting capabilities, in the order an operator asks for them. */
 export function abilities(agent: AgentSummary & Partial<AgentDetail>): Ability[] {
   return ROWS.map(({ name, words, missing }) => {
     const has = can(agent, name);

@@ -50,7 +50,13 @@ export function packagesOf(statuses: unknown): Package[] | null {
     if (!isObject(value) || !('status' in value || 'agent_has_version' in value)) return null;
     const said = (field: string): string => (typeof value[field] === 'string' ? (value[field] as string) : '');
     const percent = typeof value.download_percent === 'number' && (value.status === 'downloading' || value.status === 'installing') ? `, ${Math.round(value.download_percent)} %` : '';
-    return { name, has: said('agent_has_version'), offered: said('server_offered_version'), status: `${said('status').replaceAll('_', ' ')}${percent}`, error: said('error') };
+    return { name, has: said('agent_has_version'), offered: said('server_offered_version'), status: `${packageStatus(said('status'))}${percent}`, error: said('error') };
   });
   return rows.length > 0 && rows.every((row) => row !== null) ? rows : null;
+}
+
+/** The server gives a status as one word, or as its number if it does not know it. */
+function packageStatus(status: string): string {
+  if (/^-?\d+$/.test(status)) return `unknown (${status})`;
+  return status.replaceAll('_', ' ').replace(/install(failed|pending)$/, 'install $1');
 }

@@ -1,7 +1,7 @@
 // A mark is green only while no condition needs attention.
 import { expect, test } from 'vitest';
 import { condition } from '../testing/conditions';
-import { isFix, qualified } from './conditions';
+import { attentionWords, concernTone, isFix, qualified } from './conditions';
 import { markOf } from './states';
 
 test('a green mark names the worst concern and takes its tone', () => {
@@ -16,4 +16,10 @@ test('a next step that only shows what the console shows is left out', () => {
 test('an object with a concern is never called healthy, and other marks stay', () => {
   expect(qualified(markOf('service', 'healthy'), [condition()]).word).toBe('crash loop');
   expect(qualified(markOf('service', 'failed'), [condition()]).word).toBe('failed');
+});
+
+test('a summary counts the objects that need attention, and takes the tone of the worst', () => {
+  const [critical, warning, inactive] = (['critical', 'warning', 'inactive'] as const).map((health) => ({ conditions: [condition({ health })] }));
+  expect([attentionWords([warning!, critical!, inactive!]), concernTone([warning!, critical!])]).toEqual(['2 need attention', 'bad']);
+  expect([attentionWords([inactive!]), concernTone([inactive!])]).toEqual(['', null]);
 });

@@ -1,6 +1,7 @@
 // Conditions: the server's one answer to whether an object works. The console shows them and judges nothing itself.
 import type { Schema } from './openapi';
-import type { Mark } from './states';
+import type { Mark, Tone } from './states';
+import { number } from './text';
 
 export type Condition = Schema['Condition'];
 export type Health = Schema['ObjectHealth'];
@@ -20,6 +21,18 @@ export function concerns({ conditions = [] }: { conditions?: Condition[] }): Con
 }
 
 export const needsAttention = (object: { conditions?: Condition[] }): boolean => concerns(object).length > 0;
+
+/** For the summary of a list: "2 need attention", or nothing if none does. */
+export function attentionWords(objects: { conditions?: Condition[] }[]): string {
+  const amount = objects.filter(needsAttention).length;
+  return amount === 0 ? '' : `${number(amount)} ${amount === 1 ? 'needs' : 'need'} attention`;
+}
+
+/** The tone of the worst concern of any of these objects, if there is one. */
+export function concernTone(objects: { conditions?: Condition[] }[]): Tone | null {
+  const tones = objects.flatMap(concerns).map((condition) => conditionMark(condition).tone);
+  return (['bad', 'warn', 'idle'] as const).find((tone) => tones.includes(tone)) ?? null;
+}
 
 /** Whether a next step changes something. One that only shows an object adds nothing to the console's link to it. */
 export const isFix = (step: string | null): step is string => Boolean(step) && !/^muster (status$|usage\b|\S+ (show|timeline|agents) |rollouts status )/.test(step ?? '');

@@ -1,5 +1,5 @@
 // Configurations as the API has them: shapes, calls, and the commands that do the same. Pages hold no addresses of calls.
-import { api, type Tagged } from './api';
+import { api, type Tagged, type Version } from './api';
 import type { Schema } from './openapi';
 import { base64 } from './services';
 import { shellQuote } from './shell';
@@ -47,8 +47,9 @@ const secretPath = (name: string): string => `/config-secrets/${encodeURICompone
 
 export const configSecrets = {
   list: async (): Promise<ConfigSecret[]> => (await api.get<Schema['ConfigSecretList']>('/config-secrets')).items,
-  set: (name: string, value: string, atOnce: boolean) => api.write('PUT', secretPath(name) + (atOnce ? '?at_once=true' : ''), { content: base64(new TextEncoder().encode(value)) }),
-  remove: (name: string) => api.write('DELETE', secretPath(name)),
+  set: (name: string, value: string, atOnce: boolean, version: Version) =>
+    api.write('PUT', secretPath(name) + (atOnce ? '?at_once=true' : ''), { content: base64(new TextEncoder().encode(value)) }, version),
+  remove: (seen: ConfigSecret) => api.remove(secretPath(seen.name), seen),
 };
 
 /** The name of a file for people: many agents take a single file without one. */

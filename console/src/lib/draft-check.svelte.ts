@@ -1,17 +1,15 @@
 // Asks the server what is wrong with a draft, a little after the last letter, and drops answers to older questions.
 import { configs, type DraftFile, type Problem } from './configs';
+import { Debounced } from './debounced';
 
-const PAUSE_MS = 400;
-
-export class DraftCheck {
+export class DraftCheck extends Debounced {
   problems = $state.raw<Problem[]>([]);
   state = $state<'checked' | 'checking' | 'unchecked' | 'empty'>('checking');
-  readonly #ask: typeof configs.check;
-  #turn = 0;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  readonly #request: typeof configs.check;
 
-  constructor(ask: typeof configs.check = configs.check) {
-    this.#ask = ask;
+  constructor(request: typeof configs.check = configs.check) {
+    super();
+    this.#request = request;
   }
 
   /** Whether there is something that keeps the draft from being saved. */
@@ -20,30 +18,16 @@ export class DraftCheck {
   }
 
   soon(files: DraftFile[]): void {
-    const turn = ++this.#turn;
-    clearTimeout(this.#timer);
+    this.end();
     // Nothing is there that could be wrong yet.
     if (files.every((file) => file.body.trim() === '')) {
       [this.problems, this.state] = [[], 'empty'];
       return;
     }
     this.state = 'checking';
-    this.#timer = setTimeout(() => void this.#run(turn, files), PAUSE_MS);
-  }
-
-  end(): void {
-    this.#turn += 1;
-    clearTimeout(this.#timer);
-  }
-
-  async #run(turn: number, files: DraftFile[]): Promise<void> {
-    try {
-      const { problems } = await this.#ask(files);
-      if (turn !== this.#turn) return;
-      this.problems = problems;
-      this.state = 'checked';
-    } catch {
-      if (turn === this.#turn) this.state = 'unchecked';
-    }
+    this.ask(() => this.#request(files), ({ value }) => {
+      if (value) this.problems = value.problems;
+      this.state = value ? 'checked' : 'unchecked';
+    });
   }
 }

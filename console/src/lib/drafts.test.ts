@@ -1,5 +1,5 @@
 // Drafts: kept, found again, nonsense ignored, a full browser told; names of files by the server's rules.
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { dropDraft, keepDraft, nameFault, readDraft, sameFiles, type Draft } from './drafts';
 import { applyCommand } from './configs';
 
@@ -13,9 +13,10 @@ test('a draft is found again until it is dropped', () => {
 });
 
 test('nonsense in the storage is no draft, and a full storage is told', () => {
-  const broken = { getItem: () => '{"files":[]}', setItem: () => { throw new DOMException('full'); }, removeItem: () => {} } as unknown as Storage;
-  expect(readDraft('web', broken)).toBeNull();
-  expect(keepDraft('web', draft, broken)).toBe(false);
+  vi.stubGlobal('localStorage', { getItem: () => '{"files":[]}', setItem: () => { throw new DOMException('full'); } });
+  const outcome = [readDraft('web'), keepDraft('web', draft)];
+  vi.unstubAllGlobals();
+  expect(outcome).toEqual([null, false]);
 });
 
 test('names of files follow the rules of the server', () => {

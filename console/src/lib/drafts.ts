@@ -1,6 +1,7 @@
 // Drafts of configurations, kept in this browser so that a reload, a crash or bad input loses nothing. They are text of
 // the person who writes them; the server has no copy until they are saved as a revision.
 import type { DraftFile } from './configs';
+import { readStored, store } from './storage';
 
 export interface Draft {
   files: DraftFile[];
@@ -11,38 +12,24 @@ export interface Draft {
   name: string;
   description: string;
   at: string;
+  /** For a Compose file: the version of the deployed files that it began with. */
+  version?: string | null;
+  /** For a Compose file from "New project", which its deployment creates. The password is asked for again after a reload. */
+  creates?: { login: { domain: string; user: string } | null };
 }
 
-const PREFIX = 'muster.draft.';
 /** A name that no configuration can have. */
 export const NEW = ' new';
 
-export function readDraft(key: string, storage: Storage = localStorage): Draft | null {
-  try {
-    const found: unknown = JSON.parse(storage.getItem(PREFIX + key) ?? 'null');
-    return isDraft(found) ? found : null;
-  } catch {
-    return null;
-  }
+export function readDraft(key: string): Draft | null {
+  const found = readStored('localStorage', `draft.${key}`);
+  return isDraft(found) ? found : null;
 }
 
 /** Whether the browser took it: storage may be full, or forbidden. */
-export function keepDraft(key: string, draft: Draft, storage: Storage = localStorage): boolean {
-  try {
-    storage.setItem(PREFIX + key, JSON.stringify(draft));
-    return true;
-  } catch {
-    return false;
-  }
-}
+export const keepDraft = (key: string, draft: Draft): boolean => store('localStorage', `draft.${key}`, draft);
 
-export function dropDraft(key: string, storage: Storage = localStorage): void {
-  try {
-    storage.removeItem(PREFIX + key);
-  } catch {
-    // Where nothing can be kept, nothing is left to drop.
-  }
-}
+export const dropDraft = (key: string): void => void store('localStorage', `draft.${key}`, null);
 
 export function sameFiles(one: DraftFile[], other: DraftFile[]): boolean {
   return one.length === other.length && one.every((file, at) => file.name === other[at]?.name && file.body === other[at]?.body);

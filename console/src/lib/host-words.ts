@@ -1,10 +1,13 @@
 // What is true of hosts, in words: sentences, room, the steps of a machine that becomes a host, commands.
 import { quoted } from './complete';
-import { needsAttention } from './conditions';
+import { concerns, needsAttention } from './conditions';
 import type { Host, HostChange, JoinToken } from './hosts';
 import { shellQuote } from './shell';
 import { bytes, count, number, oneLine } from './text';
 import { span } from './time';
+
+/** Why an operator may not change it. */
+export const whyNotChange = (host: Host): string | null => (host.may_change === false ? 'This host also runs projects outside your scope.' : null);
 
 /** "2 of 3 hosts are online; 1 needs attention." */
 export function hostsSentence(hosts: Host[]): string {
@@ -30,7 +33,7 @@ export function hostSentence(host: Host, now: number, illAgents = 0): string {
   const how = host.state === 'online' ? 'Online' : host.since ? 'Offline' : host.state === 'joining' ? 'Joined but not connected yet' : 'Never connected';
   const state = Number.isNaN(since) ? how : `${how} for ${span(now - since)}`;
   const agents = illAgents === 0 ? '' : `${count(illAgents, 'agent')} on it ${illAgents === 1 ? 'needs' : 'need'} attention`;
-  const wrongs = problemsOf(host).length;
+  const wrongs = problemsOf(host).length || concerns(host).length;
   const wrong = wrongs > 0 ? count(wrongs, 'problem') : agents ? '' : 'no problems';
   return `${[state, replicasWords(host), wrong, agents].filter(Boolean).join('; ')}.`;
 }

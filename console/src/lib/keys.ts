@@ -13,7 +13,7 @@ export const KEYS = [
   { keys: 'g c', does: 'go to configurations' },
   { keys: 'g r', does: 'go to rollouts' },
   { keys: 'g h', does: 'go to hosts' },
-  { keys: 'g s', does: 'go to services' },
+  { keys: 'g s', does: 'go to projects' },
   { keys: 'g y', does: 'go to activity' },
   { keys: 'g t', does: 'go to settings' },
   { keys: 'g n', does: 'how to connect an agent' },

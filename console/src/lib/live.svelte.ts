@@ -19,7 +19,7 @@ export class Live {
   /** When the stream was lost, in ms of our clock. */
   lostAt = $state<number | null>(null);
   readonly #api: Api;
-  readonly #listeners = new Set<{ topic: Topic; listener: Listener }>();
+  readonly #listeners = new Set<{ topic: Topic | null; listener: Listener }>();
   #stop: AbortController | null = null;
   #lastId: string | null = null;
 
@@ -27,7 +27,8 @@ export class Live {
     this.#api = client;
   }
 
-  listen(listener: Listener, topic: Topic = 'agents'): () => void {
+  /** With a null topic, the listener hears only that anything may have changed. */
+  listen(listener: Listener, topic: Topic | null = 'agents'): () => void {
     const entry = { topic, listener };
     this.#listeners.add(entry);
     return () => this.#listeners.delete(entry);
@@ -79,12 +80,12 @@ export class Live {
     const healed = this.status === 'lost';
     this.status = 'live';
     this.lostAt = null;
-    if (healed) this.#tellAll();
+    if (healed) this.tellAll();
   }
 
   #take(event: StreamEvent): void {
     if (event.id) this.#lastId = event.id;
-    if (event.event === 'reset') this.#tellAll();
+    if (event.event === 'reset') this.tellAll();
     if (isTopic(event.event)) this.#tell(event.event, idsOf(event.data, FIELDS[event.event]));
   }
 
@@ -92,7 +93,8 @@ export class Live {
     for (const entry of this.#listeners) if (entry.topic === topic) entry.listener(ids);
   }
 
-  #tellAll(): void {
+  /** Has every page read its data again. */
+  tellAll(): void {
     for (const { listener } of this.#listeners) listener(null);
   }
 }

@@ -3,8 +3,6 @@ import pages, { type ManualNode } from 'virtual:manual';
 import sections from 'virtual:manual/sections';
 import { expect, test } from 'vitest';
 import { searchManual } from './manual';
-import { MOVED, movedTo } from './manual-moved';
-import released from './manual-released.txt?raw';
 import { PAGE_TOPICS, RULE_TOPICS, STATUS_TOPICS, topicOf } from './manual-topics';
 import { SECTIONS } from './navigation';
 import { routeOf } from './router.svelte';
@@ -18,21 +16,6 @@ test('pages, failures and conditions link to sections that exist', () => {
   const literal = sources.flatMap((source) => [...source.matchAll(/(?<=<ManualLink[^>]* to="|["'`]\/manual\/)[\w/#-]+/g)].map(([to]) => to));
   expect(literal).toContain('README');
   expect(missing([...literal, ...[PAGE_TOPICS, RULE_TOPICS, STATUS_TOPICS].flatMap((topics) => Object.values(topics) as string[])])).toEqual([]);
-});
-
-test('every page and section of the released manual exists or is forwarded', () => {
-  // Each line has a page and its anchors.
-  const targets = released.trim().split('\n').flatMap((line) => {
-    const [page = '', ...anchors] = line.split(' ');
-    return ['', ...anchors.map((anchor) => `#${anchor}`)].map((hash) => movedTo(page, hash) ?? page + hash);
-  });
-  expect(targets).toContain('guide/safe-change#holds');
-  expect(missing(targets)).toEqual([]);
-});
-
-test('a forward hides no section, and leads to one', () => {
-  expect([...MOVED.keys()].filter((from) => known.has(from))).toEqual([]);
-  expect(missing([...MOVED.values()])).toEqual([]);
 });
 
 test('every page in the navigation has a section', () => {

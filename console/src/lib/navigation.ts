@@ -1,6 +1,6 @@
 // The sidebar's sections and the tabs of each. The command palette lists the same pages.
 import { Bell, Boxes, ChartLine, DatabaseBackup, FileCode, History, LayoutDashboard, Package, RadioTower, Rocket, Server, Settings, type IconNode } from 'lucide';
-import { hasPreviews } from './preview-tabs.svelte';
+import { showsPreviews } from './preview-tabs.svelte';
 import { projectHref, routeOf, type Route } from './router.svelte';
 import { session } from './session.svelte';
 
@@ -34,9 +34,9 @@ export const SECTIONS: NavSection[] = [
   { label: 'Rollouts', icon: Rocket, group: 'Fleet', tabs: { '/assignments': 'Rollouts' }, details: ['assignment', 'new-assignment'] },
   { label: 'Usage', icon: ChartLine, group: 'Fleet', tabs: { '/usage': 'Usage' }, details: [] },
   { label: 'Packages', icon: Package, group: 'Fleet', tabs: { '/packages': 'Packages' }, details: ['package'] },
-  { label: 'Services', icon: Boxes, group: 'Hosting', tabs: { '/services': 'All services', ...SERVICE_LISTS, '/sources': 'Git sources' }, details: ['service', 'project', 'previews', 'new-project', 'deploy', 'deployment', 'logs', 'terminal', 'task'] },
-  { label: 'Hosts', icon: Server, group: 'Hosting', tabs: { '/hosts': 'All hosts', '/mesh': 'Mesh', '/upgrades': 'Upgrades' }, details: ['host', 'add-host'] },
-  { label: 'Backups', icon: DatabaseBackup, group: 'Hosting', tabs: { '/backups': 'Backups' }, details: [] },
+  { label: 'Projects', icon: Boxes, group: 'Apps', tabs: { '/services': 'All projects', ...SERVICE_LISTS, '/sources': 'Git sources' }, details: ['service', 'project', 'previews', 'new-project', 'deploy', 'deployment', 'logs', 'terminal', 'task'] },
+  { label: 'Hosts', icon: Server, group: 'Apps', tabs: { '/hosts': 'All hosts', '/mesh': 'Mesh', '/upgrades': 'Upgrades' }, details: ['host', 'add-host'] },
+  { label: 'Backups', icon: DatabaseBackup, group: 'Apps', tabs: { '/backups': 'Backups' }, details: [] },
   { label: 'Activity', icon: History, group: 'Administration', tabs: { '/activity': 'Activity' }, details: [] },
   {
     label: 'Settings', icon: Settings, group: 'Administration', details: [],
@@ -46,10 +46,24 @@ export const SECTIONS: NavSection[] = [
 
 /** Pages about the whole installation, whose API refuses a user with a scope. */
 const UNSCOPED = /^\/(packages|connections|mesh|upgrades|sources|projects\/[^/]+\/previews|hosts\/add$|alerts\/channels|settings($|\/(?!tokens|account)))/;
-export const isOutOfScope = (path: string): boolean => session.scope !== null && UNSCOPED.test(path);
+/** The pages that are empty for a scope without anything of this kind. A single object's page asks the server. */
+const PAGES_OF = {
+  projects: /^\/(services|deployments|domains|jobs|builds|images|backups|logs|new-project|deploy)$/,
+  hosts: /^\/hosts$/,
+  agents: /^\/(agents|connect|certificates|assignments|rollouts|new-assignment|usage)$/,
+  configs: /^\/(configs|new-config|secrets|new-assignment)$/,
+};
+
+export function isOutOfScope(href: string): boolean {
+  const { scope } = session;
+  const path = href.replace(/\/?([?#].*)?$/, '');
+  if (scope === null) return false;
+  return UNSCOPED.test(path) || Object.entries(PAGES_OF).some(([kind, pages]) => pages.test(path) && !scope[kind as keyof typeof PAGES_OF]?.length);
+}
 
 /** The addresses and names of the tabs that the user can open. */
-export const openTabs = (tabs: Record<string, string> = {}): [string, string][] => Object.entries(tabs).filter(([href]) => !isOutOfScope(href));
+export const openTabs = (tabs: Record<string, string> = {}): [string, string][] =>
+  Object.entries(tabs).filter(([href]) => (session.lacksSecondFactor ? href === '/settings/account' : !isOutOfScope(href)));
 
 export function sectionOf(page: Route['page']): NavSection | undefined {
   return SECTIONS.find(({ tabs, details }) => details.includes(page) || Object.keys(tabs).some((href) => routeOf(href).page === page));
@@ -64,7 +78,7 @@ export function tabsOf(path: string, search: string): { label: string; parts: Ta
   if (project) {
     const lists = Object.entries({ '/logs': 'Logs', ...PROJECT_LISTS }).map(([href, name]) => ({ href: `${href}?${new URLSearchParams({ project })}`, name, here: href === path }));
     const isPreviews = route.page === 'previews';
-    if (isPreviews || hasPreviews[project] === true) lists.push({ href: `${projectHref(project)}/previews`, name: 'Previews', here: isPreviews });
+    if (isPreviews || showsPreviews(project)) lists.push({ href: `${projectHref(project)}/previews`, name: 'Previews', here: isPreviews });
     return { label: 'Project pages', parts: [{ href: projectHref(project), name: `Project ${project}`, here: route.page === 'project' }, ...lists] };
   }
   const section = SECTIONS.find(({ tabs }) => path in tabs);

@@ -20,6 +20,8 @@ export interface components {
             created_at: string;
             /** @description Whether the account and its API tokens are disabled. */
             disabled: boolean;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /**
              * @description Returned with a generated password: a link at which the user chooses another one. It works for seven days, until
              *     the password changes.
@@ -221,6 +223,8 @@ export interface components {
              * @description The sequence number of its last message; `null` while it is not connected here.
              */
             sequence_num: number | null;
+            /** @description Whether the agent requires message attestation, so that the server signs its messages to it. */
+            signed_messages?: boolean;
             /** @description Capability bits unknown to this version, as a decimal string. */
             unknown_capability_bits: string;
         };
@@ -413,6 +417,8 @@ export interface components {
             created_by: string;
             /** @description Scheme, host and port of the channel's URL, and any email recipients. */
             destination: string;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description The event types that it receives. */
             events?: string[];
             /** @description Whether `events` are the defaults, because its route names none. */
@@ -476,6 +482,8 @@ export interface components {
             description: string;
             /** @description Whether it raises alerts. */
             enabled: boolean;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description Rule name. */
             name: components["schemas"]["AlertRuleName"];
             /**
@@ -512,7 +520,7 @@ export interface components {
             items: components["schemas"]["AlertRule"][];
         };
         /** @enum {string} */
-        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed" | "backup_lagging" | "domain_failing" | "service_memory_high" | "host_memory_high" | "source_silent" | "source_flooding" | "scrape_target_down" | "setup_incomplete";
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "reindex_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed" | "backup_lagging" | "domain_failing" | "service_memory_high" | "host_memory_high" | "source_silent" | "source_flooding" | "scrape_target_down" | "setup_incomplete";
         /** @enum {string} */
         AlertSeverity: "warning" | "critical";
         /** @enum {string} */
@@ -536,12 +544,16 @@ export interface components {
             /** @description `viewer`, `operator` or `admin`; capped at the owner's role. */
             role: components["schemas"]["Role"];
             scope?: components["schemas"]["Scope"] | null;
+            /** @description Whether it works. A token is `suspended` while its owner is disabled or has no access. */
+            state: components["schemas"]["ApiTokenState"];
         };
         /** @description Response of `GET /api-tokens`. */
         ApiTokenList: {
             /** @description The caller's tokens, or all tokens for administrators; newest first. */
             items: components["schemas"]["ApiToken"][];
         };
+        /** @enum {string} */
+        ApiTokenState: "valid" | "expired" | "revoked" | "suspended";
         /** @description What Muster adds to a project's Compose files, or to the file that it generates for a Dockerfile or an image. */
         App: {
             /**
@@ -576,6 +588,10 @@ export interface components {
         AppFiles: {
             /** @description All the files to deploy. */
             files: components["schemas"]["TextFile"][];
+            /** @description After a dry run, the project variables that the files need for their databases. */
+            passwords?: {
+                [key: string]: string;
+            };
             /** @description What was assumed or left out. */
             warnings: string[];
         };
@@ -666,6 +682,8 @@ export interface components {
             created_by: string;
             /** @description In the response to a change, the effects of its plan. */
             effects?: components["schemas"]["PlannedEffect"][];
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             gates?: components["schemas"]["GateCoverage"] | null;
             /** @description Its id. */
             id: string;
@@ -707,6 +725,8 @@ export interface components {
             settled_revision: number | null;
             /** @description Progress of that rollout. */
             stage: components["schemas"]["RolloutStage"];
+            /** @description The secret whose next value it rolls out. Its layer is then Muster's own, and not to be edited. */
+            staged_secret?: string | null;
             /** @description `rolling`, `paused`, `done`, `aborted`, `clearing`, `rolling back` or `rolled back`. */
             state: components["schemas"]["AssignmentState"];
             /** @description The defaults for its rollouts; only the fields that were set. */
@@ -772,6 +792,23 @@ export interface components {
             agents: number;
             /** @description The number for each condition, the worst first. */
             conditions: components["schemas"]["ConditionCount"][];
+        };
+        /** @enum {string} */
+        AttestationSource: "built-in" | "imported";
+        /** @description What the server signs its messages with, for agents that require it. */
+        AttestationStatus: {
+            /** @description When the first certificate of the chain expires, RFC 3339; `null` if the server cannot sign. */
+            expires_at: string | null;
+            /** @description The names that an administrator added, such as those of gateways. */
+            extra_names: string[];
+            /** @description The names in the signing certificate. An agent must connect to one of them. */
+            names: string[];
+            /** @description Why agents cannot, or soon cannot, verify the server's messages. */
+            problem: string | null;
+            /** @description `built-in` or `imported`. */
+            source: components["schemas"]["AttestationSource"];
+            /** @description The root certificate that agents need, PEM. */
+            trust_anchor: string;
         };
         /** @description One attribute with its type. */
         Attribute: {
@@ -846,6 +883,11 @@ export interface components {
             created_at: string;
             /** @description Who started it. */
             created_by: string;
+            /**
+             * Format: int64
+             * @description The total size of its data once restored, if known.
+             */
+            data_bytes?: number | null;
             /** @description The data set that it holds. An empty start begins another one. */
             data_set?: string | null;
             /** @description The database that Muster dumped with its own commands, such as `PostgreSQL`. */
@@ -872,6 +914,8 @@ export interface components {
             mode: components["schemas"]["BackupMode"];
             /** @description The project. */
             project: string;
+            /** @description The path of its restic repository below the target. Absent for a dump or a tar archive. */
+            repository?: string | null;
             /** @description Whether it can be restored. */
             restorable: boolean;
             /** @description The command that loads a dump. */
@@ -884,9 +928,11 @@ export interface components {
             sha256: string | null;
             /**
              * Format: int64
-             * @description Size of the encrypted file.
+             * @description What it has newly stored: the encrypted file, and the data that it added to its repository.
              */
             size_bytes: number | null;
+            /** @description The ID of its snapshot in that repository. */
+            snapshot?: string | null;
             /**
              * @description `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`;
              *     `verifying` (a scan discovered its file or flagged it for verification); `missing` (its file no longer exists).
@@ -898,6 +944,46 @@ export interface components {
             volume: string;
             /** @description Why it may not restore although it succeeds. */
             warnings?: string[];
+        };
+        /** @description A file or directory in a backup. */
+        BackupEntry: {
+            /**
+             * Format: int32
+             * @description Its group's ID.
+             */
+            gid: number;
+            /** @description Its type. */
+            kind: components["schemas"]["BackupEntryKind"];
+            /** @description What a symbolic link points to. */
+            link_target?: string | null;
+            /** @description When it was last modified, RFC 3339. */
+            modified_at: string;
+            /** @description Its path from the top of the volume. A path that is not printable UTF-8 is percent-encoded. */
+            path: string;
+            /** @description Its mode, in octal. */
+            permissions: string;
+            /**
+             * Format: int64
+             * @description The size of a file.
+             */
+            size_bytes: number;
+            /**
+             * Format: int32
+             * @description Its owner's ID.
+             */
+            uid: number;
+        };
+        /**
+         * @description The type of an entry in a backup.
+         * @enum {string}
+         */
+        BackupEntryKind: "file" | "directory" | "symlink" | "fifo";
+        /** @description Response of `GET /backups/{id}/files`. */
+        BackupEntryList: {
+            /** @description The entries of the directory by name, or the one file that the path names. */
+            items: components["schemas"]["BackupEntry"][];
+            /** @description Pass it as `after` to get the next page. Absent on the last one. */
+            next?: string | null;
         };
         /** @description Response of `POST /backup-key/export`. */
         BackupKey: {
@@ -1003,6 +1089,8 @@ export interface components {
             access_key_id: string | null;
             /** @description The S3 endpoint, unless it is AWS. */
             endpoint: string | null;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description Whether its bucket keeps deleted objects as versions, so that only a lifecycle rule frees their space. */
             keeps_versions?: boolean;
             /** @description `s3://BUCKET/PREFIX`, or a directory on the server. */
@@ -1523,10 +1611,13 @@ export interface components {
             created_by: string;
             /** @description In the response to a change, the effects of its plan. */
             effects?: components["schemas"]["PlannedEffect"][];
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description The name in `${secret:NAME}`. */
             name: string;
             /** @description The IDs of the rollouts that stage its next value. */
             rollouts?: string[];
+            staged?: components["schemas"]["StagedValue"] | null;
             /** @description The configurations that reference it in their latest revision, or in an assigned or pinned one. */
             used_by: string[];
             /**
@@ -1584,6 +1675,8 @@ export interface components {
             assignments: number;
             /** @description Who saved the revision. */
             author: string;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description `opamp`, `telemetry` or `other`. */
             kind: components["schemas"]["ConnectionKind"];
             /** @description The profile's name. */
@@ -1661,6 +1754,11 @@ export interface components {
             command: string;
             /** @description The secret, shown only once. */
             token: string;
+        };
+        /** @description Response of `POST /projects`. */
+        CreatedProject: {
+            deployment: components["schemas"]["Deployment"] | null;
+            source: components["schemas"]["SavedSource"] | null;
         };
         /** @description Response of `POST /tokens`. */
         CreatedToken: components["schemas"]["Token"] & {
@@ -1777,6 +1875,10 @@ export interface components {
             keep_services?: string[];
             /** @description Deployment message. */
             message?: string;
+            /** @description Contents of the `external` secrets that are not set yet, by name, in base64. The deployment sets them. */
+            new_secrets?: {
+                [key: string]: string;
+            };
             /** @description Enabled profiles. */
             profiles?: string[];
             redeploy?: components["schemas"]["Redeploy"] | null;
@@ -1820,6 +1922,11 @@ export interface components {
              */
             old_ready: number;
             /**
+             * @description Only in `GET /deployments/{id}`: what the deployment changes, in the words of its plan. Absent if an earlier
+             *     version started it.
+             */
+            plan?: string[] | null;
+            /**
              * Format: int32
              * @description Ready replicas of the new release.
              */
@@ -1861,6 +1968,11 @@ export interface components {
             message: string;
             /** @description After a failure: which rollback fits. */
             next_step?: string | null;
+            /**
+             * @description Only in `GET /deployments/{id}`: the text of its plan, without the warnings about files. Absent if an earlier
+             *     version started it, or if the caller has a scope and someone else did.
+             */
+            plan?: string[] | null;
             /** @description The project name. */
             project: string;
             /** @description Why it failed or was rolled back. */
@@ -2091,6 +2203,12 @@ export interface components {
             /** @description The URL at which it is served. */
             url: string;
         };
+        /** @description Response of `GET /domains/{name}/access`. */
+        DomainAccess: {
+            /** @description The service's other domain, if the new one would get a copy of its rules. */
+            copied_from: string | null;
+            rules: components["schemas"]["DomainRules"] | null;
+        };
         /** @description A certificate for domains. */
         DomainCertificate: {
             /** @description Certificate ID. */
@@ -2122,6 +2240,8 @@ export interface components {
         DomainRules: {
             /** @description CIDR ranges of the clients that are admitted; empty for all. */
             allow: string[];
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             forward_auth: components["schemas"]["ForwardAuth"] | null;
             /** @description Headers that are set on responses. An empty value removes the header. */
             headers: {
@@ -2336,6 +2456,30 @@ export interface components {
             /** @description File name. */
             name: string;
         };
+        /** @description The restore of one file or directory into a volume that is in use. */
+        FileRestore: {
+            /** @description The backup that it restores from. */
+            backup: string;
+            /** @description Why it failed. */
+            error?: string | null;
+            /** @description Its ID. */
+            id: string;
+            /** @description The file or directory. */
+            path: string;
+            /** @description The backup that is taken first, and has what the restore replaces. Absent if the volume was empty. */
+            previous_backup?: string | null;
+            /** @description The project. */
+            project: string;
+            /** @description Its state. */
+            state: components["schemas"]["FileRestoreState"];
+            /** @description The volume's name. */
+            volume: string;
+        };
+        /**
+         * @description The state of a file restore.
+         * @enum {string}
+         */
+        FileRestoreState: "saving" | "restoring" | "succeeded" | "failed";
         /** @description A file without its text. */
         FileSummary: {
             /** @description MIME type. */
@@ -2347,6 +2491,14 @@ export interface components {
              * @description Size in bytes.
              */
             size: number;
+        };
+        /** @description Body of `POST /imports/{id}/finish`. */
+        FinishImport: {
+            /**
+             * Format: int64
+             * @description The size of the whole file.
+             */
+            size_bytes: number;
         };
         /** @description Response of `GET /throughput`: the total export rate of all Collectors over the last six hours. */
         FleetThroughput: {
@@ -2574,6 +2726,8 @@ export interface components {
             last_seen: string | null;
             /** @description `/etc/machine-id`; matches the `host.id` of OpAMP agents on this host. */
             machine_id: string;
+            /** @description Whether the caller may change or drain it. A scope may not while the host runs a project outside it. */
+            may_change?: boolean;
             /**
              * Format: int64
              * @description Available memory in bytes.
@@ -2704,6 +2858,8 @@ export interface components {
             database?: string | null;
             /** @description Its name in Docker. */
             docker_name: string;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description Its host's name. */
             host: string;
             /** @description Whether that host is connected. */
@@ -2712,6 +2868,8 @@ export interface components {
             id: string;
             last_backup: components["schemas"]["Backup"] | null;
             last_restore_test?: components["schemas"]["RestoreTest"] | null;
+            /** @description Whether that was a restore test, which left the volume as it was. */
+            last_restore_was_test?: boolean;
             /** @description When a restore or a restore test of it last succeeded, RFC 3339. */
             last_restored_at?: string | null;
             /** @description When its most recent successful backup started, or the end of its log, RFC 3339. */
@@ -2868,6 +3026,20 @@ export interface components {
              * @description Total number of effects.
              */
             total: number;
+        };
+        /** @description A dump that is checked, and ready to be loaded. */
+        Import: {
+            /** @description Its databases, each with the name that it gets. */
+            databases: components["schemas"]["ImportedDatabase"][];
+            /** @description To load it, pass this ID in the `backups` of `POST /restores`. */
+            id: string;
+        };
+        /** @description A database of an uploaded dump. */
+        ImportedDatabase: {
+            /** @description Its name in the dump, if that states one. */
+            source?: string | null;
+            /** @description Its new name. */
+            target: string;
         };
         /** @description Response of `GET /ingress`. */
         Ingress: {
@@ -3149,6 +3321,8 @@ export interface components {
             address: string;
             /** @description `kernel` or `userspace`. */
             backend: string | null;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description The host's id. */
             id: string;
             /** @description Its tunnels, as it reports them. */
@@ -3306,6 +3480,11 @@ export interface components {
              */
             app?: components["schemas"]["App"];
             /**
+             * @description Store nothing, and return the new databases' passwords.
+             * @default false
+             */
+            dry_run?: boolean;
+            /**
              * @description Compose files to add to.
              * @default []
              */
@@ -3315,6 +3494,13 @@ export interface components {
              * @default null
              */
             image?: string | null;
+            /**
+             * @description Values of the variables that the files use, in addition to the project's. They are not stored.
+             * @default {}
+             */
+            variables?: {
+                [key: string]: string;
+            };
         };
         /** @description Body of `POST /assignments`. */
         NewAssignment: {
@@ -3425,6 +3611,13 @@ export interface components {
             /** @description File name: at most 255 bytes, relative, without `..`. At most one file may have an empty name. */
             name?: string;
         };
+        /** @description Body of `POST /file-restores`. */
+        NewFileRestore: {
+            /** @description The backup's ID. */
+            backup: string;
+            /** @description A file or directory, as `GET /backups/{id}/files` lists it. */
+            path: string;
+        };
         /** @description Body of `POST /host-upgrades`. */
         NewHostUpgrade: {
             /**
@@ -3455,6 +3648,17 @@ export interface components {
              */
             timeout_seconds?: number | null;
         };
+        /** @description Body of `POST /imports`. */
+        NewImport: {
+            /** @description The database to load the dump into. Default: the one that the app uses. */
+            database?: string | null;
+            /** @description The project. */
+            project: string;
+            /** @description Which of the dump's databases that is, if it has several. The others keep their names. */
+            source_database?: string | null;
+            /** @description The name of its database's volume. */
+            volume: string;
+        };
         /** @description Body of `POST /join-tokens`. */
         NewJoinToken: {
             /**
@@ -3466,6 +3670,8 @@ export interface components {
             for_host?: string | null;
             /** @description Name for the new host. Default: its hostname. */
             host_name?: string | null;
+            /** @description Whether the machine may bring the projects of a lost server. Requires the admin role. */
+            take_over?: boolean;
         };
         /** @description Body of `POST /services/{project}/{service}/move`. */
         NewMove: {
@@ -3499,8 +3705,33 @@ export interface components {
             /** @description A source that has previews turned on. */
             source: string;
         };
+        /** @description Body of `POST /projects`. It has either `deploy` or `source`. */
+        NewProject: {
+            deploy?: components["schemas"]["Deploy"] | null;
+            login?: components["schemas"]["SiteLogin"] | null;
+            /** @description The name of the project, and of its source. */
+            name: string;
+            source?: components["schemas"]["SetSource"] | null;
+            /** @description The project's variables. */
+            variables?: {
+                [key: string]: string;
+            };
+        };
+        /** @description Body of `POST /project-backups`. */
+        NewProjectBackup: {
+            /** @description The project. */
+            project: string;
+            /** @description The target's name. Default: that of each volume's policy. */
+            target?: string | null;
+        };
         /** @description Body of `POST /restores`. */
         NewRestore: {
+            /**
+             * @description Restore all the data of this project, to `at` or to its latest point. The server chooses the backups, and
+             *     refuses if `backups` names others.
+             * @default null
+             */
+            all_of?: string | null;
             /**
              * @description Restore the volumes of `backups` to this time, RFC 3339, from whichever of their continuous backups covers it.
              * @default null
@@ -3526,6 +3757,11 @@ export interface components {
              * @default null
              */
             host?: string | null;
+            /**
+             * @description Require only the space of the backups themselves, and not what their data occupied.
+             * @default false
+             */
+            ignore_space?: boolean;
             /** @default null */
             kind?: components["schemas"]["SettableProjectKind"] | null;
             /**
@@ -3562,6 +3798,22 @@ export interface components {
             /** @description Revision message. */
             message?: string | null;
         };
+        /** @description Body of `POST /attestation/chain`. */
+        NewSigningChain: {
+            /** @description The certificates below the root, PEM, in any order. */
+            chain: string;
+            /** @description Import it even if agents may then refuse the server. Otherwise such a request fails with 409. */
+            force?: boolean;
+            /** @description The private key, PEM, of a signing certificate, or of a CA from which the server then issues its own. */
+            key: string;
+            /** @description The root certificate, PEM. */
+            root: string;
+        };
+        /** @description Body of `POST /attestation/names`. */
+        NewSigningName: {
+            /** @description A DNS name or IP address, without a port or wildcard. */
+            name: string;
+        };
         /** @description Body of `POST /alert-silences`. Without filters, it matches every alert in the caller's scope. */
         NewSilence: {
             /** @description Reason for the silence. */
@@ -3571,10 +3823,10 @@ export interface components {
              * @description How long it lasts, at most 366 days.
              */
             duration_seconds: number;
-            /** @description Only alerts of this project. */
+            /** @description Only alerts of this project. A final `*` matches any ending. */
             project?: string | null;
             rule?: components["schemas"]["AlertRuleName"] | null;
-            /** @description Only alerts with this subject. */
+            /** @description Only alerts with this subject. A final `*` matches any ending. */
             subject?: string | null;
         };
         /** @description Body of `POST /tokens`, including the settings that the token applies to its agents. */
@@ -3953,6 +4205,8 @@ export interface components {
              * @description How many match and cannot be configured.
              */
             incapable: number;
+            /** @description For an existing assignment, the agents that it would no longer govern. `detail` says what becomes of each. */
+            leaving: components["schemas"]["ImpactList"];
             /**
              * Format: int64
              * @description Number of agents that match the selector.
@@ -4189,6 +4443,8 @@ export interface components {
             /** @description RFC 3339. */
             created_at: string;
             deployment: components["schemas"]["Deployment"] | null;
+            /** @description Whether it is in the trash. It is listed until its hosts have removed its containers and set its volumes aside. */
+            in_trash?: boolean;
             /** @description `production`, `staging`, `preview` or `copy`. */
             kind?: components["schemas"]["ProjectKind"];
             lock?: components["schemas"]["ProjectLock"] | null;
@@ -4213,6 +4469,25 @@ export interface components {
             /** @description The project. */
             project: string;
         };
+        /** @description One backup of each of a project's volumes: the databases first, and then the files. */
+        ProjectBackup: {
+            /** @description Whether every backup is at its target, or has an error. */
+            finished: boolean;
+            /** @description Its ID. */
+            id: string;
+            /** @description The project. */
+            project: string;
+            /** @description In the order in which they are taken. */
+            volumes: components["schemas"]["ProjectBackupVolume"][];
+        };
+        /** @description One volume of a project's backup. */
+        ProjectBackupVolume: {
+            backup: components["schemas"]["Backup"] | null;
+            /** @description Why it has no backup at its target. */
+            error: string | null;
+            /** @description The volume's name. */
+            volume: string;
+        };
         /** @enum {string} */
         ProjectKind: "production" | "staging" | "preview" | "copy";
         /** @description Response of `GET /projects`. */
@@ -4235,6 +4510,33 @@ export interface components {
             commit: components["schemas"]["Commit"] | null;
             /** @description Where it differs from that commit or its files. */
             overrides: components["schemas"]["ServiceOverride"][];
+        };
+        /** @description A state of a whole project, in which no files are older than a database. */
+        ProjectPoint: {
+            /** @description The time to give to `POST /restores`, RFC 3339. */
+            at: string;
+            /** @description The project. */
+            project: string;
+            /** @description What each volume returns to. */
+            volumes: components["schemas"]["ProjectPointVolume"][];
+            /** @description The volumes that have no backup for this point, and keep their data. */
+            without_backup: string[];
+        };
+        /** @description Response of `GET /restore-points`. */
+        ProjectPointList: {
+            /** @description By project, and then newest first. */
+            items: components["schemas"]["ProjectPoint"][];
+        };
+        /** @description One volume of a point. */
+        ProjectPointVolume: {
+            /** @description The backup's ID. */
+            backup: string;
+            /** @description Whether it comes from a continuous backup, which also has the times around it. */
+            continuous: boolean;
+            /** @description The time that the volume returns to, RFC 3339. */
+            restores_to: string;
+            /** @description The volume's name. */
+            volume: string;
         };
         /** @description A preview. */
         ProjectPreview: {
@@ -4260,6 +4562,10 @@ export interface components {
              * @description The number of its pull request; `null` for a branch.
              */
             request: number | null;
+            /** @description The title of its pull request; `null` for a branch. */
+            request_title?: string | null;
+            /** @description The page of its pull request on the forge; `null` for a branch. */
+            request_url?: string | null;
             /** @description Its commit and its state. */
             source: components["schemas"]["Source"];
             /** @description Where it answers. */
@@ -4419,6 +4725,8 @@ export interface components {
             created_at: string;
             /** @description Who set it. */
             created_by: string;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description Host and port as written in image references; `docker.io` for images without a registry. */
             registry: string;
             /** @description Registry username. */
@@ -4426,6 +4734,8 @@ export interface components {
         };
         /** @description The hosts and projects that may use a registry credential. */
         RegistryGrant: {
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description Host names, `@admin` for hosts that joined with an admin's token, or `@all`. */
             hosts: string[];
             /** @description Project names, `@unscoped` for the projects that are in no scope, or `@all`. */
@@ -4698,18 +5008,23 @@ export interface components {
         /** @enum {string} */
         ReplicaStatus: "starting" | "healthy" | "running" | "unhealthy" | "stopped" | "completed" | "failed" | "replaced" | "stranded";
         /** @enum {string} */
-        RestartState: "requested" | "restarted" | "reconnected" | "unhealthy" | "timed out" | "offline" | "unsupported" | "unapproved";
+        RestartState: "requested" | "executing" | "restarted" | "failed" | "reconnected" | "unhealthy" | "timed out" | "offline" | "unsupported" | "unapproved";
         /** @description One agent of a restart. */
         RestartedAgent: {
+            /** @description The error that the agent reported, or what the state is inferred from. */
+            detail: string | null;
             /** @description `host.name`. */
             host: string | null;
             /** @description The agent. */
             instance_uid: string;
             /** @description `service.name`. */
             name: string | null;
+            /** @description Whether the agent reports the result of the command. */
+            reports_result?: boolean;
             /**
-             * @description `requested`, then `restarted`, `reconnected`, `unhealthy` or `timed out`. An agent that was not sent the command
-             *     is `offline`, `unsupported` or `unapproved`.
+             * @description `requested` at first. An agent that reports the result goes on to `executing`, and `restarted`, `failed` or
+             *     `unsupported`. For other agents the server infers `restarted`, `reconnected` or `unhealthy`. Without either it is
+             *     `timed out`. An agent that was not sent the command is `offline`, `unsupported` or `unapproved`.
              */
             state: components["schemas"]["RestartState"];
         };
@@ -4722,8 +5037,12 @@ export interface components {
         };
         /** @description A restore into new volumes, and the switch to them. */
         Restore: {
-            /** @description The backups' IDs. */
+            /** @description The host that it waits for, because that may have switched before the server's database lost history. */
+            awaited_host?: string | null;
+            /** @description The backups' IDs; none for an undo. */
             backups: string[];
+            /** @description Whether someone has cancelled it. It then ends as `failed`. */
+            cancelled?: boolean;
             /** @description When it started, RFC 3339. */
             created_at: string;
             /** @description Who started it. */
@@ -4736,12 +5055,17 @@ export interface components {
             host: string;
             /** @description Restore ID. */
             id: string;
+            progress?: components["schemas"]["RestoreProgress"] | null;
             /** @description The project. */
             project: string;
             /** @description The services that restart. */
             services: string[];
             /** @description `planned` (dry run), `copying`, `starting`, `loading` (a dump), `succeeded` or `failed`. */
             state: components["schemas"]["RestoreState"];
+            /** @description Whether it has ended with other data in use, and has not been undone. */
+            undoable?: boolean;
+            /** @description The restore that it undoes. */
+            undoes?: string | null;
             /** @description The volumes' names, in the same order. */
             volumes: string[];
         };
@@ -4749,6 +5073,24 @@ export interface components {
         RestoreList: {
             /** @description Newest first. */
             items: components["schemas"]["Restore"][];
+        };
+        /** @description How far a restore has read its backups. */
+        RestoreProgress: {
+            /**
+             * Format: int64
+             * @description What the hosts have read.
+             */
+            done_bytes: number;
+            /**
+             * Format: int64
+             * @description For how long the target has not answered, if that is more than a few seconds.
+             */
+            stalled_seconds: number | null;
+            /**
+             * Format: int64
+             * @description The size of the backups. A dump counts with its compressed size.
+             */
+            total_bytes: number;
         };
         /** @enum {string} */
         RestoreState: "planned" | "copying" | "starting" | "loading" | "succeeded" | "failed";
@@ -5256,14 +5598,18 @@ export interface components {
             created_at: string;
             /** @description Who set it. */
             created_by: string;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             /** @description Secret name. */
             name: string;
+            /** @description Those of them that keep an earlier version until their next deployment. */
+            outdated_in: string[];
             /**
              * Format: int64
              * @description Length of the content in bytes.
              */
             size_bytes: number;
-            /** @description Services whose current release has it. */
+            /** @description Services that mount any version of it, or are being deployed with it. */
             used_by: string[];
             /**
              * Format: int32
@@ -5664,6 +6010,14 @@ export interface components {
             /** @description Oldest first. */
             items: components["schemas"]["Silence"][];
         };
+        /** @description The user and password that a site asks its visitors for. */
+        SiteLogin: {
+            /** @description A name with an optional path. Nothing may serve it yet. */
+            domain: string;
+            /** @description 8 to 256 characters. */
+            password: string;
+            user: string;
+        };
         /** @description A Git source and the state of its latest commit. */
         Source: {
             app?: components["schemas"]["App"] | null;
@@ -5679,6 +6033,8 @@ export interface components {
             conditions?: components["schemas"]["Condition"][];
             /** @description The deployment that the commit started. */
             deployment: string | null;
+            /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
+            etag?: string;
             forge?: components["schemas"]["ForgeSettings"] | null;
             /** @description Where the Git server should send push events. */
             hook_url: string;
@@ -5711,6 +6067,15 @@ export interface components {
             volumes?: string[];
             /** @description Warnings about the commit. Empty for viewers. */
             warnings: string[];
+        };
+        /** @description Body of `POST /sources/{name}/domain`. */
+        SourceDomain: {
+            /** @description As in `App`. `null` removes the domain. */
+            domain: string | null;
+            /** @description The password that the site asks for. Without one, the domain's access rules stay as they are. */
+            password?: string | null;
+            /** @description The user of `password`. */
+            user?: string | null;
         };
         /** @enum {string} */
         SourceKind: "project" | "configs";
@@ -5874,6 +6239,22 @@ export interface components {
         StageApproval: "none" | "first" | "every";
         /** @enum {string} */
         StagePhase: "applying" | "soaking" | "verifying" | "awaiting approval";
+        /** @description The outcome of a secret's next value. */
+        StagedValue: {
+            /** @description Whether the value has passed, and is the secret's own. */
+            is_adopted: boolean;
+            /** @description Why it has stopped or was rolled back. */
+            reason: string | null;
+            /** @description The ID of the rollout that is furthest from passing. */
+            rollout: string;
+            /** @description That rollout's state. */
+            state: components["schemas"]["AssignmentState"];
+        };
+        /** @description An upload that has begun. */
+        StartedImport: {
+            /** @description Its ID. */
+            id: string;
+        };
         /** @description Response of `POST /restores`. */
         StartedRestore: components["schemas"]["Restore"] & {
             lock?: components["schemas"]["ProjectLock"] | null;
@@ -6576,7 +6957,9 @@ export interface components {
             ended_at: string | null;
             /** @description Whether it has ended, and its savings may still appear. */
             is_measuring: boolean;
-            /** @description Whether a gate has rolled it back, so that it has no savings. */
+            /** @description Whether its assignment has been removed, as by the rollback of a first revision. It then has no savings. */
+            is_removed: boolean;
+            /** @description Whether a gate or an operator has rolled it back, so that it has no savings. */
             is_rolled_back: boolean;
             savings: components["schemas"]["UsageSavings"] | null;
             /** @description When it began, RFC 3339. */
@@ -6649,6 +7032,22 @@ export interface components {
             name: string;
             /** @description Role: `viewer`, `operator` or `admin`. */
             role: components["schemas"]["Role"];
+        };
+        /** @description One of a user's sessions, in a browser or in the CLI. */
+        UserSession: {
+            /** @description When the user signed in (RFC 3339). */
+            created_at: string;
+            /** @description Whether this request was made with it. */
+            current: boolean;
+            /** @description When it ends by itself (RFC 3339). */
+            expires_at: string;
+            /** @description Identifies it for revocation. */
+            id: string;
+        };
+        /** @description Response of `GET /users/{name}/sessions`. */
+        UserSessionList: {
+            /** @description The unexpired sessions, newest first. */
+            items: components["schemas"]["UserSession"][];
         };
         /** @description Response of `POST /agents/validate-config`. */
         Validation: {

@@ -1,6 +1,6 @@
 // The key that signs Collector upgrades. Its secret half stays in this browser and in a file, so a stolen server or backup
 // cannot sign. The server only remembers the public half, so that a team's install commands all carry the same one.
-import { api } from './api';
+import { api, type Version } from './api';
 import { download } from './export';
 import { generateKey, publicKeyIn, publicKeyOf, secretKeysIn } from './minisign';
 import type { Schema } from './openapi';
@@ -30,6 +30,7 @@ class PackageKey {
   #text = $state(stored(PASTED));
   /** Newest first. None is ever dropped, because Collectors may trust it. */
   secrets = $state.raw(secretKeysIn(stored(SECRETS)));
+  #version: Version;
   team = $state<string | null>(null);
   /** A key of the user's own, whose packages are signed elsewhere. */
   readonly pasted = $derived(publicKeyIn(this.#text));
@@ -48,7 +49,9 @@ class PackageKey {
   }
 
   async load(): Promise<void> {
-    this.team = (await api.get<Schema['PackageKey']>(PATH)).public_key;
+    const { public_key, etag } = await api.versioned<Schema['PackageKey']>(PATH);
+    this.team = public_key;
+    this.#version = etag;
     // Another tab may have made one.
     this.add([]);
   }
@@ -68,8 +71,7 @@ class PackageKey {
   async save(secret: string): Promise<void> {
     download('muster-signing.key', 'application/octet-stream', `untrusted comment: minisign secret key for Collector upgrades\n${secret}\n`);
     if (session.whyNot('admin') || this.team === publicKeyOf(secret)) return;
-    await api.write('PUT', PATH, { public_key: publicKeyOf(secret) });
-    await this.load();
+    await api.write('PUT', PATH, { public_key: publicKeyOf(secret) }, this.#version).finally(() => this.load());
   }
 
   async replace(): Promise<void> {

@@ -1,42 +1,36 @@
 // Asks the server what a deployment would do, a little after the last letter, and drops answers to older questions.
+import { Debounced } from './debounced';
 import { services, type Wish } from './services';
 import { outlookOf, outlookOfError, type Outlook } from './wish';
 
-const PAUSE_MS = 400;
 const NOTHING: Outlook = { plan: null, problems: [], faults: [], error: null };
 
-export class PlanCheck {
+export class PlanCheck extends Debounced {
   outlook = $state.raw<Outlook>(NOTHING);
   state = $state<'checked' | 'checking' | 'unchecked' | 'empty'>('empty');
-  readonly #ask: typeof services.plan;
-  #turn = 0;
-  #timer: ReturnType<typeof setTimeout> | undefined;
+  readonly #request: typeof services.plan;
 
-  constructor(ask: typeof services.plan = services.plan) {
-    this.#ask = ask;
+  constructor(request: typeof services.plan = services.plan) {
+    super();
+    this.#request = request;
   }
 
   soon(project: string, wish: Wish | null): void {
-    const turn = ++this.#turn;
-    clearTimeout(this.#timer);
+    this.end();
     if (!wish || project === '') {
       this.outlook = NOTHING;
       this.state = 'empty';
       return;
     }
     this.state = 'checking';
-    this.#timer = setTimeout(() => void this.#run(turn, project, wish), PAUSE_MS);
+    this.again(project, wish);
   }
 
-  end(): void {
-    this.#turn += 1;
-    clearTimeout(this.#timer);
-  }
-
-  async #run(turn: number, project: string, wish: Wish): Promise<void> {
-    const outlook = await this.#ask(project, wish).then(outlookOf, outlookOfError);
-    if (turn !== this.#turn) return;
-    this.outlook = outlook;
-    this.state = outlook.error ? 'unchecked' : 'checked';
+  /** The last plan stands until the answer arrives, so that news from the server disables no button under the pointer. */
+  again(project: string, wish: Wish): void {
+    this.ask(() => this.#request(project, wish), ({ value, error }) => {
+      this.outlook = error ? outlookOfError(error) : outlookOf(value);
+      this.state = this.outlook.error ? 'unchecked' : 'checked';
+    });
   }
 }

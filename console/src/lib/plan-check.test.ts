@@ -35,3 +35,14 @@ test('without a text or a name nothing is asked; without an answer nothing is ca
   await vi.advanceTimersByTimeAsync(500);
   expect([check.state, check.outlook.error?.status]).toEqual(['unchecked', 0]);
 });
+
+test('a plan that is asked for again stands until the new one arrives', async () => {
+  const ask = vi.fn().mockResolvedValueOnce(plan('first')).mockResolvedValueOnce(plan('second'));
+  const check = new PlanCheck(ask);
+  check.soon('one', wish('a'));
+  await vi.advanceTimersByTimeAsync(500);
+  check.again('one', wish('a'));
+  expect([check.outlook.plan?.project, check.state]).toEqual(['first', 'checked']);
+  await vi.advanceTimersByTimeAsync(500);
+  expect([check.outlook.plan?.project, check.state]).toEqual(['second', 'checked']);
+});

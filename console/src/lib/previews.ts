@@ -1,5 +1,5 @@
 // Client for /previews: temporary projects that run a pull request or a branch of a Git source.
-import { api, type ApiError } from './api';
+import { api, type ApiError, type Version, type Versioned } from './api';
 import type { Schema } from './openapi';
 import { services } from './services';
 
@@ -20,7 +20,7 @@ export const previews = {
   reset: (name: string) => api.write('POST', `${path(name)}/reset`),
   remove: (name: string) => api.write('DELETE', path(name)),
   /** Their project exists only once a variable has been set. */
-  variables: (project: string): Promise<Schema['ProjectVariable'][]> =>
-    services.variables(variablesProject(project)).catch((error: ApiError) => (error.status === 404 ? [] : Promise.reject(error))),
-  changeVariables: (project: string, changes: Record<string, string | null>) => services.changeVariables(variablesProject(project), changes),
+  variables: (project: string): Promise<Versioned<Schema['ProjectVariableList']>> =>
+    services.variables(variablesProject(project)).catch((error: ApiError) => (error.status === 404 ? { items: [] } : Promise.reject(error))),
+  changeVariables: (project: string, changes: Record<string, string | null>, version: Version) => services.changeVariables(variablesProject(project), changes, version),
 };

@@ -1,5 +1,5 @@
 // The nodes and edges of a project's map.
-import { qualified } from './conditions';
+import { concernMark, qualified } from './conditions';
 import type { FlowEdge, FlowNode } from './graph-layout';
 import { problemsOf } from './host-words';
 import type { Host } from './hosts';
@@ -36,7 +36,8 @@ export function mapOf({ name: project, services, volumes }: Project, domains: Do
     const { name, state, ready, wanted } = service;
     const from = add({ kind: 'service', name, href: serviceHref(project, name), state: { kind: 'service', word: state, as: qualified(markOf('service', state), service.conditions) }, detail: `${ready} of ${wanted} ready` });
     for (const domain of domains.filter((one) => one.project === project && one.service === name)) {
-      const state = domain.https ? ({ kind: 'certificate', word: domain.certificate_state } as const) : undefined;
+      const concern = concernMark(domain);
+      const state = domain.https || concern ? ({ kind: 'certificate', word: domain.certificate_state, as: concern } as const) : undefined;
       edges.push({ from: add({ kind: 'domain', name: routeName(domain), href: `/domains?project=${project}`, state }), to: from });
     }
     for (const host of hostsOf(service)) {

@@ -46,7 +46,8 @@ describe('edits from a record', () => {
     const body = 'service:\n  pipelines:\n    logs: {receivers: [otlp], exporters: [debug]}\n    traces: {receivers: [otlp], exporters: [debug]}\n';
     const [request, , ratio] = traitsOf(log('GET /api/orders 200', { ratio: '2.0' })).map(({ condition }): Edit => ({ kind: 'drop', conditions: [condition] }));
     const edits: Edit[] = [request!, ratio!, { kind: 'redact e-mail' }, { kind: 'parse' }];
-    const files = edits.reduce((all, edit) => applyEdit(all, 'logs', edit), applyEdit([{ name: '', body }], 'traces', { kind: 'redact e-mail' }));
+    const ofTraces: Edit[] = [{ kind: 'redact e-mail' }, { kind: 'sample', conditions: ['span.name == "sampled"'], percent: 10 }];
+    const files = edits.reduce((all, edit) => applyEdit(all, 'logs', edit), ofTraces.reduce((all, edit) => applyEdit(all, 'traces', edit), [{ name: '', body }]));
     await expect(files[0]!.body).toMatchFileSnapshot('../../../interop/tests/record_edits.yaml');
   });
 

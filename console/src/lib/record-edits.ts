@@ -98,10 +98,11 @@ function statementsOf(signal: string, edit: Exclude<Edit, { conditions: string[]
   return [edit.kind === 'remove' ? `delete_key(${map}, ${key})` : `set(${map}[${key}], ${REDACTED}) where ${map}[${key}] != nil`];
 }
 
-/** A hash decides, so that a preview keeps the same records as the rollout does. */
-function beyondShare(percent: number): string {
+/** A hash decides, so that a preview keeps the same records as the rollout does, and a trace keeps all its matching spans or none. */
+function beyondShare(signal: string, percent: number): string {
   const limit = Math.min(0xffff, Math.round((percent / 100) * 0x10000)).toString(16).padStart(4, '0');
-  return `SHA256(Concat([log.time_unix_nano, log.observed_time_unix_nano, log.body], " ")) >= "${limit}"`;
+  const subject = signal === 'traces' ? 'span.trace_id.string' : 'Concat([log.time_unix_nano, log.observed_time_unix_nano, log.body], " ")';
+  return `SHA256(${subject}) >= "${limit}"`;
 }
 
 /** The filter processor has had its present keys since Collector 0.146. */
@@ -118,8 +119,9 @@ function edited(text: string, pipeline: string, edit: Edit, version: string, lay
     text = addItem(text, ['processors', id, ...list], item, first ? () => 0 : undefined);
   };
   let id = filter;
-  if (edit.kind === 'sample' && signal === 'traces') text = setValue(text, ['processors', (id = sampler), 'sampling_percentage'], edit.percent);
-  else if ('conditions' in edit) define(filter, conditionsPath(signal, version), [...edit.conditions, ...(edit.kind === 'sample' ? [beyondShare(edit.percent)] : [])].join(' and '));
+  // The sampler has no conditions, so it would sample every source.
+  if (edit.kind === 'sample' && signal === 'traces' && edit.conditions.length === 0) text = setValue(text, ['processors', (id = sampler), 'sampling_percentage'], edit.percent);
+  else if ('conditions' in edit) define(filter, conditionsPath(signal, version), [...edit.conditions, ...(edit.kind === 'sample' ? [beyondShare(signal, edit.percent)] : [])].join(' and '));
   // Parsing comes first, or it would bring back what a later statement redacts.
   else for (const statement of statementsOf(signal, edit)) define((id = transform), [termsOf(signal).statements], statement, edit.kind === 'parse');
   // A sample shows records as they enter the pipeline, so only its start sees them as the user did.

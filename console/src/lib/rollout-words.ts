@@ -89,9 +89,14 @@ export function revisionLabel({ revision, version }: Pick<Assignment, 'revision'
   return version ? `version ${version}` : `revision ${revision}`;
 }
 
+/** "base revision 3", or "a new value of the secret KEY". */
+export function subjectOf(one: Assignment): string {
+  return one.staged_secret ? `a new value of the secret ${one.staged_secret}` : `${one.config} ${revisionLabel(one)}`;
+}
+
 /** The sentence that opens an assignment's page. */
 export function assignmentSentence(one: Assignment): string {
-  const what = `${one.config} ${revisionLabel(one)}`;
+  const what = one.staged_secret ? 'The new value' : subjectOf(one);
   const words = {
     rolling: 'In progress',
     paused: 'Paused',

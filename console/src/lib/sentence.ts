@@ -2,7 +2,7 @@
 import type { AgentDetail, Overview } from './api';
 import { isFiltered, type AgentQuery } from './agent-query';
 import { needsAttention } from './conditions';
-import { count, number } from './text';
+import { count, number, oneLine } from './text';
 import { healthWord } from './states';
 import { ago, span } from './time';
 
@@ -60,4 +60,10 @@ function standing({ config, drift }: AgentDetail): string {
 
 function capital(word: string): string {
   return word.charAt(0).toUpperCase() + word.slice(1);
+}
+
+/** "otelcol on edge-08": agents share names, so the host tells which one it is. */
+export function agentName({ name, host, instance_uid }: Pick<AgentDetail, 'name' | 'host' | 'instance_uid'>): string {
+  const own = oneLine(name ?? instance_uid, 60);
+  return host && host !== name ? `${own} on ${oneLine(host, 80)}` : own;
 }

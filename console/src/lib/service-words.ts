@@ -15,6 +15,9 @@ export function isAsMeant(service: Pick<Service, 'state' | 'conditions'>): boole
   return ['healthy', 'running', 'completed', 'stopped'].includes(service.state) && !needsAttention(service);
 }
 
+/** Whether it has a release or is getting one. A project in the trash keeps its services, without any. */
+export const isDeployed = ({ release, wanted }: Pick<Service, 'release' | 'wanted'>): boolean => release !== null || wanted > 0;
+
 /** How a service is, after its name: "is being updated". */
 export function stateWords(service: Service): string {
   const some = `${number(service.ready)} of ${count(service.wanted, 'replica')}`;
@@ -69,6 +72,8 @@ export function isOver(deployment: Pick<Deployment, 'state'>): boolean {
 
 export const hasFailed = ({ state }: Pick<Deployment, 'state'>): boolean => state === 'rolled back' || state === 'failed';
 
+export const isRemoval = ({ services }: Deployment): boolean => services.length > 0 && services.every(({ to }) => to === null);
+
 export function deploymentSentence(deployment: Deployment): string {
   const done = deployment.services.filter((one) => one.state === 'done').length;
   const of = `${number(done)} of ${count(deployment.services.length, 'service')} done`;
@@ -78,7 +83,7 @@ export function deploymentSentence(deployment: Deployment): string {
     case 'rolling back': return `${subject} failed and is being rolled back.`;
     case 'rolled back': return `${subject} failed and was rolled back.`;
     case 'failed': return `${subject} failed, and was not rolled back.`;
-    case 'done': return `${subject} is done: ${count(deployment.services.length, 'service')} changed.`;
+    case 'done': return `${subject} is done: ${count(deployment.services.length, 'service')} ${isRemoval(deployment) ? 'removed' : 'changed'}.`;
     case 'superseded': return `${subject} was superseded by a later deployment, ${of}.`;
     default: return `${subject} is ${oneLine(deployment.state, 40)}.`;
   }

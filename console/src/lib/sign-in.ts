@@ -1,20 +1,20 @@
 // Client for the sign-in settings, CI rules and second factors.
-import { api } from './api';
+import { api, type Version, type Versioned } from './api';
 import type { Schema } from './openapi';
 
-export type SignInSettings = Schema['SignInSettings'];
+export type SignInSettings = Versioned<Schema['SignInSettings']>;
 export type SsoGroup = Schema['SsoGroup'];
 export type CiRule = Schema['CiRule'];
 
 const part = encodeURIComponent;
 
 export const signIn = {
-  settings: () => api.get<SignInSettings>('/sign-in/settings'),
-  setProvider: (provider: Schema['SsoProvider']) => api.write('PUT', '/sign-in/provider', provider),
-  removeProvider: () => api.write('DELETE', '/sign-in/provider'),
-  setGroup: (group: SsoGroup) => api.write('PUT', '/sign-in/groups', group),
-  removeGroup: (name: string) => api.write('DELETE', `/sign-in/groups/${part(name)}`),
-  setPasswordLogin: (enabled: boolean) => api.write('PUT', '/sign-in/password', { enabled }),
+  settings: () => api.versioned<SignInSettings>('/sign-in/settings'),
+  setProvider: (provider: Schema['SsoProvider'], version: Version) => api.write('PUT', '/sign-in/provider', provider, version),
+  removeProvider: (seen: SignInSettings) => api.remove('/sign-in/provider', seen),
+  setGroup: (group: SsoGroup, version: Version) => api.write('PUT', '/sign-in/groups', group, version),
+  removeGroup: (name: string, seen: SignInSettings) => api.remove(`/sign-in/groups/${part(name)}`, seen),
+  setPasswordLogin: (change: Schema['PasswordLogin'], version: Version) => api.write('PUT', '/sign-in/password', change, version),
   ciRules: async () => (await api.get<Schema['CiRuleList']>('/sign-in/ci-rules')).items,
   addCiRule: (rule: CiRule) => api.write('POST', '/sign-in/ci-rules', rule),
   removeCiRule: (name: string) => api.write('DELETE', `/sign-in/ci-rules/${part(name)}`),

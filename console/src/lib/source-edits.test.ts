@@ -41,3 +41,12 @@ test('a layer keeps the processors of the base, follows them, and has processors
   });
   expect(valueAt(file!.body, ['processors', 'filter/reduce-check-out-prod-logs-drop'])).toEqual({ error_mode: 'ignore', log_conditions: ['a and b'] });
 });
+
+test("keeping a share of one service's traces leaves the others alone", () => {
+  const conditions = sourceTraits(sourceOf({ signal: 'traces' })!).map(({ condition }) => condition);
+  const processors = (chosen: string[]) => valueAt(applyEdit(withPipeline([], 'traces'), 'traces', { kind: 'sample', conditions: chosen, percent: 10 }, '', 'less')[0]!.body, ['processors']);
+  expect(processors(conditions)).toEqual({
+    'filter/less-traces-drop': { error_mode: 'ignore', trace_conditions: ['(resource.attributes["service.name"] == "checkout") and SHA256(span.trace_id.string) >= "199a"'] },
+  });
+  expect(processors([])).toEqual({ 'probabilistic_sampler/less-traces-share': { sampling_percentage: 10 } });
+});

@@ -1,5 +1,5 @@
 // Client for /sources: Git repositories that the server deploys from.
-import { api } from './api';
+import { api, type Version } from './api';
 import type { Schema } from './openapi';
 import type { Mark } from './states';
 
@@ -9,10 +9,11 @@ const path = (name: string): string => `/sources/${encodeURIComponent(name)}`;
 
 export const sources = {
   list: async () => (await api.get<Schema['SourceList']>('/sources')).items,
-  set: async (name: string, body: Schema['SetSource']) => (await api.write<Schema['SavedSource']>('PUT', path(name), body)).value,
+  set: async (name: string, body: Schema['SetSource'], version: Version) => (await api.write<Schema['SavedSource']>('PUT', path(name), body, version)).value,
+  setDomain: ({ name, etag }: Source, body: Schema['SourceDomain']) => api.write('POST', `${path(name)}/domain`, body, etag),
   sync: (name: string) => api.write('POST', `${path(name)}/sync`),
   approve: (name: string, commit: string) => api.write('POST', `${path(name)}/approve`, { commit }),
-  remove: (name: string) => api.write('DELETE', path(name)),
+  remove: (seen: Source) => api.remove(path(seen.name), seen),
 };
 
 type Phase = Schema['SourcePhase'];

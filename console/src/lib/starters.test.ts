@@ -17,3 +17,11 @@ test('Datadog gets APM statistics of all spans, and each sampled span once', () 
     'metrics/apm': { receivers: ['datadog/connector'], exporters: ['datadog'] },
   });
 });
+
+test.each([
+  ['0.0.0.0', '0.0.0.0:4317', '0.0.0.0:4318'], ['127.0.0.1:47160', '127.0.0.1:47160', '127.0.0.1:47161'], [':5317', ':5317', ':5318'], ['5317', 'localhost:5317', 'localhost:5318'],
+  ['::1', '[::1]:4317', '[::1]:4318'], ['[::]:5317', '[::]:5317', '[::]:5318'], ['http://gw.test:4318/', 'gw.test:4317', 'gw.test:4318'], ['${env:IP}', '${env:IP}:4317', '${env:IP}:4318'],
+])('a gateway at %s listens on %s and %s', (address, grpc, http) => {
+  const body = starterText(STARTERS.find(({ id }) => id === 'otlp-gateway')!, address, { kind: 'debug', endpoint: '', header: '', secret: '' });
+  expect(valueAt(body, ['receivers', 'otlp', 'protocols'])).toEqual({ grpc: { endpoint: grpc }, http: { endpoint: http } });
+});

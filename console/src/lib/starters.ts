@@ -9,7 +9,7 @@ export interface Starter {
   title: string;
   description: string;
   /** The one value that it asks for. */
-  input?: { label: string; initial: string };
+  input?: { label: string; initial: string; hint?: string };
   /** Each pipeline also gets memory_limiter first, and batch and, unless it is internal, the destination last. */
   build: (input: string, storage: string | null) => {
     receivers: Components; processors?: Components; connectors?: Components;
@@ -20,10 +20,18 @@ export interface Starter {
 /** These receivers do not say which machine they read. The server fills in the name that each agent reports. */
 const HOST_NAME = { resource: { attributes: [{ key: 'host.name', value: '${attr:host.name}', action: 'insert' }] } };
 const APM_STATS = 'datadog/connector';
-const LISTEN = { label: 'Listen address', initial: 'localhost' };
-const otlp = (address: string) => ({ otlp: { protocols: { grpc: { endpoint: `${address}:4317` }, http: { endpoint: `${address}:4318` } } } });
+const LISTEN = { label: 'Listen address', initial: 'localhost', hint: 'gRPC listens on its port, or on 4317, and HTTP on the next one.' };
 const allSignals = (processors: string[] = []) => Object.fromEntries(['traces', 'metrics', 'logs'].map((signal) => [signal, { receivers: ['otlp'], processors }]));
 const listOf = (text: string): string[] => text.split(',').map((part) => part.trim()).filter(Boolean);
+
+/** Takes a host, `HOST:PORT`, `:PORT`, a port, a URL or an IPv6 address. */
+function otlp(address: string): Components {
+  const bare = address.replace(/^\w+:\/\//, '').replace(/\/.*$/, '').replace(/^(\d+)$/, 'localhost:$1');
+  const [, host = bare, given = '4317'] = /^(\[.*\]|\$\{.*\}|[^:]*)(?::(\d+))?$/.exec(bare) ?? [undefined, `[${bare}]`];
+  // 4318 is OTLP's port for HTTP, and 65535 has no next one.
+  const port = Number(given) - (['4318', '65535'].includes(given) ? 1 : 0);
+  return { otlp: { protocols: { grpc: { endpoint: `${host}:${port}` }, http: { endpoint: `${host}:${port + 1}` } } } };
+}
 
 export const STARTERS: Starter[] = [
   {

@@ -200,7 +200,7 @@ export function healthWord(healthy: boolean | null): string {
   return healthy ? 'healthy' : 'unhealthy';
 }
 
-/** Where an agent stands with its configuration; an older server does not say, and what it cannot say is not made up. */
+/** Where an agent stands with its configuration. */
 export function configWord(agent: Pick<AgentSummary, 'config' | 'capabilities'>): string {
   return agent.config?.state ?? (can(agent, 'AcceptsRemoteConfig') ? 'unmanaged' : 'not configurable');
 }

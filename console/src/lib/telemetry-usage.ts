@@ -87,7 +87,8 @@ export function changeWords({ kind, since, factor, bytes_per_day }: Schema['Usag
   return kind === 'grew' ? `grew to ${times(factor)} the period before` : `fell by ${percent(1 - factor)} from the period before`;
 }
 
-export function savingsWords({ savings, ended_at, is_measuring, is_rolled_back }: UsageRollout): string {
+export function savingsWords({ savings, ended_at, is_measuring, is_rolled_back, is_removed }: UsageRollout): string {
+  if (is_removed) return 'Removed';
   if (!savings && !ended_at) return 'In progress';
   if (is_rolled_back) return 'Rolled back';
   if (!savings) return is_measuring ? 'Not measured yet' : 'Not measured';

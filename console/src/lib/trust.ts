@@ -1,5 +1,5 @@
 // Client for /trust: the policy, the approval queue, agent credentials and client CAs.
-import { api } from './api';
+import { api, type Version } from './api';
 import type { Schema } from './openapi';
 
 export const ORIGINS: Record<Origin, string> = { token: 'enrolment token', bootstrap: 'bootstrap certificate', anonymous: 'no credential' };
@@ -15,13 +15,13 @@ export type AgentTrust = Schema['AgentTrust'];
 type Decision = Schema['TrustDecision'];
 
 export const trust = {
-  status: () => api.get<TrustStatus>('/trust'),
+  status: () => api.versioned<TrustStatus>('/trust'),
   agents: (state: string, cursor: string) =>
     api.get<Schema['AgentTrustPage']>(`/trust/agents?${new URLSearchParams({ state, limit: '25', ...(cursor && { cursor }) })}`),
   agent: (uid: string) => api.get<AgentTrust>(`/trust/agents/${encodeURIComponent(uid)}`),
   decide: async (decision: Decision) => (await api.write<Schema['TrustOutcome']>('POST', '/trust/decisions', decision)).value,
   previewTokenRevocation: (id: string) => api.get<Schema['RevocationPreview']>(`/tokens/${encodeURIComponent(id)}/revoke-preview`),
-  setPolicy: (change: Partial<TrustPolicy>) => api.write('PATCH', '/trust/policy', change),
+  setPolicy: (change: Partial<TrustPolicy>, version: Version) => api.write('PATCH', '/trust/policy', change, version),
   addRule: (rule: ApprovalRule) => api.write('POST', '/trust/rules', rule),
   removeRule: (name: string) => api.write('DELETE', `/trust/rules/${encodeURIComponent(name)}`),
   rotateAuthority: () => api.write('POST', '/trust/authorities'),

@@ -1,16 +1,13 @@
 // A project's variables, and the changes that an edit makes to them.
 import type { Variables } from './dotenv';
-import { services } from './services';
+import type { Schema } from './openapi';
 
 /** New values by name; null removes a variable. */
 export type VariableChanges = Record<string, string | null>;
 
 export const isGeneratedPassword = (name: string): boolean => /^MUSTER_(POSTGRES|MARIADB|VALKEY)_PASSWORD$/.test(name);
 
-/** The variables that are set on the project, as opposed to those sent with a deployment. Requires the operator role. */
-export async function projectVariables(project: string): Promise<Variables> {
-  return Object.fromEntries((await services.variables(project)).map(({ name, value }) => [name, value ?? '']));
-}
+export const valuesOf = ({ items }: Schema['ProjectVariableList']): Variables => Object.fromEntries(items.map(({ name, value }) => [name, value ?? '']));
 
 /** Generated passwords are left out, so that pasting over the text cannot remove them. */
 export function editableVariables(own: Variables, deployed: Variables): Variables {
@@ -30,6 +27,3 @@ export function describeChanges(changes: VariableChanges): string {
   const groups = { set: names.filter((name) => changes[name] !== null), remove: names.filter((name) => changes[name] === null) };
   return Object.entries(groups).filter(([, group]) => group.length > 0).map(([verb, group]) => `${verb} ${group.join(', ')}`).join('; ');
 }
-
-/** What "New project" passes to the Deploy page, by project. Values may be secrets, so they are not stored with the draft. */
-export const draftVariables = new Map<string, Variables>();

@@ -1,5 +1,5 @@
 // Client for volumes, backups, restores and backup targets.
-import { api } from './api';
+import { api, type Version } from './api';
 import type { Schema } from './openapi';
 import { span } from './time';
 
@@ -10,6 +10,7 @@ export type Schedule = Omit<Schema['SetBackupSchedule'], 'project' | 'volume'>;
 export type Backup = Schema['Backup'];
 export type Volume = Schema['HostVolume'];
 export type NewRestore = Schema['NewRestore'];
+export type ProjectPoint = Schema['ProjectPoint'];
 export type Restore = Schema['Restore'];
 export type RestoreTest = Schema['RestoreTest'];
 export type ServerBackup = Schema['ServerBackup'];
@@ -18,6 +19,7 @@ export type Target = Schema['BackupTarget'];
 const items = async <T>(path: string): Promise<T[]> => (await api.get<{ items: T[] }>(path)).items;
 const within = (path: string, project?: string): string => (project ? `${path}?${new URLSearchParams({ project })}` : path);
 const targetPath = (name: string): string => `/backup-targets/${encodeURIComponent(name)}`;
+export const restorePath = ({ id }: Restore, verb: 'cancel' | 'undo'): string => `/restores/${encodeURIComponent(id)}/${verb}`;
 
 export const volumes = {
   list: (project?: string) => api.get<Schema['VolumeList']>(within('/volumes', project)),
@@ -25,16 +27,20 @@ export const volumes = {
   backups: (project?: string) => items<Backup>(within('/backups', project)),
   backUp: ({ project, id }: Volume, options: BackupOptions) => api.write('POST', '/backups', { project, volume: id, options }),
   removeBackup: ({ id }: Backup) => api.write('DELETE', `/backups/${encodeURIComponent(id)}`),
-  schedule: ({ project, name }: Volume, schedule: Schedule) => api.write('PUT', '/backup-schedules', { project, volume: name, ...schedule }),
-  unschedule: ({ project, name }: Volume) => api.write('DELETE', `/backup-schedules?${new URLSearchParams({ project, volume: name })}`),
+  schedule: ({ project, name, etag }: Volume, schedule: Schedule) => api.write('PUT', '/backup-schedules', { project, volume: name, ...schedule }, etag),
+  unschedule: (seen: Volume) => api.remove(`/backup-schedules?${new URLSearchParams({ project: seen.project, volume: seen.name })}`, seen),
   restores: (project?: string) => items<Restore>(within('/restores', project)),
   restore: async (request: NewRestore) => (await api.write<Restore>('POST', '/restores', request)).value,
+  changeRestore: (restore: Restore, verb: 'cancel' | 'undo') => api.write('POST', restorePath(restore, verb)),
+  backUpProject: (project: string) => api.write('POST', '/project-backups', { project }),
+  points: () => items<ProjectPoint>('/restore-points'),
   restoreTests: () => items<RestoreTest>('/restore-tests'),
   testRestore: ({ project, volume, id }: Backup) => api.write('POST', '/restore-tests', { project, volume, backup: id }),
   targets: () => items<Target>('/backup-targets'),
-  setTarget: (name: string, fields: Record<string, string>) => api.write('PUT', targetPath(name), Object.fromEntries(Object.entries(fields).filter(([, value]) => value))),
+  setTarget: (name: string, fields: Record<string, string>, version: Version) =>
+    api.write('PUT', targetPath(name), Object.fromEntries(Object.entries(fields).filter(([, value]) => value)), version),
   scanTarget: async ({ name }: Target) => (await api.write<Schema['BackupList']>('POST', `${targetPath(name)}/scan`)).value.items,
-  removeTarget: ({ name }: Target) => api.write('DELETE', targetPath(name)),
+  removeTarget: (seen: Target) => api.remove(targetPath(seen.name), seen),
   serverBackup: () => api.get<ServerBackup>('/server-backup'),
   exportKey: async () => (await api.write<Schema['BackupKey']>('POST', '/backup-key/export')).value.identity,
   recoveryFile: async () => (await api.write<Schema['KeyFile']>('POST', '/backup-key/recovery-file')).value.text,

@@ -1,6 +1,7 @@
 // Something read from the server and read again when a hint says that it may have changed. What is shown stays while it
 // is read anew, and also when that fails: then the error stands beside it.
-import { asApiError, type ApiError } from './api';
+import type { ApiError } from './api';
+import { outcomeOf } from './debounced';
 import { live, type Live, type Topic } from './live.svelte';
 import { Paced } from './paced';
 
@@ -11,6 +12,8 @@ export class Watched<T> {
   readonly #paced: Paced;
   readonly #live: Live;
   #left = false;
+  #asked = 0;
+  #answered = 0;
 
   constructor(read: () => Promise<T>, { gapMs = 500, repeatMs = 30_000, from = live }: { gapMs?: number; repeatMs?: number; from?: Live } = {}) {
     this.#read = read;
@@ -28,6 +31,7 @@ export class Watched<T> {
         if (id === null || ids === null || ids.includes(id)) this.#paced.soon();
       }, topic);
     });
+    if (topics.length === 0) leave.push(this.#live.listen(() => this.#paced.soon(), null));
     return () => {
       this.#left = true;
       for (const one of leave) one();
@@ -40,12 +44,13 @@ export class Watched<T> {
     if (!this.#left) this.#paced.soon();
   }
 
+  /** A read that began before a save can end after the one that followed it, and must not bring the old version back. */
   async now(): Promise<void> {
-    try {
-      this.value = await this.#read();
-      this.error = null;
-    } catch (cause) {
-      this.error = asApiError(cause);
-    }
+    const turn = ++this.#asked;
+    const outcome = await outcomeOf(this.#read);
+    if (turn < this.#answered) return;
+    this.#answered = turn;
+    if (!outcome.error) this.value = outcome.value;
+    this.error = outcome.error ?? null;
   }
 }

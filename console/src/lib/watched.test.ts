@@ -40,3 +40,14 @@ test('a refresh that is requested after leaving does not restart polling', async
   leave();
   vi.useRealTimers();
 });
+
+test('a slow earlier read does not replace a later one', async () => {
+  const answers: ((version: number) => void)[] = [];
+  const watched = new Watched(() => new Promise<number>((answer) => answers.push(answer)));
+  const reads = [watched.now(), watched.now()];
+  answers[1]!(2);
+  await reads[1];
+  answers[0]!(1);
+  await reads[0];
+  expect(watched.value).toBe(2);
+});

@@ -18,6 +18,8 @@ services:
 export interface Given {
   variables: Record<string, string>;
   files: Record<string, Uint8Array>;
+  /** Values of secrets that the project does not have yet. */
+  secrets?: Record<string, string>;
 }
 
 /** The `name:` at the top of the file. */
@@ -83,5 +85,6 @@ export function wishOf(text: string, given: Given, message = '', force = false, 
   const decoder = new TextDecoder();
   const texts = Object.fromEntries(Object.entries(given.files).map(([path, bytes]) => [path, decoder.decode(bytes)]));
   const variables = Object.fromEntries(Object.entries(given.variables).filter(([, value]) => value !== ''));
-  return { files: [{ name: COMPOSE_FILE, text }], variables, env_files: texts, secret_files: contents, config_files: contents, message, force, allow_host_access: allowHostAccess } satisfies Wish;
+  const secrets = Object.entries(given.secrets ?? {}).filter(([, value]) => value !== '').map(([name, value]) => [name, base64(new TextEncoder().encode(value))] as const);
+  return { files: [{ name: COMPOSE_FILE, text }], variables, new_secrets: Object.fromEntries(secrets), env_files: texts, secret_files: contents, config_files: contents, message, force, allow_host_access: allowHostAccess } satisfies Wish;
 }

@@ -128,7 +128,7 @@ describe('capabilities', () => {
     const all = abilities(summary({ capabilities: ['ReportsStatus', 'AcceptsOpAmpConnectionSettings'] }));
     expect(all.find((one) => one.name === 'AcceptsOpAMPConnectionSettings')).toMatchObject({ has: true, whyNot: null });
     expect(all.filter((one) => !one.has).every((one) => one.whyNot !== null && one.whyNot !== '')).toBe(true);
-    expect(all).toHaveLength(16);
+    expect(all).toHaveLength(18);
   });
 
   test("the Collector's extension is told from an agent that could be configured", () => {

@@ -4,7 +4,7 @@
   import AuditList from '../components/AuditList.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
-  import { readActivity, searchOf } from '../lib/activity';
+  import { boundOf, dayOf, readActivity, searchOf } from '../lib/activity';
   import { api } from '../lib/api';
   import { ACTIONS, actionSentence, FILTERS } from '../lib/audit';
   import { router } from '../lib/router.svelte';
@@ -39,14 +39,7 @@
     router.go(`/activity${to.size ? `?${to}` : ''}`, 'q' in part);
   }
 
-  /** What a date field gives is the beginning of that day, here. */
-  function day(key: 'since' | 'until', value: string): void {
-    change({ hours: '', [key]: value ? new Date(`${value}T00:00:00`).toISOString() : '' });
-  }
-  const dayOf = (time: string | undefined): string => {
-    const at = new Date(time ?? '');
-    return Number.isNaN(at.getTime()) ? '' : new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
-  };
+  const day = (key: 'since' | 'until', value: string): void => change({ hours: '', [key]: boundOf(key, value) });
 </script>
 
 <svelte:head><title>Activity · Muster</title></svelte:head>
@@ -72,8 +65,8 @@
     <label>Action <input class="field" value={filter.action} list="actions" placeholder="config" onchange={(event) => change({ action: event.currentTarget.value.trim() })} autocomplete="off" /></label>
     <datalist id="actions">{#each ACTIONS as action (action)}<option value={action}>{actionSentence(action)}</option>{/each}</datalist>
     <label>Object <input class="field" value={filter.object} placeholder="config/web" onchange={(event) => change({ object: event.currentTarget.value.trim() })} autocomplete="off" /></label>
-    <label>From <input class="field" type="date" value={dayOf(filter.since)} onchange={(event) => day('since', event.currentTarget.value)} /></label>
-    <label>Until <input class="field" type="date" value={dayOf(filter.until)} onchange={(event) => day('until', event.currentTarget.value)} /></label>
+    <label>From <input class="field" type="date" value={dayOf('since', filter.since)} onchange={(event) => day('since', event.currentTarget.value)} /></label>
+    <label>Until <input class="field" type="date" value={dayOf('until', filter.until)} onchange={(event) => day('until', event.currentTarget.value)} /></label>
     {#if filtered}<a href="/activity">Show all</a>{/if}
   </div>
   <Fault what="Could not load the audit log" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>

@@ -8,6 +8,7 @@
   import DeliveryActions from '../components/DeliveryActions.svelte';
   import ForgetAgent from '../components/ForgetAgent.svelte';
   import LazyPage from '../components/LazyPage.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
@@ -21,7 +22,7 @@
   import { live } from '../lib/live.svelte';
   import { Paced } from '../lib/paced';
   import { agentHref, router } from '../lib/router.svelte';
-  import { agentSentence } from '../lib/sentence';
+  import { agentName, agentSentence } from '../lib/sentence';
   import { curl, shellQuote } from '../lib/shell';
   import { healthWord, markOf, type Tone } from '../lib/states';
   import { oneLine } from '../lib/text';
@@ -56,7 +57,7 @@
     };
   });
 
-  const name = $derived(oneLine(agent?.name ?? uid));
+  const name = $derived(agent ? agentName(agent) : oneLine(uid));
   const toneOf = (one: AgentDetail): Tone => (concernMark(one) ?? (one.state === 'connected' ? markOf('health', healthWord(one.healthy)) : markOf('agent', one.state))).tone;
 </script>
 
@@ -71,9 +72,7 @@
   {#if error}
     <!-- 400: the address does not hold a valid ID. -->
     {#if error.status === 404 || error.status === 400}
-      <h1>Agent not found</h1>
-      <p>It may have been forgotten, or have expired: <code>{oneLine(uid)}</code></p>
-      <p><a href="/agents">View agents</a></p>
+      <NotFound what="Agent" back={['/agents', 'agents']}>It may have been forgotten, or have expired: <code>{oneLine(uid)}</code>.</NotFound>
     {:else}
       <Notice tone="bad" title={agent ? 'Could not refresh the agent; showing stale data.' : 'Could not load the agent.'} raw={error.message}>
         <button type="button" class="button" onclick={() => paced.soon()}>Try again</button>

@@ -11,6 +11,7 @@
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Prose from '../components/Prose.svelte';
+  import RemovedRollout from '../components/RemovedRollout.svelte';
   import RolloutActions from '../components/RolloutActions.svelte';
   import RolloutChart from '../components/RolloutChart.svelte';
   import RolloutFindings from '../components/RolloutFindings.svelte';
@@ -25,7 +26,7 @@
   import { allows, assignments, rollCommand } from '../lib/assignments';
   import { audit } from '../lib/audit';
   import { checklist } from '../lib/checklist.svelte';
-  import { assignmentMark, assignmentSentence, pausedAt, pauseTitle, revisionLabel, selectorWords } from '../lib/rollout-words';
+  import { assignmentMark, assignmentSentence, pausedAt, pauseTitle, revisionLabel, selectorWords, subjectOf } from '../lib/rollout-words';
   import { agentHref, assignmentHref, configHref, router } from '../lib/router.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { strategyFacts } from '../lib/strategy';
@@ -56,7 +57,7 @@
   const former = $derived(one?.rollback_revision ?? null);
   const single = $derived(one?.progress.matched === 1);
   const facts = $derived<Fact[]>(one ? [
-    { name: one.layer ? 'Layer' : kindOf(one.config), value: what },
+    one.staged_secret ? { name: 'Secret', value: one.staged_secret } : { name: one.layer ? 'Layer' : kindOf(one.config), value: what },
     { name: 'Selector', value: selectorWords(one.selector), code: true },
     ...(single && one.priority === 0 && one.progress.outranked === 0 ? [] : [{ name: 'Priority', value: one.priority }]),
     ...(single || one.rollout_strategy?.stages?.length ? [] : [{ name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` }]),
@@ -84,14 +85,13 @@
 {#snippet made()}{#if one}<Age time={one.created_at} /> by {oneLine(one.created_by)}{/if}{/snippet}
 {#snippet changed()}{#if one}<Age time={one.updated_at} />{/if}{/snippet}
 
-<svelte:head><title>{one ? `${one.config} ${revisionLabel(one)}` : 'Rollout'} · Muster</title></svelte:head>
+<svelte:head><title>{one ? subjectOf(one) : 'Rollout'} · Muster</title></svelte:head>
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>Rollout not found</h1>
-    <p>It may have been deleted. <a href="/assignments">View rollouts</a></p>
+    <RemovedRollout {id} />
   {:else}
-    <PageTitle title={one ? `Rollout of ${one.config} ${revisionLabel(one)}` : 'Rollout'} summary={one && assignmentSentence(one)} tone={mark?.tone} crumbs={[['/assignments', 'Rollouts']]} facts={target}>
+    <PageTitle title={one ? `Rollout of ${subjectOf(one)}` : 'Rollout'} summary={one && assignmentSentence(one)} tone={mark?.tone} crumbs={[['/assignments', 'Rollouts']]} facts={target}>
       {#if one && seen}<RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {roll} ondone={() => watched.soon()} />{/if}
     </PageTitle>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>

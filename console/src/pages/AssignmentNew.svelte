@@ -1,9 +1,9 @@
 <!-- Composing an assignment: what, to whom, in which steps; whom it reaches is shown before the button, which says it. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
+  import Form from '../components/Form.svelte';
   import GateCoverage from '../components/GateCoverage.svelte';
   import Impact from '../components/Impact.svelte';
   import PlanWarnings from '../components/PlanWarnings.svelte';
@@ -15,17 +15,18 @@
   import Section from '../components/Section.svelte';
   import SelectorInput from '../components/SelectorInput.svelte';
   import StrategyFields from '../components/StrategyFields.svelte';
-  import { api, asApiError, type ApiError, type Assignment, type Strategy } from '../lib/api';
+  import { api, type Assignment, type Strategy } from '../lib/api';
   import { kindOf, namesLike, revisionName, revisionsOf, type RevisionChoice } from '../lib/assignable';
-  import { assignments, planCommand, rollHref, takenOver, type Plan, type Preview } from '../lib/assignments';
+  import { assignments, planCommand, rollHref, takenOver, type Plan } from '../lib/assignments';
   import { fleet } from '../lib/fleet.svelte';
-  import { live } from '../lib/live.svelte';
   import { batchWords, selectorWords, stageWords } from '../lib/rollout-words';
   import { assignmentHref, configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { changedFields, formOf, formProblem, strategyOf } from '../lib/strategy';
+  import { Submission } from '../lib/submission.svelte';
   import { count, matching, number, oneLine, visible } from '../lib/text';
+  import { Watched } from '../lib/watched.svelte';
 
   const asked = new URLSearchParams(router.search);
   let plan = $state<Plan>({
@@ -41,79 +42,40 @@
   let known = $state.raw<Assignment[]>([]);
   let names = $state.raw<string[]>([]);
   let revisions = $state.raw<RevisionChoice[]>([]);
-  let preview = $state.raw<Preview | null>(null);
-  /** The plan that the preview is of. */
-  let previewed = $state('');
-  let fault = $state.raw<ApiError | null>(null);
-  let error = $state.raw<ApiError | null>(null);
-  let busy = $state(false);
-  let turn = 0;
-  let timer: ReturnType<typeof setTimeout> | undefined;
+  const loading = new Submission();
   const wanted = $derived(JSON.stringify([sent.config, plan.revision, plan.selector, plan.priority, strategy, staged && plan.batch_percent]));
+  /** The preview, with the plan that it is of. It stays while the next one loads. */
+  const previewed = new Watched(async () => (plan.config ? { of: wanted, preview: await assignments.preview(sent) } : null), { gapMs: 1500 });
+  $effect(() => previewed.follow('agents', 'assignments'));
+  const preview = $derived(previewed.value?.preview ?? null);
+  const fault = $derived(previewed.error);
   const kind = $derived(kindOf(plan.config));
-  const fresh = $derived(preview !== null && previewed === wanted);
+  const fresh = $derived(previewed.value?.of === wanted);
   const selectorFault = $derived(fault?.field === 'selector' ? fault : null);
 
   async function load(): Promise<void> {
     // Which assignment gives what is a help; without it the rest is as true.
     void assignments.list({}).then(({ items }) => (known = items), () => {});
-    try {
-      names = await namesLike(plan.config);
-      if (plan.config === '' && names.length === 1) plan.config = names[0] ?? '';
-    } catch (cause) {
-      error = asApiError(cause);
-    }
+    names = await namesLike(plan.config);
+    if (plan.config === '' && names.length === 1) plan.config = names[0] ?? '';
   }
 
-  $effect(() => untrack(() => void load()));
+  $effect(() => untrack(() => void loading.run(load)));
   $effect(() => {
     const name = plan.config;
     revisions = [];
     if (name) void revisionsOf(name).then((items) => (revisions = items), () => {});
   });
   $effect(() => {
-    const question = wanted;
-    clearTimeout(timer);
-    timer = setTimeout(() => void look(question), 300);
+    void wanted;
+    const timer = setTimeout(() => void previewed.now(), 300);
     // The address holds the plan, so that a reload or a link gives it again.
     const kept = new URLSearchParams(Object.entries({ config: plan.config, layer: layer ? 'true' : '', revision: plan.revision === null ? '' : String(plan.revision), selector: plan.selector, priority: plan.priority ? String(plan.priority) : '', batch: plan.batch_percent === 10 ? '' : String(plan.batch_percent), ...changedFields(form, {}) }).filter(([, value]) => value));
     untrack(() => router.go(`/new-assignment${kept.size ? `?${kept}` : ''}`, true));
-  });
-  $effect(() => {
-    const leave = (['agents', 'assignments'] as const).map((topic) => live.listen(() => {
-      clearTimeout(timer);
-      timer = setTimeout(() => void look(wanted), 1500);
-    }, topic));
-    return () => {
-      clearTimeout(timer);
-      for (const one of leave) one();
-    };
+    return () => clearTimeout(timer);
   });
 
-  async function look(question: string): Promise<void> {
-    if (!plan.config) return;
-    const mine = ++turn;
-    try {
-      const answer = await assignments.preview(sent);
-      if (mine !== turn) return;
-      [preview, previewed, fault] = [answer, question, null];
-    } catch (cause) {
-      if (mine === turn) fault = asApiError(cause);
-    }
-  }
-
-  async function assign(event: SubmitEvent): Promise<void> {
-    event.preventDefault();
-    busy = true;
-    error = null;
-    try {
-      const { value } = await assignments.create(sent);
-      router.go(assignmentHref(value.id));
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-    busy = false;
-  }
+  const assign = async () => router.go(assignmentHref((await assignments.create(sent)).value.id));
 
   const taken = $derived(preview && !layer ? takenOver(preview, known) : []);
   const single = $derived((preview?.matched ?? fleet.overview?.agents.total) === 1);
@@ -149,7 +111,7 @@
 <div class="page">
   <PageTitle title="New rollout" summary={sentence} crumbs={[['/assignments', 'Rollouts']]} />
   <div class="compose">
-    <form onsubmit={assign}>
+    <Form name={null} action={label} look="primary" {why} act={assign} what="Could not create the rollout">
       <label>{kind}
         <select class="field" value={plan.config} onchange={(event) => ((plan.config = event.currentTarget.value), (plan.revision = null))}>
           {#if !names.includes(plan.config)}<option value={plan.config}>{plan.config || 'choose'}</option>{/if}
@@ -162,7 +124,7 @@
           {#each revisions as one (one.number)}<option value={String(one.number)}>{one.version ?? `${one.number}: ${oneLine(one.message, 40)}`}</option>{/each}
         </select>
       </label>
-      {#if kind === 'Configuration'}<label class="check"><input type="checkbox" bind:checked={layer} /> Add as a layer to what agents already get</label>{/if}
+      {#if kind === 'Configuration'}<label><input type="checkbox" bind:checked={layer} /> Add as a layer to what agents already get</label>{/if}
       <SelectorInput label="Agent selector" value={plan.selector} placeholder="env=prod, service.name=otelcol" invalid={selectorFault !== null} describedby="selector-help" oninput={(selector) => (plan.selector = selector)} />
       <p class="small muted" id="selector-help">
         {#if selectorFault}<span class="bad" role="alert">Invalid selector: <Prose text={visible(selectorFault.message)} />.</span>{/if}
@@ -170,24 +132,23 @@
       </p>
       {#if !single}
         <label>Batch size (% of agents)
-          <span class="line"><input class="field number" type="number" min="1" max="100" disabled={Boolean(strategy.stages?.length)} bind:value={plan.batch_percent} /> <span class="muted">{strategy.stages?.length ? 'replaced by growing stages' : reach ? batchWords(reach, plan.batch_percent) : '100 is all at once'}</span></span>
+          <span class="actions"><input class="field number" type="number" min="1" max="100" disabled={Boolean(strategy.stages?.length)} bind:value={plan.batch_percent} /> <span class="muted">{strategy.stages?.length ? 'replaced by growing stages' : reach ? batchWords(reach, plan.batch_percent) : '100 is all at once'}</span></span>
         </label>
       {/if}
       <StrategyFields bind:form {single} percent={plan.batch_percent} />
       {#if hasRival || !single || layer}
         <label>Priority
-          <span class="line"><input class="field number" type="number" step="1" bind:value={plan.priority} /> <span class="muted">the highest priority wins; ties go to the older rollout</span></span>
+          <span class="actions"><input class="field number" type="number" step="1" bind:value={plan.priority} /> <span class="muted">the highest priority wins; ties go to the older rollout</span></span>
         </label>
       {/if}
       {#each existing as { id, revision, selector } (id)}
         {@const chosen = plan.revision ?? revisions[0]?.number ?? revision}
-        {#if chosen !== revision}<p class="existing"><a href={rollHref(id, chosen)}>Roll out {revisionName(revisions, chosen)} to <bdi>{oneLine(selectorWords(selector), 80)}</bdi></a>, which rollout {id} already covers.</p>{/if}
+        {#if chosen !== revision}<p><a href={rollHref(id, chosen)}>Roll out {revisionName(revisions, chosen)} to <bdi>{oneLine(selectorWords(selector), 80)}</bdi></a>, which rollout {id} already covers.</p>{/if}
       {/each}
-      <Fault what="Could not create the rollout" {error} />
+      <Fault what="Could not load the configurations" error={loading.error} />
       {#if fault && !selectorFault}<Fault what="Could not load the preview" error={fault} />{/if}
       {#if plan.selector.trim() === ''}<Notice tone="warn" title="An empty selector matches every agent." />{/if}
-      <div class="actions"><ActButton look="primary" submit {busy} {why}>{label}</ActButton></div>
-    </form>
+    </Form>
     <div class="reach" class:stale={!fresh}>
       <Section title="Preview" picture aside={preview ? `${count(preview.matched, 'agent')} ${preview.matched === 1 ? 'matches' : 'match'}` : null}>
         {#if preview}
@@ -212,12 +173,7 @@
 
 <style>
   .compose { display: grid; grid-template-columns: minmax(280px, 2fr) minmax(0, 3fr); gap: var(--u6) var(--u8); align-items: start; }
-  form { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 1fr); font-size: var(--size); }
-  form p { margin-top: calc(-1 * var(--u2)); }
-  label { display: grid; gap: var(--u1); }
-  form .existing { margin-top: 0; }
-  .line { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u2); }
-  .number { width: 88px; }
+  #selector-help { margin-top: calc(-1 * var(--u2)); }
   .bad { color: var(--bad); display: block; }
   .reach { min-width: 0; }
   .effects { display: grid; gap: var(--u1); padding: 0 0 var(--u2); font-size: var(--size); }
@@ -225,5 +181,4 @@
   @media (max-width: 900px) {
     .compose { grid-template-columns: minmax(0, 1fr); }
   }
-  .check { display: flex; align-items: center; gap: var(--u2); }
 </style>

@@ -62,7 +62,7 @@
         <Section title="Auto-approval rules"><ApprovalRules rules={status.rules} {ondone} /></Section>
         <Section title="Client CAs"><ClientAuthorities authorities={status.authorities} {ondone} /></Section>
       </div>
-      <div class="rail"><Section title="Policy"><TrustPolicyPanel policy={status.policy} {ondone} /></Section></div>
+      <div class="rail"><Section title="Policy"><TrustPolicyPanel policy={status.policy} etag={status.etag} {ondone} /></Section></div>
     </div>
   {/if}
   <AsCommand command="muster certificates status" call={curl(window.location.origin, `${api.base}/trust`)} more={[{ name: 'queue', text: 'muster certificates pending' }]} />

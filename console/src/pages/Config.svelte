@@ -6,6 +6,7 @@
   import Fault from '../components/Fault.svelte';
   import FilesView from '../components/FilesView.svelte';
   import Menu from '../components/Menu.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import RevisionList from '../components/RevisionList.svelte';
@@ -49,9 +50,11 @@
   const outdated = $derived(behind.length === 1 ? behind[0] : undefined);
   /** A rollout that has changed since the last save may have been rolled back from that revision on purpose. */
   const next = $derived(config?.assignments === 0 ? 'assign' : outdated && config && Date.parse(config.updated_at) >= Date.parse(outdated.updated_at) ? 'roll out' : 'edit');
+  const mayChange = $derived(!session.whyNot('operator'));
   const assignHref = $derived(`/new-assignment?config=${encodeURIComponent(name)}`);
   let deleting = $state(false);
-  let describing = $state(false);
+  /** What the dialog began with. */
+  let describing = $state.raw<{ description: string; etag: string | null } | null>(null);
   let text = $state('');
   const used = $derived(config !== null && config.assignments > 0 ? `Used by ${count(config.assignments, 'rollout')}; delete ${config.assignments === 1 ? 'that' : 'those'} first.` : null);
 
@@ -69,7 +72,9 @@
   }
 
   async function describe(): Promise<void> {
-    await configs.describe(name, text.trim(), seen?.etag ?? null);
+    // A new revision changes the version too, but is no conflict.
+    const etag = config?.description === describing?.description ? seen?.etag : describing?.etag;
+    await configs.describe(name, text.trim(), etag ?? null);
     watched.soon();
   }
 </script>
@@ -80,18 +85,17 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>Configuration “{oneLine(name)}” not found</h1>
-    <p><a href="/configs">View configurations</a></p>
+    <NotFound what="Configuration “{oneLine(name)}”" back={['/configs', 'configurations']} />
   {:else}
     <PageTitle title={name} summary={sentence} crumbs={[['/configs', 'Configurations']]} {facts}>
       {#if config}
-        {#if next === 'assign'}<a class="button primary" href={assignHref}>Assign to agents</a>
-        {:else if outdated}<a class="button" class:primary={next === 'roll out'} href={rollHref(outdated.id, config.revision)}>Roll out revision {config.revision}</a>{/if}
+        {#if mayChange && next === 'assign'}<a class="button primary" href={assignHref}>Assign to agents</a>
+        {:else if mayChange && outdated}<a class="button" class:primary={next === 'roll out'} href={rollHref(outdated.id, config.revision)}>Roll out revision {config.revision}</a>{/if}
         <ActButton look={next === 'edit' ? 'primary' : ''} why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit`)}>Edit</ActButton>
-        {#if session.whyNot('operator') === null}
+        {#if mayChange}
           <Menu>
             {#if next !== 'assign'}<a class="button" href={assignHref}>Assign to other agents</a>{/if}
-            <button type="button" class="button" onclick={() => ((text = config.description), (describing = true))}>Set description</button>
+            <button type="button" class="button" onclick={() => ((text = config.description), (describing = { description: text, etag: seen?.etag ?? null }))}>Set description</button>
             <ActButton look="danger" why={used} onclick={() => (deleting = true)}>Delete</ActButton>
           </Menu>
         {/if}
@@ -119,7 +123,7 @@
           {/if}
           {#each seen.uses as assignment (assignment.id)}
             <RolloutLine {assignment} />
-            {#if !outdated && behind.includes(assignment)}<p class="small behind"><a href={rollHref(assignment.id, config.revision)}>Roll out revision {config.revision}</a></p>{/if}
+            {#if mayChange && !outdated && behind.includes(assignment)}<p class="small behind"><a href={rollHref(assignment.id, config.revision)}>Roll out revision {config.revision}</a></p>{/if}
           {:else}<p class="muted small">No rollouts.</p>{/each}
         </Section>
         <Section title="History" aside={count(seen.history.length, 'revision')}><RevisionList {name} revisions={seen.history} /></Section>
@@ -135,8 +139,8 @@
   </ConfirmDialog>
 {/if}
 {#if describing}
-  <ConfirmDialog title="Edit description" action="Save description" act={describe} onclose={() => (describing = false)}>
-    <label>Description <input class="field full" bind:value={text} maxlength="500" autocomplete="off" /></label>
+  <ConfirmDialog title="Edit description" action="Save description" act={describe} onclose={() => (describing = null)}>
+    <label>Description <input class="field" bind:value={text} maxlength="500" autocomplete="off" /></label>
   </ConfirmDialog>
 {/if}
 
@@ -148,6 +152,4 @@
     .two > :last-child { order: -1; }
   }
   .behind { padding: var(--u1) 0 var(--u2); }
-  label { display: grid; gap: var(--u1); }
-  .full { width: 100%; }
 </style>

@@ -2,17 +2,18 @@
      somebody else saved meanwhile is shown beside it. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import ChangeList from '../components/ChangeList.svelte';
   import DiffView from '../components/DiffView.svelte';
   import DraftEditor from '../components/DraftEditor.svelte';
   import DraftPreview from '../components/DraftPreview.svelte';
   import Fault from '../components/Fault.svelte';
+  import Form from '../components/Form.svelte';
   import LostUpdate from '../components/LostUpdate.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api, asApiError } from '../lib/api';
   import { assignments, nextRolloutHref } from '../lib/assignments';
   import { clock } from '../lib/clock.svelte';
   import { applyCommand, configs, type Diff, type DraftFile, type Revision } from '../lib/configs';
@@ -23,6 +24,7 @@
   import { configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
+  import { Submission } from '../lib/submission.svelte';
   import { oneLine } from '../lib/text';
   import { ago } from '../lib/time';
   import { readVocabulary, type Vocabulary } from '../lib/vocabulary';
@@ -35,12 +37,13 @@
   /** When a draft from before was found, and when this one was kept last. */
   let found = $state<string | null>(null);
   let kept = $state<string | null>(null);
+  /** The revision that the user asked to start from, while a draft is in the way. */
+  let offered = $state.raw<Revision | null>(null);
   let unkept = $state(false);
-  let error = $state.raw<ApiError | null>(null);
+  const loading = new Submission();
   let unchanged = $state(false);
-  let busy = $state(false);
+  const saving = new Submission();
   let diff = $state.raw<Diff | null>(null);
-  let saved = false;
   const check = new DraftCheck();
   let selector = $state('');
   let vocabulary = $state.raw<Vocabulary | null>(null);
@@ -48,32 +51,39 @@
   const lost = $derived(latest !== null && latest.number > basedOn);
   const changed = $derived(latest !== null && (message !== '' || !sameFiles(files, latest.files)));
 
+  const plain = (from: { files: DraftFile[] }): DraftFile[] => from.files.map(({ name: file, body }) => ({ name: file, body }));
+
   async function newest(): Promise<Revision> {
     const { value } = await configs.get(name);
     return configs.revision(name, value.revision);
   }
 
   async function open(): Promise<void> {
-    try {
-      const revision = await newest();
-      void assignments.list({ config: name, limit: '1' }).then(({ items }) => (selector = items[0]?.selector ?? ''), () => {});
-      const from = Number(new URLSearchParams(router.search).get('from'));
-      const draft = readDraft(name);
-      const start = from ? await configs.revision(name, from) : null;
-      found = draft && !from ? draft.at : null;
-      files = (start ?? draft ?? revision).files.map(({ name: file, body }) => ({ name: file, body }));
-      message = start ? `Revert to revision ${from}` : (draft?.message ?? '');
-      basedOn = start ? revision.number : (draft?.basedOn ?? revision.number);
-      latest = revision;
-      check.soon(files);
-      if (start) keep();
-    } catch (cause) {
-      error = asApiError(cause);
-    }
+    const revision = await newest();
+    void assignments.list({ config: name, limit: '1' }).then(({ items }) => (selector = items[0]?.selector ?? ''), () => {});
+    const from = Number(new URLSearchParams(router.search).get('from'));
+    const draft = readDraft(name);
+    const start = from ? await configs.revision(name, from) : null;
+    latest = revision;
+    basedOn = draft?.basedOn ?? revision.number;
+    files = plain(draft ?? revision);
+    message = draft?.message ?? '';
+    found = draft?.at ?? null;
+    check.soon(files);
+    // With the revision in the address, a reload would start from it again.
+    if (start) router.go(router.path, true);
+    if (start && !draft) startFrom(start);
+    else offered = start;
+  }
+
+  function startFrom(revision: Revision): void {
+    drop();
+    message = `Revert to revision ${revision.number}`;
+    write(plain(revision));
   }
 
   function keep(): void {
-    if (saved || latest === null) return;
+    if (latest === null) return;
     if (!changed) return dropDraft(name);
     const draft: Draft = { files, message, basedOn, name, description: '', at: new Date(clock.now).toISOString() };
     unkept = !keepDraft(name, draft);
@@ -89,51 +99,45 @@
   }
 
   async function save(rollOut: boolean): Promise<void> {
-    busy = true;
-    error = null;
     unchanged = false;
+    const rollouts = rollOut ? (await assignments.list({ config: name })).items : null;
     try {
-      const rollouts = rollOut ? (await assignments.list({ config: name })).items : null;
       const { status, value } = await configs.revise(name, message.trim(), files, basedOn);
-      if (status === 200) unchanged = true;
-      else {
-        saved = true;
-        dropDraft(name);
-        router.go(rollouts ? nextRolloutHref(name, value.number, rollouts) : configHref(name));
-      }
+      unchanged = status === 200;
+      if (unchanged) return;
+      dropDraft(name);
+      router.go(rollouts ? nextRolloutHref(name, value.number, rollouts) : configHref(name));
     } catch (cause) {
-      error = asApiError(cause);
-      if (error.status === 409 || error.status === 412) await meet();
+      if ([409, 412].includes(asApiError(cause).status)) await meet();
+      // The conflict has a notice of its own.
+      if (!lost) throw cause;
     }
-    busy = false;
   }
 
   /** Reads what somebody else saved. */
   async function meet(): Promise<void> {
     latest = await newest().catch(() => latest);
-    if (lost) error = null;
   }
 
   function drop(): void {
     if (!latest) return;
-    files = latest.files.map(({ name: file, body }) => ({ name: file, body }));
+    files = plain(latest);
     message = '';
     basedOn = latest.number;
-    found = kept = null;
-    error = null;
+    found = kept = offered = saving.error = null;
     dropDraft(name);
     check.soon(files);
   }
 
   async function compare(): Promise<void> {
-    if (latest) diff = await configs.diffFiles(latest.files, files).catch((cause: unknown) => ((error = asApiError(cause)), null));
+    if (latest) diff = await configs.diffFiles(latest.files, files);
   }
 
-  $effect(() => untrack(() => void open()));
+  $effect(() => untrack(() => void loading.run(open)));
   $effect(() => {
     const leave = live.listen((names) => {
       // What is saved from here is no surprise.
-      if (latest && !busy && !saved && (names === null || names.includes(name))) void meet();
+      if (latest && !saving.busy && (names === null || names.includes(name))) void meet();
     }, 'configs');
     return () => {
       leave();
@@ -152,50 +156,50 @@
 </script>
 
 <svelte:head><title>Edit {name} · Muster</title></svelte:head>
-<svelte:window onpagehide={keep} />
 
 <div class="page">
-  <PageTitle title={latest ? `Editing revision ${latest.number + 1} of ${name}` : `Edit ${name}`} summary="Agents are not affected until you roll the revision out." crumbs={[['/configs', 'Configurations'], [configHref(name), name]]} />
-  {#if found}
-    <Notice tone="info" title="Restored your draft from {ago(found, clock.now)}.">
-      <button type="button" class="button" onclick={drop}>Discard and start from revision {latest?.number ?? ''}</button>
-    </Notice>
-  {/if}
-  {#if lost && latest}
-    <LostUpdate {name} {basedOn} {latest} mine={files} onkeep={() => ((basedOn = latest?.number ?? basedOn), keep())} ondrop={drop} />
-  {/if}
-  <Fault what={latest ? 'Could not save' : 'Could not load the configuration'} {error}>{latest ? 'Your draft is kept in this browser.' : ''}</Fault>
-  {#if unchanged}<Notice tone="info" title="Nothing to save: the files match revision {latest?.number}." />{/if}
-  {#if latest}
-    <DraftEditor {files} {check} {vocabulary} {selector} start={readNode(router.search)} onchange={write} />
-    <DraftPreview {name} {files} />
-    <form onsubmit={(event) => (event.preventDefault(), void save(true))}>
-      <label for="message">Revision message</label>
-      <input class="field" id="message" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" placeholder="Shown in the history" />
-      <div class="actions">
-        <ActButton look="primary" submit {busy} {why}>Save and roll out</ActButton>
-        <button type="button" class="button" onclick={() => save(false)} disabled={busy || why !== null}>Save as revision {latest.number + 1}</button>
-        <button type="button" class="button" onclick={compare} disabled={!changed}>Show changes</button>
-        <span class="muted small" role="status">
-          {#if unkept}<span class="bad">Browser storage is full or disabled. Reloading will discard this draft.</span>
-          {:else if changed && kept}Draft kept in this browser, {ago(kept, clock.now)}.
-          {:else if !changed}Same as revision {latest.number}.{/if}
-        </span>
-        {#if changed}<button type="button" class="button plain" onclick={drop}>Discard draft</button>{/if}
-      </div>
-    </form>
-    {#if diff}
-      <div class="two">
-        <section><h2>Line diff against revision {latest.number}</h2><DiffView {diff} label="Changes to" /></section>
-        <section><h2>Semantic diff</h2><ChangeList changes={diff.changes} /></section>
-      </div>
+  {#if !latest && loading.error?.status === 404}
+    <NotFound what="Configuration “{oneLine(name)}”" back={['/configs', 'configurations']} />
+  {:else}
+    <PageTitle title={latest ? `Editing revision ${latest.number + 1} of ${name}` : `Edit ${name}`} summary="Agents are not affected until you roll the revision out." crumbs={[['/configs', 'Configurations'], [configHref(name), name]]} />
+    {#if found}
+      <Notice tone="info" title="Restored your draft from {ago(found, clock.now)}.">
+        <button type="button" class="button" onclick={() => (offered ? startFrom(offered) : drop())}>Discard and start from revision {(offered ?? latest)?.number}</button>
+      </Notice>
     {/if}
-    <AsCommand command={applyCommand(name, files, message)} call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions`)} />
-  {:else if !error}<p class="muted" role="status">Opening {oneLine(name)}</p>{/if}
+    {#if lost && latest}
+      <LostUpdate {name} {basedOn} {latest} mine={files} onkeep={() => ((basedOn = latest?.number ?? basedOn), keep())} ondrop={drop} />
+    {/if}
+    <Fault what="Could not load the configuration" error={loading.error} />
+    {#if unchanged}<Notice tone="info" title="Nothing to save: the files match revision {latest?.number}." />{/if}
+    {#if latest}
+      {@const { number } = latest}
+      <DraftEditor {files} {check} {vocabulary} {selector} start={readNode(router.search)} onchange={write} />
+      <DraftPreview {name} {files} />
+      <Form name={null} action="Save and roll out" look="primary" {why} act={() => save(true)} submission={saving} what="Could not save">
+        <label>Revision message <input class="field" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" placeholder="Shown in the history" /></label>
+        {#snippet more()}
+          <button type="button" class="button" onclick={() => saving.run(() => save(false))} disabled={saving.busy || why !== null}>Save as revision {number + 1}</button>
+          <button type="button" class="button" onclick={() => loading.run(compare)} disabled={!changed}>Show changes</button>
+          <span class="muted small" role="status">
+            {#if unkept}<span class="bad">Browser storage is full or disabled. Reloading will discard this draft.</span>
+            {:else if changed && kept}Draft kept in this browser, {ago(kept, clock.now)}.
+            {:else if !changed}Same as revision {number}.{/if}
+          </span>
+          {#if changed}<button type="button" class="button plain" onclick={drop}>Discard draft</button>{/if}
+        {/snippet}
+      </Form>
+      {#if diff}
+        <div class="two">
+          <section><h2>Line diff against revision {latest.number}</h2><DiffView {diff} label="Changes to" /></section>
+          <section><h2>Semantic diff</h2><ChangeList changes={diff.changes} /></section>
+        </div>
+      {/if}
+      <AsCommand command={applyCommand(name, files, message)} call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions`)} />
+    {:else if !loading.error}<p class="muted" role="status">Opening {oneLine(name)}</p>{/if}
+  {/if}
 </div>
 
 <style>
-  form { display: grid; gap: var(--u1); font-size: var(--size); }
-  .actions { padding-top: var(--u2); }
   .bad { color: var(--bad); }
 </style>

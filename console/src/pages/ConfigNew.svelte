@@ -1,13 +1,12 @@
 <!-- A new configuration: its name, what it is for, and its first files, from a starter or from scratch. The draft is kept in this browser. -->
 <script lang="ts">
-  import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import DraftEditor from '../components/DraftEditor.svelte';
-  import Fault from '../components/Fault.svelte';
+  import Form from '../components/Form.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import StarterPicker from '../components/StarterPicker.svelte';
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
   import { applyCommand, configs, type DraftFile } from '../lib/configs';
   import { DraftCheck } from '../lib/draft-check.svelte';
@@ -28,9 +27,6 @@
   let found = $state(draft?.at ?? null);
   let kept = $state<string | null>(null);
   let unkept = $state(false);
-  let error = $state.raw<ApiError | null>(null);
-  let busy = $state(false);
-  let saved = false;
   const check = new DraftCheck();
   let vocabulary = $state.raw<Vocabulary | null>(null);
   void readVocabulary().then((read) => (vocabulary = read));
@@ -42,7 +38,6 @@
   });
 
   function keep(): void {
-    if (saved) return;
     const at = new Date(clock.now).toISOString();
     unkept = !keepDraft(NEW, { files, message: '', basedOn: null, name, description, at });
     kept = at;
@@ -63,19 +58,10 @@
     dropDraft(NEW);
   }
 
-  async function save(event: SubmitEvent): Promise<void> {
-    event.preventDefault();
-    busy = true;
-    error = null;
-    try {
-      await configs.create(name.trim(), description.trim(), 'First version', files);
-      saved = true;
-      dropDraft(NEW);
-      router.go(selector === null ? configHref(name.trim()) : `/new-assignment?${new URLSearchParams({ config: name.trim(), selector })}`);
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-    busy = false;
+  async function save(): Promise<void> {
+    await configs.create(name.trim(), description.trim(), 'First version', files);
+    dropDraft(NEW);
+    router.go(selector === null ? configHref(name.trim()) : `/new-assignment?${new URLSearchParams({ config: name.trim(), selector })}`);
   }
 
   const why = $derived.by(() => {
@@ -90,33 +76,29 @@
 </script>
 
 <svelte:head><title>New configuration · Muster</title></svelte:head>
-<svelte:window onpagehide={() => kept && keep()} />
 
 <div class="page">
   <PageTitle title="New configuration" summary="Agents are not affected until you assign it." crumbs={[['/configs', 'Configurations']]} />
   {#if found}<Notice tone="info" title="Restored your draft from {ago(found, clock.now)}."><button type="button" class="button" onclick={drop}>Discard and start over</button></Notice>{/if}
   {#if files.length === 1 && files[0]?.body.trim() === ''}<StarterPicker {vocabulary} onuse={start} />{/if}
-  <form onsubmit={save}>
+  <Form name={null} action="Save as revision 1" look="primary" {why} act={save} what="Could not save">
     <div class="fields">
       <label>Name <input class="field" bind:value={name} oninput={keep} autocomplete="off" spellcheck="false" autocapitalize="none" maxlength="63" /></label>
       <label class="long">Description <input class="field" bind:value={description} oninput={keep} autocomplete="off" maxlength="500" /></label>
     </div>
     <DraftEditor {files} {check} {vocabulary} selector={selector ?? ''} onchange={write} />
-    <Fault what="Could not save" {error}>Your draft is kept in this browser.</Fault>
-    <div class="actions">
-      <ActButton look="primary" submit {busy} {why}>Save as revision 1</ActButton>
+    {#snippet more()}
       <span class="muted small" role="status">
         {#if unkept}Browser storage is full or disabled. Reloading will discard this draft.
         {:else if kept}Draft kept in this browser, {ago(kept, clock.now)}.{/if}
       </span>
-    </div>
-  </form>
+    {/snippet}
+  </Form>
   <AsCommand command={applyCommand(name, files, 'First version')} call={curl(window.location.origin, `${api.base}/configs`)} />
 </div>
 
 <style>
-  form { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 1fr); }
   .fields { display: flex; flex-wrap: wrap; gap: var(--u3); font-size: var(--size); }
-  label { display: grid; gap: var(--u1); flex: 1 1 200px; }
+  label { flex: 1 1 200px; }
   .long { flex: 3 1 320px; }
 </style>

@@ -50,4 +50,4 @@
   <AsCommand command="muster connections list" call={curl(window.location.origin, `${api.base}/connections`)} />
 </div>
 
-{#if creating}<ConnectionEditor taken={list.value?.items.map(({ name }) => name)} ondone={(name) => router.go(connectionPath(name))} onclose={() => (creating = false)} />{/if}
+{#if creating}<ConnectionEditor ondone={(name) => router.go(connectionPath(name))} onclose={() => (creating = false)} />{/if}

@@ -8,6 +8,7 @@
   import CodeEditor from '../components/CodeEditor.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import Fault from '../components/Fault.svelte';
+  import Form from '../components/Form.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import PlanList from '../components/PlanList.svelte';
@@ -15,7 +16,8 @@
   import Rehearsals from '../components/Rehearsals.svelte';
   import Section from '../components/Section.svelte';
   import WishInputs from '../components/WishInputs.svelte';
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api, type ApiError } from '../lib/api';
+  import { createProject, draftSecrets } from '../lib/apps';
   import { missingInputs } from '../lib/compose-inputs';
   import type { Problem } from '../lib/configs';
   import { dropDraft, keepDraft, readDraft } from '../lib/drafts';
@@ -25,11 +27,12 @@
   import { rehearsals } from '../lib/rehearsals';
   import { deploymentHref, projectHref, router } from '../lib/router.svelte';
   import { deployWords } from '../lib/service-words';
-  import { isName, NAME_RULE, projectPath, services, type ProjectSource } from '../lib/services';
+  import { isName, NAME_RULE, projectPath, services, type Deployment, type ProjectSource } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { Submission } from '../lib/submission.svelte';
   import { count, oneLine, visible } from '../lib/text';
-  import { draftVariables } from '../lib/variables';
+  import { isGeneratedPassword } from '../lib/variables';
   import { COMPOSE_FILE, FIRST_COMPOSE, firstWords, nameIn, variablesIn, wishOf, type Given } from '../lib/wish';
 
   const asked = new URLSearchParams(router.search).get('project') ?? '';
@@ -46,21 +49,22 @@
   let source = $state.raw<ProjectSource | null>(null);
   let fixed = $state.raw<string[]>([]);
   let loading = $state(asked !== '' && !session.whyNot('operator'));
-  let sourceError = $state.raw<ApiError | null>(null);
+  const reading = new Submission();
+  /** The version of the deployed files that the draft began with. */
+  let version = $state(kept?.version);
   let typed = $state(kept?.name || asked);
   let message = $state(kept?.message ?? '');
   let force = $state(false);
   /** Not saved with the draft: each deployment needs its own consent. */
   let allowHostAccess = $state(false);
-  let given = $state.raw<Given>({ variables: draftVariables.get(asked) ?? {}, files: {} });
-  draftVariables.delete(asked);
-  let busy = $state(false);
+  let given = $state.raw<Given>({ variables: draftSecrets.get(asked)?.variables ?? {}, files: {} });
+  let password = $state(draftSecrets.get(asked)?.password ?? '');
+  const deploying = new Submission();
   let asking = $state(false);
   let nothing = $state(false);
   /** The project whose rehearsal was started here. */
   let rehearsed = $state<string | null>(null);
-  let rehearsalError = $state.raw<ApiError | null>(null);
-  let error = $state.raw<ApiError | null>(null);
+  const rehearsing = new Submission();
   let editor = $state<CodeEditor>();
   const check = new PlanCheck();
 
@@ -69,6 +73,8 @@
   const project = $derived(typed.trim() || nameIn(text) || '');
   /** The server adds the stored variables, files, uploads and built images. */
   const stored = $derived(source?.complete && project === asked ? source : null);
+  const creates = $derived(source ? undefined : kept?.creates);
+  const isBehind = $derived(source !== null && project === asked && version !== source.etag);
   const wish = $derived({
     ...wishOf(text, given, '', force, allowHostAccess), files: files.map(({ name, body }) => ({ name, text: body })), ...(stored && { redeploy: { deployment } }),
   });
@@ -77,7 +83,8 @@
   const outlook = $derived(check.outlook);
   const plan = $derived(outlook.plan);
   const missing = $derived(missingInputs(text, given, outlook));
-  const variables = $derived([...new Set([...variablesIn(text), ...missing.variables, ...Object.keys(given.variables)])].filter((name) => project !== asked || !fixed.includes(name)));
+  const variables = $derived([...new Set([...variablesIn(text), ...missing.variables, ...Object.keys(given.variables)])]
+    .filter((name) => (project !== asked || !fixed.includes(name)) && !(isGeneratedPassword(name) && name in (draftSecrets.get(asked)?.variables ?? {}))));
   const removed = $derived(plan?.services.filter((one) => one.change === 'removed') ?? []);
   const isNothing = $derived(plan !== null && plan.services.length > 0 && plan.services.every((one) => one.change === 'unchanged'));
 
@@ -90,13 +97,14 @@
     untrack(look);
   });
   $effect(() => live.listen((names) => {
-    if (!busy && (names === null || names.includes(project))) look();
+    if (deploying.busy || check.state === 'empty') return;
+    if (names === null || names.includes(project)) check.again(project, wish);
   }, 'projects'));
   $effect(() => () => check.end());
 
   function keep(): void {
     if (text === '' && message === '') dropDraft(DRAFT);
-    else keepDraft(DRAFT, { files, message, basedOn: null, name: typed, description: '', at: new Date(clock.now).toISOString() });
+    else keepDraft(DRAFT, { files, message, basedOn: null, name: typed, description: '', at: new Date(clock.now).toISOString(), version, creates });
   }
 
   function write(next: string): void {
@@ -109,21 +117,18 @@
   }
 
   async function load(): Promise<void> {
-    try {
-      source = await services.source(asked, deployment);
-      // A project that was never deployed may have the passwords of its databases.
-      if (source || (kept && (await services.projects()).some(({ name }) => name === asked))) fixed = (await services.variables(asked)).map(({ name }) => name);
-      if (!kept) openSource();
-    } catch (cause) {
-      sourceError = asApiError(cause);
-    }
-    loading = false;
+    source = await services.source(asked, deployment);
+    version ??= source?.etag;
+    // A project that was never deployed may have variables.
+    if (source || (kept && (await services.projects()).some(({ name }) => name === asked))) fixed = (await services.variables(asked)).items.map(({ name }) => name);
+    if (!kept && loading) openSource();
   }
-  if (untrack(() => loading)) void load();
+  if (untrack(() => loading)) void reading.run(load).then(() => (loading = false));
 
   function discard(): void {
     dropDraft(DRAFT);
     draftAt = null;
+    version = source?.etag;
     openSource();
   }
 
@@ -134,32 +139,35 @@
   }
 
   async function rehearse(): Promise<void> {
-    [busy, rehearsed] = [true, null];
-    rehearsalError = await rehearsals.start(project, wish).then(() => null, asApiError);
-    [busy, rehearsed] = [false, rehearsalError ? null : project];
+    rehearsed = null;
+    await rehearsals.start(project, wish);
+    rehearsed = project;
+  }
+
+  async function send(): Promise<Deployment | null | undefined> {
+    const body = { ...wish, message: message.trim() };
+    if (!creates) return (await services.deploy(project, body, project === asked ? version : null)).value;
+    const login = creates.login && { ...creates.login, password };
+    return (await createProject({ name: project, variables: body.variables ?? {}, login, deploy: { ...body, variables: {} } })).deployment;
   }
 
   async function deploy(): Promise<void> {
-    busy = true;
-    error = null;
-    try {
-      const { value } = await services.deploy(project, { ...wish, message: message.trim() });
-      dropDraft(DRAFT);
-      if (value) router.go(deploymentHref(value.id));
-      else nothing = true;
-    } catch (cause) {
-      error = asApiError(cause);
+    const started = await send().catch(async (error: ApiError) => {
+      if (error.isStale) await reading.run(load);
       look();
-      if (asking) throw cause;
-    } finally {
-      busy = false;
-    }
+      throw error;
+    });
+    dropDraft(DRAFT);
+    draftSecrets.delete(asked);
+    if (started) router.go(deploymentHref(started.id));
+    else nothing = true;
   }
 
   const why = $derived.by(() => {
     const role = session.whyNot('operator');
     if (role) return role;
     if (loading) return 'Loading the deployed files.';
+    if (isBehind) return 'Resolve the conflict above.';
     if (text.trim() === '') return 'Enter a Compose file.';
     if (project === '') return 'Enter a project name above, or set name: in the file.';
     if (!isName(project)) return NAME_RULE;
@@ -174,15 +182,23 @@
 </script>
 
 <svelte:head><title>Deploy · Muster</title></svelte:head>
+<!-- Variables may be secrets, so the draft lacks them. -->
+<svelte:window onbeforeunload={(event) => Object.values({ ...given.variables, ...given.secrets }).some(Boolean) && event.preventDefault()} />
 
 <div class="page">
   <PageTitle
-    title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} crumbs={asked ? [['/services', 'Services'], [projectHref(asked), asked]] : [['/services', 'Services']]}
+    title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} crumbs={asked ? [['/services', 'Projects'], [projectHref(asked), asked]] : [['/services', 'Projects']]}
     summary={isNothing ? `Project ${project} is up to date` : plan?.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : null}>
     {#snippet facts()}{deployment ? `These are the files of deployment ${oneLine(deployment, 20)}. ` : ''}The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.{/snippet}
   </PageTitle>
-  <Fault what="Could not load the deployed files" error={sourceError} />
-  {#if source && draftAt}
+  <Fault what="Could not load the deployed files" error={reading.error} />
+  {#if isBehind}
+    <Notice tone="warn" title="The project was deployed again after you began this draft.">
+      <p>Your draft replaces those files. The plan shows what it would change.</p>
+      <button type="button" class="button" onclick={() => ((version = source?.etag), keep())}>Keep my draft</button>
+      <button type="button" class="button" onclick={discard}>Discard draft</button>
+    </Notice>
+  {:else if source && draftAt}
     <Notice tone="warn" title="This is your draft, not the deployed file.">Last edited <Age time={draftAt} />. <button type="button" class="button" onclick={discard}>Discard draft</button></Notice>
   {:else if source && !source.complete}<Notice title="An older version of Muster deployed this project.">Its variables and referenced files were not stored; enter them again.</Notice>{/if}
   <div class="two">
@@ -203,9 +219,9 @@
       </Section>
     </div>
     <div>
-      {#if variables.length > 0 || missing.files.length > 0 || missing.secrets.length > 0 || Object.keys(given.files).length > 0}
+      {#if variables.length > 0 || missing.files.length > 0 || missing.secrets.length > 0 || Object.keys(given.files).length > 0 || given.secrets}
         <Section title="Inputs">
-          <WishInputs {project} {variables} {missing} {given} stored={Object.keys(stored?.variables ?? {})} onchange={(next) => (given = next)} onset={look} />
+          <WishInputs {variables} {missing} {given} stored={Object.keys(stored?.variables ?? {})} onchange={(next) => (given = next)} />
         </Section>
       {/if}
       <Section title="Plan" picture aside={check.state === 'checking' ? 'computing' : null}>
@@ -226,19 +242,18 @@
           {:else if check.state === 'empty'}<p class="muted small">The plan updates as you type. It lists the services to add, change or remove, and their hosts.</p>{/if}
         </div>
       </Section>
-      <form onsubmit={(event) => (event.preventDefault(), removed.length > 0 ? (asking = true) : void deploy())}>
+      <Form name={null} action={plan ? deployWords(plan) : 'Deploy'} look="primary" {why} act={() => (removed.length > 0 ? (asking = true) : deploy())} submission={deploying} what="Could not deploy">
+        {#if creates?.login}<label>Site password of {creates.login.domain} <input class="field" type="password" required minlength="8" bind:value={password} autocomplete="new-password" /></label>{/if}
         <label>Deployment message <input class="field" bind:value={message} oninput={keep} maxlength="500" autocomplete="off" /></label>
-        <label class="check"><input type="checkbox" bind:checked={force} /> <span>Recreate replicas even if unchanged</span></label>
+        <label><input type="checkbox" bind:checked={force} /> <span>Recreate replicas even if unchanged</span></label>
         <div>
-          <label class="check"><input type="checkbox" bind:checked={allowHostAccess} aria-describedby="host-access-help" /> <span>Allow host access</span></label>
+          <label><input type="checkbox" data-consent bind:checked={allowHostAccess} aria-describedby="host-access-help" /> <span>Allow host access</span></label>
           <p id="host-access-help" class="muted small">Permits bind mounts, host namespaces, devices and privileged containers, which can give root access to the host. Each host must also allow it.</p>
         </div>
         {#if nothing}<Notice tone="info" title="No changes: the project is up to date." />{/if}
-        <Fault what="Could not deploy" {error} />
-        <Fault what="Could not rehearse" error={rehearsalError} />
-        <ActButton look="primary" submit {busy} {why}>{plan ? deployWords(plan) : 'Deploy'}</ActButton>
-        {#if !why && !isNothing}<div><ActButton {busy} onclick={rehearse}>Rehearse on a copy</ActButton></div>{/if}
-      </form>
+        <Fault what="Could not rehearse" error={rehearsing.error} />
+        {#snippet more()}{#if !why && !isNothing && !creates}<ActButton busy={rehearsing.busy} onclick={() => rehearsing.run(rehearse)}>Rehearse on a copy</ActButton>{/if}{/snippet}
+      </Form>
       {#if rehearsed}<Rehearsals project={rehearsed} limit={1} />{/if}
     </div>
   </div>
@@ -254,13 +269,9 @@
 {/if}
 
 <style>
-  .file, .plan, form { display: grid; gap: var(--u2); grid-template-columns: minmax(0, 1fr); }
-  form { gap: var(--u3); font-size: var(--size); }
-  form label { display: grid; gap: var(--u1); }
+  .file, .plan { display: grid; gap: var(--u2); grid-template-columns: minmax(0, 1fr); }
   .actions { font-size: var(--size); }
   .actions label { display: inline-flex; align-items: center; gap: var(--u2); min-width: 0; }
-  .check { grid-template-columns: 20px minmax(0, 1fr); align-items: start; }
-  .check input { margin: 3px 0 0; accent-color: var(--accent); }
   #host-access-help { padding-left: var(--u6); }
   pre { white-space: pre-wrap; padding: var(--u1) 0; }
 </style>

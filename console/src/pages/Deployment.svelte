@@ -10,6 +10,7 @@
   import DeployedTable from '../components/DeployedTable.svelte';
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Prose from '../components/Prose.svelte';
@@ -18,7 +19,7 @@
   import { planOf } from '../lib/plans';
   import { api } from '../lib/api';
   import { deploymentHref, projectHref, router } from '../lib/router.svelte';
-  import { deploymentSentence, isOver, tookWords } from '../lib/service-words';
+  import { deploymentSentence, isOver, isRemoval, tookWords } from '../lib/service-words';
   import { deploymentPath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
@@ -42,7 +43,7 @@
   let rollingBack = $state.raw<{ project: string; to: string | null } | null>(null);
   const one = $derived(watched.value?.deployment ?? null);
   const rollback = $derived(watched.value?.rollback);
-  const crumbs = $derived<[string, string][]>(one ? [['/services', 'Services'], [projectHref(one.project), one.project], [`/deployments?project=${encodeURIComponent(one.project)}`, 'Deployments']] : [['/services', 'Services']]);
+  const crumbs = $derived<[string, string][]>(one ? [['/services', 'Projects'], [projectHref(one.project), one.project], [`/deployments?project=${encodeURIComponent(one.project)}`, 'Deployments']] : [['/services', 'Projects']]);
   const took = $derived(one && tookWords(one));
   const backups = $derived(one?.backups ?? []);
   const canUndo = $derived(one && isOver(one) && backups.some((backup) => backup.taken_at));
@@ -73,10 +74,9 @@
 
 <div class="page">
   {#if watched.error?.status === 404 || watched.error?.status === 400}
-    <h1>Deployment {oneLine(id, 40)} not found</h1>
-    <p>Its project may have been removed. <a href="/deployments">View deployments</a></p>
+    <NotFound what="Deployment {oneLine(id, 40)}" back={['/deployments', 'deployments']}>Its project may have been removed.</NotFound>
   {:else}
-    <PageTitle title="Deployment {id}" summary={one && deploymentSentence(one)} tone={one && markOf('deployment', one.state).tone} {crumbs} facts={watch}>
+    <PageTitle title="Deployment {id}" summary={one && deploymentSentence(one)} tone={one && (one.state === 'done' && isRemoval(one) ? 'idle' : markOf('deployment', one.state).tone)} {crumbs} facts={watch}>
       {#if rollback}<ActButton why={session.whyNot('operator')} onclick={() => (rollingBack = rollback)}>{rollback.to ? 'Roll back to this deployment' : 'Roll back'}</ActButton>{/if}
       {#if one?.state === 'running'}<ActButton look="danger" why={session.whyNot('operator')} onclick={() => (asking = true)}>Abort</ActButton>
       {:else if canUndo}<ActButton look="danger" why={session.whyNot('operator')} onclick={() => (undoing = true)}>Undo code and data</ActButton>{/if}

@@ -17,25 +17,25 @@
   import StatusMark from '../components/StatusMark.svelte';
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
+  import { attentionWords, concernTone } from '../lib/conditions';
   import { ingress, type Domain, type Ingress } from '../lib/ingress';
   import { hostHref, inScope } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
-  import { count, number, visible } from '../lib/text';
+  import { count, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
   const COLUMNS = [{ id: 'name', head: 'Host', least: 110 }, { id: 'state', head: 'State', least: 120 }, { id: 'addresses', head: 'Addresses', least: 130, fold: 1, class: 'mono' }];
   const watched = new Watched(() => Promise.all([ingress.domains(), ingress.rules(), session.scope ? null : Promise.all([ingress.certificates(), ingress.status()])]));
   $effect(() => watched.follow('projects', 'hosts'));
-  const ondone = (): void => watched.soon();
+  const ondone = () => watched.now();
   const loadCharts = () => import('../components/DomainCharts.svelte');
   let adding = $state(false);
-  let editing = $state.raw<Ingress['settings'] | null>(null);
+  let editing = $state(false);
 
   function summary(domains: Domain[]): string {
     if (domains.length === 0) return 'No domains yet';
-    const failing = domains.filter((domain) => domain.error || domain.backends === 0 || domain.certificate_state === 'expired').length;
-    return `${count(domains.length, 'domain')}; ${failing === 0 ? 'no problems' : `${number(failing)} with problems`}.`;
+    return `${count(domains.length, 'domain')}; ${attentionWords(domains) || 'no problems'}.`;
   }
 </script>
 
@@ -48,7 +48,7 @@
 <svelte:head><title>Domains · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Domains" summary={watched.value && summary(watched.value[0].filter(inScope))}>
+  <PageTitle title="Domains" summary={watched.value && summary(watched.value[0].filter(inScope))} tone={concernTone(watched.value?.[0].filter(inScope) ?? [])}>
     {#if watched.value}<ActButton look="primary" why={session.whyNot('operator')} onclick={() => (adding = true)}>Add domain</ActButton>{/if}
   </PageTitle>
   <Fault what="Could not load domains" error={watched.error} />
@@ -74,7 +74,7 @@
             { name: 'ACME contact', value: settings.acme_email || 'none' },
             { name: 'Trusted proxies', value: settings.trusted_proxies.join(', ') || 'none' },
           ]} />
-          <div class="fields"><ActButton why={session.whyNot('admin')} onclick={() => (editing = settings)}>Edit ingress settings</ActButton></div>
+          <div class="fields"><ActButton why={session.whyNot('admin')} onclick={() => (editing = true)}>Edit ingress settings</ActButton></div>
         </Section>
       </div>
     </div>
@@ -82,5 +82,5 @@
   <AsCommand command="muster domains list" call={curl(window.location.origin, `${api.base}/domains`)} more={[{ name: 'add', text: 'muster domains add shop.example.net shop/web' }]} />
 </div>
 
-{#if editing}<IngressDialog settings={editing} {ondone} onclose={() => (editing = null)} />{/if}
+{#if editing && watched.value?.[2]}<IngressDialog status={watched.value[2][1]} {ondone} onclose={() => (editing = false)} />{/if}
 {#if adding}<DomainDialog {ondone} onclose={() => (adding = false)} />{/if}

@@ -16,6 +16,7 @@
   import HostLog from '../components/HostLog.svelte';
   import HostReplicas from '../components/HostReplicas.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Prose from '../components/Prose.svelte';
@@ -92,8 +93,7 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>Host not found</h1>
-    <p>It may have been removed or renamed{session.scope ? ', or be outside your scope' : ''}: <code>{oneLine(asked)}</code>. <a href="/hosts">View hosts</a></p>
+    <NotFound what="Host" back={['/hosts', 'hosts']}>It may have been removed or renamed: <code>{oneLine(asked)}</code>.</NotFound>
   {:else}
     <Fault what={host ? 'Could not refresh the host; showing stale data' : 'Could not load the host'} error={watched.error}><button type="button" class="button" onclick={soon}>Try again</button></Fault>
     <PageTitle title={name} summary={host && hostSentence(host, clock.now, illAgents)} {tone} crumbs={[['/hosts', 'Hosts']]} facts={modes}>
@@ -116,7 +116,7 @@
           <Section title="Replicas" aside={host.replicas > 0 ? replicasWords(host) : null}><HostReplicas replicas={watched.value.replicas} /></Section>
           {#if watched.value.compose.length > 0}<Section title="Docker Compose projects"><ComposeProjects host={host.name} projects={watched.value.compose} /></Section>{/if}
           <Section title="Agents on this host"><HostAgents {host} onill={(amount) => (illAgents = amount)} /></Section>
-          <Section title="Host log" folded><HostLog {host} /></Section>
+          {#if !session.scope || host.may_change}<Section title="Host log" folded><HostLog {host} /></Section>{/if}
           {#if watched.value.trail && watched.value.trail.items.length > 0}<Section title="History" folded><AuditList items={watched.value.trail.items} ofOne /></Section>{/if}
         </div>
         <div class="rail">

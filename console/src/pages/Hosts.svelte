@@ -38,15 +38,15 @@
 <svelte:head><title>Hosts · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Hosts" summary={list.value && hostsSentence(all)}>
+  <PageTitle title="Hosts" summary={list.value && (session.scope && all.length === 0 ? 'No host is in your scope.' : hostsSentence(all))}>
     {#if all.length > 0}
-      <ActButton look="primary" why={session.scope ? 'Requires a role without a scope.' : session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
+      <ActButton look="primary" why={session.whyNotEverywhere('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
       {#if session.whyNot('operator') && !session.scope}<a href="/hosts/add">Join tokens</a>{/if}
     {/if}
   </PageTitle>
   <FailoverStatus />
   <Fault what="Could not load hosts" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
-  {#if list.value && (all.length === 0 || adding)}<div class="narrow"><AddHost onmade={() => (adding = true)} /></div>{/if}
+  {#if list.value && !session.scope && (all.length === 0 || adding)}<div class="narrow"><AddHost onmade={() => (adding = true)} /></div>{/if}
   {#if all.length > 0}
     <Capacity hosts={all} picture />
     <div class="actions">

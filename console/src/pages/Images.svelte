@@ -4,12 +4,14 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import CodeView from '../components/CodeView.svelte';
+  import ConfirmButton from '../components/ConfirmButton.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import Fault from '../components/Fault.svelte';
   import Fingerprint from '../components/Fingerprint.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import Table from '../components/Table.svelte';
+  import { Answer } from '../lib/answer.svelte';
   import { api } from '../lib/api';
   import type { Schema } from '../lib/openapi';
   import { inScope, scope } from '../lib/router.svelte';
@@ -27,13 +29,14 @@
   $effect(() => watched.follow('projects'));
   const list = $derived(watched.value);
   const images = $derived((list?.items ?? []).filter((image) => inScope({ project: image.repository.split('/')[0] ?? '' })));
-  let deleting = $state.raw<Image | null>(null);
   let pruning = $state(false);
   let hours = $state<number | null>(24);
   let releases = $state<number | null>(null);
   const reference = (image: Image): string => `${image.repository}@${image.digest}`;
   const remove = (image: Image) => api.write('DELETE', `/images?${new URLSearchParams({ reference: reference(image) })}`).finally(() => watched.soon());
-  const prune = async (dry_run: boolean) => (await api.write<Schema['PrunedImages']>('POST', '/images/prune', { dry_run, older_than_seconds: Math.round((hours ?? 24) * 3600), keep_releases: releases })).value;
+  const limits = $derived({ older_than_seconds: Math.round((hours ?? 24) * 3600), keep_releases: releases });
+  const prune = async (body: typeof limits, dry_run: boolean) => (await api.write<Schema['PrunedImages']>('POST', '/images/prune', { ...body, dry_run })).value;
+  const plan = new Answer(() => (pruning ? limits : null), (body) => prune(body, true));
 </script>
 
 {#snippet cell(id: string, image: Image)}
@@ -42,8 +45,14 @@
   {:else if id === 'size'}{bytes(image.size_bytes)}
   {:else if id === 'releases'}{oneLine(image.releases.join(', ')) || '–'}
   {:else if id === 'pushed'}<Age time={image.pushed_at} /> <span class="muted">by {oneLine(image.pushed_by, 60)}</span>
-  {:else if image.releases.length > 0}<span class="muted">in use</span>
-  {:else if !session.whyNot('operator')}<button type="button" class="button plain danger" aria-label="Delete {reference(image)}" onclick={() => (deleting = image)}>Delete</button>{/if}
+  {:else}
+    {#if image.releases.length > 0}<span class="muted">in use</span>{/if}
+    <ConfirmButton
+      label="Delete" look="plain danger" name="Delete {reference(image)}" offered={image.releases.length === 0 && !session.whyNot('operator')}
+      title="Delete this image?" action="Delete image" danger command="muster images rm {shellQuote(reference(image))}" item={image} act={remove}>
+      <p><span class="mono">{shortDigests(reference(image))}</span> and its tags can no longer be pulled.</p>
+    </ConfirmButton>
+  {/if}
 {/snippet}
 
 <svelte:head><title>Images · Muster</title></svelte:head>
@@ -62,21 +71,12 @@
   <AsCommand command="muster images list" call={curl(window.location.origin, `${api.base}/images`)} />
 </div>
 
-{#if deleting}
-  {@const image = deleting}
-  <ConfirmDialog title="Delete this image?" action="Delete image" danger command="muster images rm {shellQuote(reference(image))}" act={() => remove(image)} onclose={() => (deleting = null)}>
-    <p><span class="mono">{shortDigests(reference(image))}</span> and its tags can no longer be pulled.</p>
-  </ConfirmDialog>
-{/if}
 {#if pruning}
-  <ConfirmDialog title="Prune unused images?" action="Prune" danger command="muster images prune --older-than {hours ?? 24}h{releases === null ? '' : ` --keep-releases ${releases}`}" act={() => prune(false).finally(() => watched.soon())} onclose={() => (pruning = false)}>
+  <ConfirmDialog title="Prune unused images?" action="Prune" danger command="muster images prune --older-than {hours ?? 24}h{releases === null ? '' : ` --keep-releases ${releases}`}" planning={plan} act={() => prune(limits, false).finally(() => watched.soon())} onclose={() => (pruning = false)}>
     <p>Images that run and tags that users pushed are always kept. A short time can fail a push in progress.</p>
-    <div class="form">
-      <label>Keep anything newer than (hours) <input class="field" type="number" min="0" required bind:value={hours} /></label>
-      <label>Releases to keep per service, for rollbacks <input class="field" type="number" min="0" placeholder="all" bind:value={releases} /></label>
-    </div>
-    {#await prune(true)}<p class="muted">Checking</p>
-    {:then plan}<p>This deletes {count(plan.manifests.length, 'manifest')} and frees {bytes(plan.freed_bytes)}.</p>
-    {:catch error}<Fault what="Could not load the plan" {error} />{/await}
+    <label>Keep anything newer than (hours) <input class="field" type="number" min="0" required bind:value={hours} /></label>
+    <label>Releases to keep per service, for rollbacks <input class="field" type="number" min="0" placeholder="all" bind:value={releases} /></label>
+    {#if plan.value}<p>This deletes {count(plan.value.manifests.length, 'manifest')} and frees {bytes(plan.value.freed_bytes)}.</p>{/if}
+    <Fault what="Could not load the plan" error={plan.error} />
   </ConfirmDialog>
 {/if}

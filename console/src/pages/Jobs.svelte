@@ -3,7 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
-  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import ConfirmButton from '../components/ConfirmButton.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import RunCommand from '../components/RunCommand.svelte';
@@ -12,7 +12,7 @@
   import Table from '../components/Table.svelte';
   import TaskTable from '../components/TaskTable.svelte';
   import { api } from '../lib/api';
-  import { needsAttention } from '../lib/conditions';
+  import { attentionWords } from '../lib/conditions';
   import { inScope, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
@@ -26,13 +26,13 @@
   ];
   const watched = new Watched(async () => (await tasks.jobs()).items);
   $effect(() => watched.follow('projects'));
-  let starting = $state.raw<Job | null>(null);
   let oneOff = $state(false);
   const role = $derived(session.whyNot('operator'));
 
   function summary(jobs: Job[]): string {
-    const failed = jobs.filter(({ last_run, conditions }) => needsAttention({ conditions }) || ['failed', 'timed_out', 'lost'].includes(last_run?.state ?? '')).length;
-    return jobs.length === 0 ? 'No jobs yet' : `${count(jobs.length, 'job')}${failed ? `; the last run of ${number(failed)} failed` : ''}.`;
+    const failed = jobs.filter(({ last_run }) => ['failed', 'timed_out', 'lost'].includes(last_run?.state ?? '')).length;
+    const parts = [count(jobs.length, 'job'), failed > 0 && `the last run of ${number(failed)} failed`, attentionWords(jobs)];
+    return jobs.length === 0 ? 'No jobs yet' : `${parts.filter(Boolean).join('; ')}.`;
   }
   async function start({ project, service, name }: Job): Promise<void> {
     router.go(taskPath((await tasks.run(project, service, { job: name })).value.id));
@@ -47,7 +47,13 @@
   {:else if id === 'next'}<Age time={job.next_run_at} none="–" />
   {:else if id === 'last'}
     {#if job.last_run}<StatusMark kind="task" word={job.last_run.state} conditions={job.conditions} /> <a href={taskPath(job.last_run.id)}><Age time={job.last_run.created_at} /></a>{:else}<span class="muted">never</span>{/if}
-  {:else if !role}<button type="button" class="button plain" aria-label="Run now: {taskName(job)}" onclick={() => (starting = job)}>Run now</button>{/if}
+  {:else if !role}
+    <ConfirmButton
+      label="Run now" look="plain" name="Run now: {taskName(job)}" title="Run {taskName(job)} now?" action="Run job"
+      command="muster jobs run {shellQuote(taskName(job))}" item={job} act={start}>
+      <p>It runs once, with the service's current release. Its schedule does not change.</p>
+    </ConfirmButton>
+  {/if}
 {/snippet}
 
 <svelte:head><title>Jobs · Muster</title></svelte:head>
@@ -64,10 +70,4 @@
   <AsCommand command="muster jobs list" call={curl(window.location.origin, `${api.base}/jobs`)} more={[{ name: 'runs', text: 'muster jobs history' }]} />
 </div>
 
-{#if starting}
-  {@const job = starting}
-  <ConfirmDialog title="Run {taskName(job)} now?" action="Run job" command="muster jobs run {shellQuote(taskName(job))}" act={() => start(job)} onclose={() => (starting = null)}>
-    <p>It runs once, with the service's current release. Its schedule does not change.</p>
-  </ConfirmDialog>
-{/if}
 {#if oneOff}<RunCommand onclose={() => (oneOff = false)} />{/if}

@@ -105,7 +105,7 @@
 <svelte:head><title>Logs{what ? ` of ${what}` : ''} · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Logs" summary={sentence} crumbs={service ? [['/services', 'Services'], [projectHref(project), project]] : []} />
+  <PageTitle title="Logs" summary={sentence} crumbs={service ? [['/services', 'Projects'], [projectHref(project), project]] : []} />
   {#if project === ''}
     <p>Logs are shown per project or service: <a href="/services">choose one</a>.</p>
   {:else}

@@ -1,14 +1,13 @@
-<!-- A page of the built-in manual, with its table of contents. It forwards a moved address, or a query without a name, to its section. -->
+<!-- A page of the built-in manual, with its table of contents. It forwards a query without a name to its section. -->
 <script lang="ts">
   import pages, { type ManualNode } from 'virtual:manual';
   import Notice from '../components/Notice.svelte';
-  import { movedTo } from '../lib/manual-moved';
   import { topicOf } from '../lib/manual-topics';
   import { router } from '../lib/router.svelte';
   import Missing from './Missing.svelte';
 
   const { name }: { name: string } = $props();
-  const forward = $derived(name === '' ? topicOf(router.search) : movedTo(name, router.hash));
+  const forward = $derived(name === '' ? topicOf(router.search) : undefined);
   const load = $derived(Object.hasOwn(pages, name) ? pages[name] : undefined);
   const headings = (nodes: ManualNode[]) => nodes.flatMap((node) => (typeof node !== 'string' && node[0] === 'h2' ? [node] : []));
 

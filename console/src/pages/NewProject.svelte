@@ -1,30 +1,30 @@
 <!-- Creates a project from a repository, an image or a Compose file, with a database and a domain. The server writes the YAML. -->
 <script lang="ts">
   import { Container, FileCode, GitBranch } from 'lucide';
-  import ActButton from '../components/ActButton.svelte';
   import AppFields from '../components/AppFields.svelte';
   import AppPreview from '../components/AppPreview.svelte';
   import CodeEditor from '../components/CodeEditor.svelte';
-  import Fault from '../components/Fault.svelte';
+  import DomainAccess from '../components/DomainAccess.svelte';
   import ForgeFields from '../components/ForgeFields.svelte';
+  import Form from '../components/Form.svelte';
   import Icon from '../components/Icon.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import VariablesField from '../components/VariablesField.svelte';
-  import { ApiError, asApiError } from '../lib/api';
-  import { appFiles, appOf, DATABASES, formOf, nameFrom, protect } from '../lib/apps';
+  import { ApiError } from '../lib/api';
+  import { appFiles, appOf, createProject, DATABASES, draftSecrets, formOf, nameFrom } from '../lib/apps';
   import { clock } from '../lib/clock.svelte';
   import type { Variables } from '../lib/dotenv';
   import { parsedVariables, parseVariables } from '../lib/parsed-variables.svelte';
   import { keepDraft } from '../lib/drafts';
   import { forgeFormOf, forgeOf } from '../lib/forge';
   import { hosts } from '../lib/hosts';
+  import type { Schema } from '../lib/openapi';
   import { projectHref, router } from '../lib/router.svelte';
   import { isName, NAME_RULE, services, type Plan } from '../lib/services';
   import { session } from '../lib/session.svelte';
-  import { sources } from '../lib/sources';
-  import { draftVariables } from '../lib/variables';
+  import { readStored, store } from '../lib/storage';
   import { Watched } from '../lib/watched.svelte';
   import { COMPOSE_FILE, nameIn } from '../lib/wish';
 
@@ -33,17 +33,17 @@
     { id: 'image', icon: Container, label: 'Image', detail: 'From any registry' },
     { id: 'compose', icon: FileCode, label: 'Compose file', detail: 'Several services' },
   ];
-  const whyNoSource = session.whyNot('admin') ?? (session.scope && 'A user with a scope cannot add a repository.');
-  let kind = $state(whyNoSource ? 'image' : 'repository');
+  const whyNoSource = session.whyNot('admin');
+  /** The editor is no form field, so its text is kept here. */
+  const TEXT = 'new project';
+  let kind = $state(readStored('sessionStorage', TEXT) ? 'compose' : whyNoSource ? 'image' : 'repository');
   const git = $state({ url: '', branch: 'main', path: '', token: '', ca: '', key: '', knownHosts: '' });
   let forge = $state(forgeFormOf());
   let image = $state('');
-  let text = $state('');
+  let text = $state(readStored<string>('sessionStorage', TEXT) ?? '');
   let typed = $state('');
   let form = $state(formOf());
   let dotenv = $state('');
-  let busy = $state(false);
-  let error = $state.raw<ApiError | null>(null);
   const machines = new Watched(hosts.list);
   $effect(() => machines.follow('hosts'));
 
@@ -55,6 +55,9 @@
   const ssh = $derived(/^(ssh:|[^/:]+@)/.test(git.url.trim()));
   const suggested = $derived(kind === 'compose' ? (nameIn(text) ?? '') : nameFrom(kind === 'image' ? image : git.url));
   const name = $derived(typed.trim() || suggested);
+  /** An image has no field for the service, and a site without a domain none for the password. */
+  const app = $derived(appOf(kind === 'image' ? { ...form, service: '' } : form));
+  const login = $derived(app.domain && form.password ? { domain: app.domain, user: form.user.trim(), password: form.password } : null);
   const origin = $derived(kind === 'repository' ? `built from ${git.branch}` : kind === 'image' ? image || 'an image' : 'its Compose file');
   const why = $derived.by(() => {
     const role = session.whyNot('operator') ?? (kind === 'repository' ? whyNoSource : null);
@@ -64,70 +67,51 @@
     return name === '' || isName(name) ? null : NAME_RULE;
   });
 
-  /** Deploying over a project, or over its source, would replace it. */
-  async function requireFreeName(): Promise<void> {
-    const [projects, all] = await Promise.all([services.projects(), session.scope ? [] : sources.list()]);
-    if (projects.some((one) => one.name === name && one.services.length > 0) || all.some((one) => one.name === name || one.settings.project === name)) {
-      throw new ApiError(409, 'Conflict', `A project or Git source named ${name} exists. Choose another name.`);
-    }
-  }
-
-  async function follow(): Promise<string> {
+  function sourceOf(): Schema['SetSource'] {
     const settings = { url: git.url.trim(), branch: git.branch.trim(), path: git.path.trim(), ...(ssh ? { known_hosts: git.knownHosts } : { ca: git.ca || null }) };
-    await protect(form);
-    await sources.set(name, { settings, app: appOf(form), ...(ssh ? { ssh_key: git.key } : { token: git.token || null }), ...forgeOf(forge, settings.url, null) });
-    return projectHref(name);
+    return { settings, app, ...(ssh ? { ssh_key: git.key } : { token: git.token || null }), ...forgeOf(forge, settings.url, null) };
   }
 
   /** Whoever creates a project with a database does not mean the volume of another project. */
   const needsDecision = ({ risks = [] }: Plan): boolean => risks.some((risk) => risk.kind !== 'namesake_volume');
 
-  /** A file of the user's, and any plan that needs a decision, continue in the editor. */
+  /** A file of the user's, and any plan that needs a decision, continue in the editor. Nothing is stored until that deploys. */
   async function deploy(values: Variables): Promise<string> {
-    const { files, warnings } = await appFiles(name, { app: appOf(form), ...(kind === 'image' ? { image } : { files: [{ name: COMPOSE_FILE, text }] }) });
+    const { files, warnings, passwords } = await appFiles(name, { app, variables: values, ...(kind === 'image' ? { image } : { files: [{ name: COMPOSE_FILE, text }] }) });
     if (kind === 'compose' && warnings.length > 0) throw new ApiError(409, 'Conflict', `${warnings.join('; ')}. Clear that choice to continue.`);
-    await protect(form);
-    // A user with a scope cannot set project variables before the first deployment, so theirs go with it.
-    const variables = session.scope ? values : {};
-    if (kind === 'image' && Object.keys(variables).length > 0) {
-      const { passVariables } = await import('../lib/compose-edit');
-      for (const file of files) file.text = passVariables(file.text, appOf(form).service ?? 'web', Object.keys(variables));
-    }
+    const variables = { ...values, ...passwords };
     if (kind === 'image' && !needsDecision(await services.plan(name, { files, variables }))) {
-      await services.deploy(name, { files, variables, message: 'New project' });
+      await createProject({ name, variables, login, deploy: { files, message: 'New project' } });
       return projectHref(name);
     }
+    // The editor would plan a change of that project.
+    if ((await services.projects()).some((one) => one.name === name && one.services.length > 0)) throw new ApiError(409, 'Conflict', `A project named ${name} exists. Choose another name.`);
     const draft = { files: files.map((file) => ({ name: file.name, body: file.text })), message: '', basedOn: null, name, description: '', at: new Date(clock.now).toISOString() };
-    if (!keepDraft(` deploy ${name}`, draft)) throw new ApiError(409, 'Conflict', 'The browser does not allow storing the draft.');
-    draftVariables.set(name, variables);
+    const creates = { login: login && { domain: login.domain, user: login.user } };
+    if (!keepDraft(` deploy ${name}`, { ...draft, creates })) throw new ApiError(409, 'Conflict', 'The browser does not allow storing the draft.');
+    draftSecrets.set(name, { variables, password: form.password });
     return `/deploy?project=${encodeURIComponent(name)}`;
   }
 
-  async function create(event: SubmitEvent): Promise<void> {
-    event.preventDefault();
-    [busy, error] = [true, null];
-    try {
-      await requireFreeName();
-      const { values, error: invalid } = parsed.current ?? (await parseVariables(dotenv));
-      if (invalid) throw new ApiError(422, 'Invalid variables', invalid);
-      if (!session.scope && Object.keys(values).length > 0) await services.changeVariables(name, values);
-      router.go(await (kind === 'repository' ? follow() : deploy(values)));
-    } catch (cause) {
-      error = asApiError(cause);
-    }
-    busy = false;
+  async function create(): Promise<void> {
+    const { values, error: invalid } = parsed.current ?? (await parseVariables(dotenv));
+    if (invalid) throw new ApiError(422, 'Invalid variables', invalid);
+    if (kind === 'repository') await createProject({ name, variables: values, login, source: sourceOf() });
+    const next = kind === 'repository' ? projectHref(name) : await deploy(values);
+    store('sessionStorage', TEXT, null);
+    router.go(next);
   }
 </script>
 
 <svelte:head><title>New project · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="New project" summary="Choose what to run. Muster adds the database, HTTPS and backups." crumbs={[['/services', 'Services']]} />
+  <PageTitle title="New project" summary="Choose what to run. Muster adds the database, HTTPS and backups." crumbs={[['/services', 'Projects']]} />
   {#if hasNoHost && session.scope}<Notice tone="warn" title="No host matches your scope.">Ask an admin to add or label one.</Notice>
   {:else if hasNoHost}<Notice tone="warn" title="There is no host to run it on yet."><a href="/hosts">Add a host</a></Notice>{/if}
   <div class="two">
     <div>
-      <form class="form" onsubmit={create}>
+      <Form name="project" action={kind === 'compose' ? 'Review the plan' : 'Create project'} look="primary" {why} act={create} what="Could not create the project">
         <div class="kinds" role="radiogroup" aria-label="Source">
           {#each KINDS as { id, icon, label, detail } (id)}
             <label class="kind"><input type="radio" name="kind" value={id} bind:group={kind} /> <Icon {icon} size={22} /> <strong>{label}</strong> <span class="muted">{detail}</span></label>
@@ -137,12 +121,12 @@
           <label>Repository URL <input class="field" required bind:value={git.url} placeholder="https://git.example.net/acme/shop.git" autocapitalize="none" spellcheck="false" /></label>
           <p class="muted small">It needs a Dockerfile or a Compose file. Whoever can push to the branch can deploy.</p>
           {#if ssh}
-            <label>Private deploy key <textarea class="field mono" rows="2" required bind:value={git.key} spellcheck="false"></textarea></label>
+            <label>Private deploy key <textarea class="field mono" rows="2" required data-secret bind:value={git.key} spellcheck="false"></textarea></label>
             <label>Host keys (known_hosts) <textarea class="field mono" rows="2" required bind:value={git.knownHosts} spellcheck="false"></textarea></label>
           {/if}
         {:else if kind === 'image'}
           <label>Image name <input class="field" required bind:value={image} placeholder="nginx:1.29" autocapitalize="none" spellcheck="false" /></label>
-        {:else}<CodeEditor name={COMPOSE_FILE} {text} problems={[]} onchange={(next) => (text = next)} />{/if}
+        {:else}<CodeEditor name={COMPOSE_FILE} {text} problems={[]} onchange={(next) => store('sessionStorage', TEXT, (text = next))} />{/if}
         <label>Project name <input class="field" required={suggested === ''} bind:value={typed} placeholder={suggested} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
         <AppFields bind:form />
         {#if kind === 'image' && form.port === null}<p class="muted small">Enter the app port if the image serves HTTP. Only those of stock web servers are known.</p>{/if}
@@ -154,6 +138,7 @@
               <label>Site user <input class="field" bind:value={form.user} required={form.password !== ''} autocomplete="off" autocapitalize="none" /></label>
             </div>
           {/if}
+          {#if !form.password}<DomainAccess domain={form.domain} project={name} />{/if}
           <p class="muted small">
             Point its DNS records to your hosts. The certificate is automatic.
             {#if form.password && kind !== 'image'}The password does not protect <code>ports</code> that a Compose file publishes.{/if}
@@ -165,7 +150,7 @@
         {#if kind !== 'image'}
           <details>
             <summary>{kind === 'repository' ? 'Branch, directory, access and CI' : 'More settings'}</summary>
-            <div class="form more">
+            <div class="form">
               {#if kind === 'repository'}
                 <label>Branch <input class="field" required bind:value={git.branch} autocapitalize="none" /></label>
                 <label>Directory <input class="field" bind:value={git.path} placeholder="the repository's root" autocapitalize="none" /></label>
@@ -179,21 +164,17 @@
             </div>
           </details>
         {/if}
-        <Fault what="Could not create the project" {error} />
-        <div><ActButton look="primary" submit {busy} {why}>{kind === 'compose' ? 'Review the plan' : 'Create project'}</ActButton></div>
-      </form>
+      </Form>
     </div>
     <div><Section title="Preview" picture><AppPreview {name} {origin} {form} /></Section></div>
   </div>
 </div>
 
 <style>
-  form { font-size: var(--size); }
   .kinds { display: grid; grid-template-columns: repeat(auto-fit, minmax(130px, 1fr)); gap: var(--u3); margin-bottom: var(--u2); }
-  .kinds .kind { position: relative; gap: 2px; padding: var(--u4); border: 1px solid var(--line-strong); border-radius: var(--radius-panel); cursor: pointer; }
+  .kinds .kind { position: relative; display: grid; align-content: start; gap: 2px; padding: var(--u4); border: 1px solid var(--line-strong); border-radius: var(--radius-panel); cursor: pointer; }
   .kind:has(:checked) { border-color: var(--accent); background: var(--accent-bg); }
   .kind input { position: absolute; top: var(--u3); right: var(--u3); }
   .kind strong { padding-top: var(--u2); font-size: var(--size-body); font-weight: 600; }
   .pair { display: grid; grid-template-columns: minmax(0, 1fr) 120px; gap: var(--u3); }
-  .more { padding-top: var(--u3); }
 </style>

@@ -3,13 +3,10 @@
   import { untrack } from 'svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import AttentionList from '../components/AttentionList.svelte';
-  import Breakdown from '../components/Breakdown.svelte';
   import type { Demo } from '../components/DemoFleet.svelte';
   import LazyPage from '../components/LazyPage.svelte';
   import PageTitle from '../components/PageTitle.svelte';
-  import RolloutLine from '../components/RolloutLine.svelte';
   import Section from '../components/Section.svelte';
-  import VersionBars from '../components/VersionBars.svelte';
   import { api } from '../lib/api';
   import { checklist } from '../lib/checklist.svelte';
   import { needsAttention } from '../lib/conditions';
@@ -17,19 +14,17 @@
   import type { Host } from '../lib/hosts';
   import type { Domain } from '../lib/ingress';
   import type { Schema } from '../lib/openapi';
-  import { router } from '../lib/router.svelte';
-  import { configSentence } from '../lib/sentence';
-  import { isAsMeant } from '../lib/service-words';
-  import { servicePath, type Service } from '../lib/services';
+  import { router, serviceHref } from '../lib/router.svelte';
+  import { isAsMeant, isDeployed } from '../lib/service-words';
+  import type { Service } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
-  import { CONFIG_STATES, markOf, type Tone } from '../lib/states';
+  import type { Tone } from '../lib/states';
   import { count, number } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
   /** For a user with a scope, the traffic chart takes one request per service. */
   const MOST_CHARTED = 20;
-  const MOST_VERSIONS = 8;
   const loadFirstRun = () => import('../components/FirstRun.svelte');
   const loadDemo = () => import('../components/DemoFleet.svelte');
   const loadChecklist = () => import('../components/Checklist.svelte');
@@ -37,13 +32,15 @@
   const loadCapacity = () => import('../components/Capacity.svelte');
   const loadTraffic = () => import('../components/TrafficCharts.svelte');
   const loadThroughput = () => import('../components/ThroughputCharts.svelte');
+  const loadRollout = () => import('../components/RolloutLine.svelte');
+  const loadBreakdown = () => import('../components/FleetBreakdown.svelte');
   const seen = $derived(fleet.overview);
   /** Not through each feature's client, which would add all of them to the first load. */
   const list = async <T,>(path: string): Promise<T[]> => (await api.get<{ items: T[] }>(path)).items;
   const status = new Watched(() => api.get<Schema['Status']>('/status'), { gapMs: 2000, repeatMs: 10_000 });
   const ofHosting = new Watched(async () => {
     const [hosts, services] = await Promise.all([list<Host>('/hosts'), list<Service>('/services')]);
-    return { hosts, services };
+    return { hosts, services: services.filter((service) => isDeployed(service) || needsAttention(service)) };
   }, { gapMs: 2000 });
   const domains = new Watched(() => list<Domain>('/domains'), { gapMs: 2000 });
   const demo = new Watched(() => api.get<Demo>('/dev/demo'));
@@ -56,7 +53,7 @@
 
   const hosts = $derived(ofHosting.value?.hosts ?? []);
   const services = $derived(ofHosting.value?.services ?? []);
-  const served = $derived([...new Set(domains.value?.map(({ project, service }) => servicePath(project, service)))]);
+  const served = $derived([...new Set(domains.value?.map(({ project, service }) => serviceHref(project, service)))]);
   const agents = $derived(seen?.agents.total ?? 0);
   const hasDemo = $derived(mayHaveDemo && (demo.value?.agents ?? 0) > 0);
   const hasRealHost = $derived(hosts.length > (demo.value?.app?.simulated ? 1 : 0));
@@ -137,14 +134,9 @@
     {/if}
     {#if isServerAdmin && (!isEmpty || problems.length > 0)}<LazyPage load={loadSetup} props={{}} />{/if}
     {#if !hasDemo && figures.length > 0}<div class="panel picture">{@render traffic()}</div>{/if}
-    {#if seen.rollouts.length > 0}<Section title="Active rollouts">{#each seen.rollouts as assignment (assignment.id)}<RolloutLine {assignment} />{/each}</Section>{/if}
+    {#if seen.rollouts.length > 0}<Section title="Active rollouts">{#each seen.rollouts as assignment (assignment.id)}<LazyPage load={loadRollout} props={{ assignment }} />{/each}</Section>{/if}
     {#if hasDemo}<Section title="Totals and traffic" folded lazy>{@render traffic()}</Section>{/if}
-    {#if agents > 0}
-      <Section title="Agents by configuration" aside={configSentence(seen.config)} folded>
-        <Breakdown label="Agents by configuration" shares={CONFIG_STATES.map((state) => ({ mark: markOf('config', state), amount: amount(state), href: `/agents?config_state=${encodeURIComponent(state)}` }))} />
-      </Section>
-    {/if}
-    {#if seen.versions.length > 0}<Section title="Versions" aside={seen.versions.length > MOST_VERSIONS ? `the ${MOST_VERSIONS} most common` : null} folded><VersionBars versions={seen.versions.slice(0, MOST_VERSIONS)} /></Section>{/if}
+    {#if agents > 0}<LazyPage load={loadBreakdown} props={{ overview: seen }} />{/if}
     {#if !isEmpty}<AsCommand command="muster status" more={hasDemo ? [{ name: 'bad revision', text: 'muster dev bad-rollout' }] : []} call={curl(window.location.origin, `${api.base}/status`)} />{/if}
   {/if}
 </div>

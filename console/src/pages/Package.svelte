@@ -3,10 +3,12 @@
   import ActButton from '../components/ActButton.svelte';
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import ConfirmButton from '../components/ConfirmButton.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import Fingerprint from '../components/Fingerprint.svelte';
   import Fault from '../components/Fault.svelte';
   import Menu from '../components/Menu.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import PackageUpload from '../components/PackageUpload.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import RolloutList from '../components/RolloutList.svelte';
@@ -32,7 +34,7 @@
   const item = $derived(watched.error?.status === 404 ? null : watched.value);
   const latest = $derived(item?.versions[0]);
   const why = $derived(session.whyNot('operator'));
-  let dialog = $state<'upload' | 'delete' | { version: string } | null>(null);
+  let dialog = $state<'upload' | 'delete' | null>(null);
   const onclose = (): void => void (dialog = null);
   const refresh = (): void => watched.soon();
 </script>
@@ -46,29 +48,37 @@
     {/each}
   {:else if id === 'uploaded'}<Age time={created_at} /><span class="detail">by {oneLine(author)}</span>
   {:else if !why && item?.versions.length !== 1}
-    <button type="button" class="button plain danger" aria-label="Delete version {version}" onclick={() => (dialog = { version })}>Delete</button>
+    <ConfirmButton
+      label="Delete" look="plain danger" name="Delete version {version}" title="Delete version {version}?" action="Delete" danger
+      act={() => packages.removeVersion(name, version).then(refresh)}>
+      <p>Its files are deleted from the server, so you can no longer roll back to it.</p>
+    </ConfirmButton>
   {/if}
 {/snippet}
 
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title={oneLine(name)} summary={item && `${item.type === 'addon' ? 'Add-on' : 'Top-level'} package with ${count(item.versions.length, 'version')}.`} crumbs={[['/packages', 'Packages']]}>
-    {#if item}
-      <ActButton look="primary" {why} onclick={() => (dialog = 'upload')}>Upload version</ActButton>
-      {#if !why}
-        <a class="button" href="/new-assignment?config=package/{name}">Assign to agents</a>
-        <Menu><ActButton look="danger" why={item.assignments > 0 ? 'Delete its rollouts first.' : null} onclick={() => (dialog = 'delete')}>Delete package</ActButton></Menu>
+  {#if watched.error?.status === 404}
+    <NotFound what="Package “{oneLine(name)}”" back={['/packages', 'packages']} />
+  {:else}
+    <PageTitle title={oneLine(name)} summary={item && `${item.type === 'addon' ? 'Add-on' : 'Top-level'} package with ${count(item.versions.length, 'version')}.`} crumbs={[['/packages', 'Packages']]}>
+      {#if item}
+        <ActButton look="primary" {why} onclick={() => (dialog = 'upload')}>Upload version</ActButton>
+        {#if !why}
+          <a class="button" href="/new-assignment?config=package/{name}">Assign to agents</a>
+          <Menu><ActButton look="danger" why={item.assignments > 0 ? 'Delete its rollouts first.' : null} onclick={() => (dialog = 'delete')}>Delete package</ActButton></Menu>
+        {/if}
       {/if}
+    </PageTitle>
+    <Fault what="Could not load the package" error={watched.error} />
+    {#if item}
+      <div class="two">
+        <div><Section title="Versions"><Table caption="Package versions" columns={COLUMNS} rows={item.versions} key={(row) => row.version} {cell} /></Section></div>
+        <div class="rail"><Section title="Rollouts"><RolloutList config="package/{name}" latest={latest?.revision ?? 0} label="version {latest?.version}" /></Section></div>
+      </div>
+      <AsCommand command="muster packages show {shellQuote(name)}" call={curl(window.location.origin, api.base + packagePath(name))} />
     {/if}
-  </PageTitle>
-  <Fault what="Could not load the package" error={watched.error} />
-  {#if item}
-    <div class="two">
-      <div><Section title="Versions"><Table caption="Package versions" columns={COLUMNS} rows={item.versions} key={(row) => row.version} {cell} /></Section></div>
-      <div class="rail"><Section title="Rollouts"><RolloutList config="package/{name}" latest={latest?.revision ?? 0} label="version {latest?.version}" /></Section></div>
-    </div>
-    <AsCommand command="muster packages show {shellQuote(name)}" call={curl(window.location.origin, api.base + packagePath(name))} />
   {/if}
 </div>
 
@@ -76,10 +86,5 @@
 {:else if dialog === 'delete'}
   <ConfirmDialog title="Delete {name}?" action="Delete" danger typed={name} act={() => packages.remove(name).then(() => router.go('/packages'))} {onclose}>
     <p>All its versions are deleted from the server. This cannot be undone.</p>
-  </ConfirmDialog>
-{:else if dialog}
-  {@const { version } = dialog}
-  <ConfirmDialog title="Delete version {version}?" action="Delete" danger act={() => packages.removeVersion(name, version).then(refresh)} {onclose}>
-    <p>Its files are deleted from the server, so you can no longer roll back to it.</p>
   </ConfirmDialog>
 {/if}

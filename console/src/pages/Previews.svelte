@@ -31,7 +31,7 @@
   const source = $derived(watched.value?.source);
   const items = $derived(watched.value?.items ?? []);
   const isOn = $derived(Boolean(source?.previews));
-  const variables = new Watched(() => previews.variables(project));
+  const variables = new Watched(async () => (await previews.variables(project)).items);
   $effect(() => (isOn ? variables.follow() : undefined));
   const summary = $derived.by(() => {
     if (!watched.value) return null;
@@ -58,7 +58,7 @@
 <svelte:head><title>Previews of {project} · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Previews" {summary} crumbs={[['/services', 'Services'], [projectHref(project), project]]}>
+  <PageTitle title="Previews" {summary} crumbs={[['/services', 'Projects'], [projectHref(project), project]]}>
     {#if isOn}<ActButton look="primary" why={session.whyNot('operator')} onclick={() => (asking = 'branch')}>Preview a branch</ActButton>{/if}
   </PageTitle>
   <Fault what="Could not load the previews" error={watched.error} />
@@ -84,7 +84,7 @@
 {:else if asking === 'branch' && source}
   {@const name = source.name}
   <ConfirmDialog title="Preview a branch" action="Start preview" command="muster previews create {shellQuote(name)} --ref {shellQuote(branch.trim() || 'BRANCH')}" act={() => start(name)} onclose={() => (asking = null)}>
-    <div class="form"><label>Branch <input class="field" required bind:value={branch} autocomplete="off" autocapitalize="none" spellcheck="false" /></label></div>
+    <label>Branch <input class="field" required bind:value={branch} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
     <p>It starts with {describeInitialData(source.previews?.data)}, and follows each push to the branch.</p>
   </ConfirmDialog>
 {/if}

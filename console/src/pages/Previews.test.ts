@@ -26,7 +26,8 @@ const waiting = source({ name: NAME, state: 'waiting', phase: 'waiting for appro
 function open(role: 'viewer' | 'operator', items: Preview[], settings: Source['previews'] = { domain: 'pr-{number}.example.net' }) {
   session.user = { name: 'olga', role };
   vi.spyOn(sources, 'list').mockResolvedValue([source({ previews: settings })]);
-  vi.spyOn(api, 'get').mockImplementation((path) => (path === '/previews' ? Promise.resolve({ items }) : Promise.reject(Object.assign(new Error('not found'), { status: 404 }))));
+  vi.spyOn(api, 'get').mockResolvedValue({ items });
+  vi.spyOn(api, 'versioned').mockRejectedValue(Object.assign(new Error('not found'), { status: 404 }));
   const write = vi.spyOn(api, 'write').mockResolvedValue({ value: undefined, etag: null, status: 200 });
   const view = render(Previews, { project: 'shop' });
   const press = async (name: string) => fireEvent.click(await view.findByRole('button', { name }));
@@ -50,6 +51,19 @@ test('a project has the tab only while previews are on', async () => {
   on.unmount();
   await open('viewer', [], null).findByText('Previews are off.');
   expect(tabs('/projects/shop').map(({ name }) => name)).not.toContain('Previews');
+});
+
+test('the tab appears on a page that does not read the source itself', async () => {
+  session.user = { name: 'eve', role: 'viewer' };
+  const get = vi.spyOn(api, 'get').mockResolvedValue({ items: [{ settings: { project: 'wiki' }, previews: {} }] });
+  await vi.waitFor(() => expect(tabs('/builds', '?project=wiki').map(({ name }) => name)).toContain('Previews'));
+  expect(get).toHaveBeenCalledOnce();
+});
+
+test('a preview has the title of its request, and links to it', async () => {
+  const { findByText, getByRole } = open('viewer', [preview({ request_title: 'Add <b>coupons</b>', request_url: 'https://forge.test/shop/pulls/7' })]);
+  await findByText('Pull request #7: Add <b>coupons</b>');
+  expect(getByRole('link', { name: 'Open pull request #7' }).getAttribute('href')).toBe('https://forge.test/shop/pulls/7');
 });
 
 test("a viewer sees only this project's previews, without actions", async () => {
@@ -94,7 +108,7 @@ test('the first variable is saved without a deployment', async () => {
   await fireEvent.input(await findByLabelText('Variables'), { target: { value: 'KEY=test' } });
   await waitFor(() => expect(getByRole('button', { name: 'Save variables', hidden: true })).toHaveProperty('disabled', false));
   await submit('Save variables');
-  expect(write.mock.calls).toEqual([['PATCH', '/projects/shop--preview-variables/variables', { variables: { KEY: 'test' } }]]);
+  expect(write.mock.calls).toEqual([['PATCH', '/projects/shop--preview-variables/variables', { variables: { KEY: 'test' } }, undefined]]);
 });
 
 const PASSWORD = '0f3a9c1e7b';

@@ -11,6 +11,7 @@
   import HostLink from '../components/HostLink.svelte';
   import ImageUpdates from '../components/ImageUpdates.svelte';
   import Menu from '../components/Menu.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import OpenButton from '../components/OpenButton.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -27,9 +28,10 @@
   import Section from '../components/Section.svelte';
   import ServiceDomains from '../components/ServiceDomains.svelte';
   import ServiceTable from '../components/ServiceTable.svelte';
+  import TrashTable from '../components/TrashTable.svelte';
   import { api } from '../lib/api';
   import { openUrl } from '../lib/apps';
-  import { qualified } from '../lib/conditions';
+  import { concernTone, needsAttention, qualified } from '../lib/conditions';
   import { failedBuilds, reportsFailedDeployment } from '../lib/failures';
   import { hosts } from '../lib/hosts';
   import { ingress } from '../lib/ingress';
@@ -43,15 +45,20 @@
   import { markOf } from '../lib/states';
   import { tasks } from '../lib/tasks';
   import { number, oneLine } from '../lib/text';
+  import { volumes } from '../lib/volumes';
   import { Watched } from '../lib/watched.svelte';
 
   const { project: name }: { project: string } = $props();
   const watched = new Watched(async () => {
-    const [project, { items }, domains, machines] = await Promise.all([services.project(name), services.deployments({ project: name, limit: '50' }), ingress.domains(), hosts.list()]);
-    return { project, deployments: items, domains, hosts: machines.items };
+    // Only this request's error says whether a missing project is in the trash.
+    const project = await services.project(name);
+    const [{ items }, domains, machines, stored] = await Promise.all([services.deployments({ project: name, limit: '50' }), ingress.domains(), hosts.list(), volumes.list(name)]);
+    return { project, deployments: items, domains, hosts: machines.items, parts: [...domains.filter((domain) => domain.project === name), ...stored.items] };
   });
   $effect(() => watched.follow(['projects', name], 'hosts'));
-  const project = $derived(watched.value?.project ?? null);
+  /** A source creates its project only when the first commit is built. */
+  const missing = $derived(watched.error?.status === 404);
+  const project = $derived(missing ? null : (watched.value?.project ?? null));
   const deployments = $derived(watched.value?.deployments ?? []);
   const git = new Watched(async () => {
     const found = (session.scope ? [] : await sources.list()).find(({ settings }) => settings.project === name);
@@ -67,15 +74,22 @@
     const timer = syncing || isAwaitingCi ? setInterval(() => git.soon(), isAwaitingCi ? 3000 : 1000) : undefined;
     return () => clearInterval(timer);
   });
-  /** A source creates its project only when the first commit is built. */
-  const missing = $derived(watched.error?.status === 404);
   const all = $derived(project?.services ?? []);
   const url = $derived(openUrl(all, watched.value?.domains ?? [], watched.value?.hosts ?? []));
   const firstCommit = $derived(isAwaitingCi ? 'The first commit waits for CI.' : 'Fetching and building the first commit.');
-  const summary = $derived(all.length === 0 && syncing ? firstCommit : project || missing ? servicesSentence(all) : null);
+  const isInTrash = $derived(Boolean(project?.in_trash ?? watched.error?.is('in-trash')) && !syncing);
+  /** Its domains and volumes, which have conditions of their own. */
+  const parts = $derived(project ? (watched.value?.parts ?? []) : []);
+  const summary = $derived.by(() => {
+    if (isInTrash) return 'In the trash.';
+    if (all.length === 0 && syncing) return firstCommit;
+    if (!project && !missing) return null;
+    const ill = all.length > 0 ? parts.filter(needsAttention).length : 0;
+    return servicesSentence(all) + (ill > 0 ? ` ${number(ill)} of its domains and volumes ${ill === 1 ? 'needs' : 'need'} attention.` : '');
+  });
   const tone = $derived.by(() => {
-    if (all.length === 0) return syncing ? 'info' : 'idle';
-    const tones = all.filter((one) => !isAsMeant(one)).map((one) => qualified(markOf('service', one.state), one.conditions).tone);
+    if (all.length === 0 || isInTrash) return syncing ? 'info' : 'idle';
+    const tones = [...all.filter((one) => !isAsMeant(one)).map((one) => qualified(markOf('service', one.state), one.conditions).tone), concernTone(parts)].filter(Boolean);
     return tones.length === 0 ? 'ok' : ((['bad', 'warn', 'info'] as const).find((one) => tones.includes(one)) ?? 'warn');
   });
   const latest = $derived(deployments[0]);
@@ -113,11 +127,14 @@
 {/snippet}
 
 <div class="page">
-  {#if missing && !source && !failedBuild}
-    <h1>Project {oneLine(name, 60)} not found</h1>
-    <p><a href={again}>Deploy a project with this name</a>, or <a href="/services">go to services</a>.</p>
+  {#if isInTrash}
+    <PageTitle title={name} {summary} {tone} crumbs={[['/services', 'Projects']]} />
+    <Section title="Trash"><TrashTable project={name} /></Section>
+    {@render repository()}
+  {:else if missing && !source && !failedBuild}
+    <NotFound what="Project {oneLine(name, 60)}" back={['/services', 'projects']}><a href={again}>Deploy a project with this name</a>.</NotFound>
   {:else}
-    <PageTitle title={name} {summary} tone={summary ? tone : null} crumbs={[['/services', 'Services']]} {facts}>
+    <PageTitle title={name} {summary} tone={summary ? tone : null} crumbs={[['/services', 'Projects']]} {facts}>
       <OpenButton {url} />
       {#if all.length === 0 && syncing}<a class="button primary" href="/builds?project={encodeURIComponent(name)}">View builds</a>
       {:else if project && (all.length > 0 || !source)}

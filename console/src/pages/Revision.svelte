@@ -8,6 +8,7 @@
   import Fault from '../components/Fault.svelte';
   import Fingerprint from '../components/Fingerprint.svelte';
   import FilesView from '../components/FilesView.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Pipelines from '../components/Pipelines.svelte';
   import Section from '../components/Section.svelte';
@@ -37,6 +38,7 @@
   });
   const seen = $derived(watched.value);
   const against = $derived(seen?.against ?? 0);
+  const mayRollOut = $derived(!session.whyNot('operator'));
   const latest = $derived(seen?.history[0]?.number ?? number);
 </script>
 
@@ -45,36 +47,40 @@
 <svelte:head><title>{name} revision {number} · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="{name} revision {number}{seen && latest === number ? ' (latest)' : ''}" summary={seen && (visible(seen.revision.message) || 'No message.')} crumbs={[['/configs', 'Configurations'], [configHref(name), name]]} {facts}>
-    {#if seen}
-      {@const only = seen.rollouts.length === 1 ? seen.rollouts[0] : undefined}
-      {#if !only}<a class="button primary" href="/new-assignment?config={encodeURIComponent(name)}&revision={number}">Assign this revision</a>
-      {:else if only.revision !== number}<a class="button primary" href={rollHref(only.id, number)}>Roll out this revision</a>{/if}
-      <ActButton why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit${latest === number ? '' : `?from=${number}`}`)}>{latest === number ? 'Edit' : 'Edit from this revision'}</ActButton>
-    {/if}
-  </PageTitle>
-  <Fault what="Could not load the revision" error={watched.error}><a href={configHref(name)}>Go to {name}</a></Fault>
-  {#if seen}
-    <Section title={against > 0 ? `Compared with revision ${against}` : 'Initial revision'}>
-      {#if seen.history.length > 1}
-        <label class="small">Compare with
-          <select class="field" value={String(against)} onchange={(event) => router.go(`${configHref(name, number)}?against=${event.currentTarget.value}`, true)}>
-            {#if against < 1}<option value="0">none</option>{/if}
-            {#each seen.history.filter((one) => one.number !== number) as one (one.number)}<option value={String(one.number)}>revision {one.number}: {oneLine(one.message, 50)}</option>{/each}
-          </select>
-        </label>
+  {#if watched.error?.status === 404}
+    <NotFound what="Revision {number} of “{oneLine(name)}”" back={['/configs', 'configurations']} />
+  {:else}
+    <PageTitle title="{name} revision {number}{seen && latest === number ? ' (latest)' : ''}" summary={seen && (visible(seen.revision.message) || 'No message.')} crumbs={[['/configs', 'Configurations'], [configHref(name), name]]} {facts}>
+      {#if seen}
+        {@const only = seen.rollouts.length === 1 ? seen.rollouts[0] : undefined}
+        {#if mayRollOut && !only}<a class="button primary" href="/new-assignment?config={encodeURIComponent(name)}&revision={number}">Assign this revision</a>
+        {:else if mayRollOut && only && only.revision !== number}<a class="button primary" href={rollHref(only.id, number)}>Roll out this revision</a>{/if}
+        <ActButton why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit${latest === number ? '' : `?from=${number}`}`)}>{latest === number ? 'Edit' : 'Edit from this revision'}</ActButton>
       {/if}
-      {#if seen.diff}
-        <div class="compare">
-          <div><h3>Semantic diff</h3><ChangeList changes={seen.diff.changes} /></div>
-          <div><h3>Line diff</h3><DiffView diff={seen.diff} /></div>
-        </div>
-      {:else}<p class="muted small">No earlier revision</p>{/if}
-    </Section>
-    <Pipelines path="{configs.path(name)}/pipelines?revision={number}&from={against}" files={seen.revision.files} config={latest === number ? name : undefined} aside={against > 0 ? `changes since revision ${against} are marked` : null} />
-    <Section title="Files" folded={against > 0} aside={count(seen.revision.files.length, 'file')}><FilesView files={seen.revision.files} /></Section>
-    <Fingerprint name="Revision hash" text={seen.revision.hash} />
-    <AsCommand command="muster configs show {shellQuote(name)} --revision {number}" call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions/${number}`)} />
+    </PageTitle>
+    <Fault what="Could not load the revision" error={watched.error}><a href={configHref(name)}>Go to {name}</a></Fault>
+    {#if seen}
+      <Section title={against > 0 ? `Compared with revision ${against}` : 'Initial revision'}>
+        {#if seen.history.length > 1}
+          <label class="small">Compare with
+            <select class="field" value={String(against)} onchange={(event) => router.go(`${configHref(name, number)}?against=${event.currentTarget.value}`, true)}>
+              {#if against < 1}<option value="0">none</option>{/if}
+              {#each seen.history.filter((one) => one.number !== number) as one (one.number)}<option value={String(one.number)}>revision {one.number}: {oneLine(one.message, 50)}</option>{/each}
+            </select>
+          </label>
+        {/if}
+        {#if seen.diff}
+          <div class="compare">
+            <div><h3>Semantic diff</h3><ChangeList changes={seen.diff.changes} /></div>
+            <div><h3>Line diff</h3><DiffView diff={seen.diff} /></div>
+          </div>
+        {:else}<p class="muted small">No earlier revision</p>{/if}
+      </Section>
+      <Pipelines path="{configs.path(name)}/pipelines?revision={number}&from={against}" files={seen.revision.files} config={latest === number ? name : undefined} aside={against > 0 ? `changes since revision ${against} are marked` : null} />
+      <Section title="Files" folded={against > 0} aside={count(seen.revision.files.length, 'file')}><FilesView files={seen.revision.files} /></Section>
+      <Fingerprint name="Revision hash" text={seen.revision.hash} />
+      <AsCommand command="muster configs show {shellQuote(name)} --revision {number}" call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions/${number}`)} />
+    {/if}
   {/if}
 </div>
 

@@ -4,12 +4,14 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import ConfigSecretDialog from '../components/ConfigSecretDialog.svelte';
-  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import ConfirmButton from '../components/ConfirmButton.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
+  import Prose from '../components/Prose.svelte';
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
   import { configSecrets, type ConfigSecret } from '../lib/configs';
+  import { assignmentHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { count, oneLine } from '../lib/text';
@@ -19,21 +21,41 @@
     { id: 'name', head: 'Reference', least: 220 }, { id: 'used', head: 'Used by', least: 120, fold: 2 }, { id: 'updated', head: 'Updated', least: 200, fold: 3 },
     { id: 'controls', head: 'Actions', least: 170, fold: 1, label: '' },
   ];
+  /** What has become of a value that is not yet the secret's own, by the state of its rollout. */
+  const OUTCOMES = {
+    rolling: 'New value rolling out', paused: 'New value paused', done: 'New value waits for more agents', aborted: 'New value aborted', clearing: 'New value being removed',
+    'rolling back': 'New value rolling back', 'rolled back': 'New value rolled back',
+  };
   const list = new Watched(configSecrets.list);
-  $effect(() => list.follow('configs'));
+  $effect(() => list.follow('configs', 'assignments'));
   const role = $derived(session.whyNot('operator'));
   let editing = $state<string | null>(null);
-  let removing = $state<string | null>(null);
+
+  // The page of a rollout that has failed links here.
+  $effect(() => {
+    const asked = new URLSearchParams(router.search).get('replace');
+    if (role || !list.value?.some(({ name }) => name === asked)) return;
+    editing = asked;
+    router.go('/secrets', true);
+  });
 </script>
 
-{#snippet cell(id: string, { name, used_by, rollouts, version, created_at, created_by }: ConfigSecret)}
+{#snippet cell(id: string, secret: ConfigSecret)}
+  {@const { name, used_by, staged, version, created_at, created_by } = secret}
   {#if id === 'name'}<code class="mono">{`\${secret:${name}}`}</code>
   {:else if id === 'used'}{used_by.join(', ') || 'nothing yet'}
   {:else if id === 'updated'}<Age time={created_at} /> <span class="muted">by {oneLine(created_by, 60)}, version {version}</span>
-    {#each rollouts ?? [] as id (id)}<br /><a href="/assignments/{id}">Staged by rollout {id}</a>{/each}
+    {#if staged}
+      <br /><a href={assignmentHref(staged.rollout)}>{staged.is_adopted ? 'Rolled out in stages' : OUTCOMES[staged.state]}</a>
+      {#if staged.reason}<bdi class="detail"><Prose text={oneLine(staged.reason, 300)} /></bdi>{/if}
+    {/if}
   {:else if !role}
     <button type="button" class="button plain" aria-label="Replace {name}" onclick={() => (editing = name)}>Replace</button>
-    {#if used_by.length === 0}<button type="button" class="button plain danger" aria-label="Remove {name}" onclick={() => (removing = name)}>Remove</button>{/if}
+    <ConfirmButton
+      label="Remove" look="plain danger" name="Remove {name}" offered={used_by.length === 0} title="Remove the secret {name}?" action="Remove secret" danger typed={name}
+      command="muster configs secrets rm {shellQuote(name)}" item={secret} act={(shown) => configSecrets.remove(shown).finally(() => list.soon())}>
+      <p>Older revisions that reference it can no longer be rolled out.</p>
+    </ConfirmButton>
   {/if}
 {/snippet}
 
@@ -50,10 +72,4 @@
   <AsCommand command="muster configs secrets list" call={curl(window.location.origin, `${api.base}/config-secrets`)} />
 </div>
 
-{#if editing !== null}<ConfigSecretDialog secrets={list.value ?? []} initial={editing} ondone={() => list.soon()} onclose={() => (editing = null)} />{/if}
-{#if removing}
-  {@const name = removing}
-  <ConfirmDialog title="Remove the secret {name}?" action="Remove secret" danger typed={name} command="muster configs secrets rm {shellQuote(name)}" act={() => configSecrets.remove(name).finally(() => list.soon())} onclose={() => (removing = null)}>
-    <p>Older revisions that reference it can no longer be rolled out.</p>
-  </ConfirmDialog>
-{/if}
+{#if editing !== null}<ConfigSecretDialog secrets={list.value ?? []} initial={editing} ondone={() => list.now()} onclose={() => (editing = null)} />{/if}

@@ -8,6 +8,7 @@
   import FailoverStatus from '../components/FailoverStatus.svelte';
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import OpenButton from '../components/OpenButton.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -68,10 +69,9 @@
 
 <div class="page">
   {#if watched.error?.status === 404}
-    <h1>Service {oneLine(full, 120)} not found</h1>
-    <p>It may have been removed. <a href="/services">View services</a></p>
+    <NotFound what="Service {oneLine(full, 120)}" back={['/services', 'projects']}>It may have been removed.</NotFound>
   {:else}
-    <PageTitle title={full} summary={service && `${fullName(service)} ${stateWords(service)}.`} {tone} crumbs={[['/services', 'Services'], [projectHref(project), project]]}>
+    <PageTitle title={full} summary={service && `${fullName(service)} ${stateWords(service)}.`} {tone} crumbs={[['/services', 'Projects'], [projectHref(project), project]]}>
       {#if seen}
         <OpenButton url={openUrl([seen.service], seen.domains, seen.hosts)} />
         <ServiceActions service={seen.service} releases={seen.releases} canMove={seen.hosts.length > 1} {back} onclose={() => (back = null)} />

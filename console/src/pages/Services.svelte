@@ -27,7 +27,8 @@
   const addresses = new Watched(() => Promise.all([ingress.domains(), hosts.list()]), { gapMs: 2000 });
   $effect(() => addresses.follow('projects', 'hosts'));
   const q = $derived(new URLSearchParams(router.search).get('q') ?? '');
-  const projects = $derived(list.value ?? []);
+  const inTrash = $derived(list.value?.filter((project) => project.in_trash) ?? []);
+  const projects = $derived(list.value?.filter((project) => !project.in_trash) ?? []);
   const all = $derived(projects.flatMap((project) => project.services));
   const shown = $derived(projects.map((project) => ({ ...project, services: project.services.filter((one) => !q || `${one.project}/${one.name} ${one.image}`.includes(q)) })).filter((project) => !q || project.services.length > 0));
 
@@ -37,10 +38,10 @@
   }
 </script>
 
-<svelte:head><title>Services · Muster</title></svelte:head>
+<svelte:head><title>Projects · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Services" summary={list.value && servicesSentence(all)}>
+  <PageTitle title="Projects" summary={list.value && servicesSentence(all)}>
     {#if all.length > 0}<label><span class="visually-hidden">Search</span><input class="field" type="search" data-search placeholder="Search  ( / )" value={q} oninput={search} autocomplete="off" spellcheck="false" /></label>{/if}
     <ActButton look="primary" onclick={() => router.go('/new-project')} why={session.whyNot('operator')}>New project</ActButton>
   </PageTitle>
@@ -57,13 +58,14 @@
       <p class="links small">{#if addresses.value}<OpenButton url={openUrl(project.services, addresses.value[0], addresses.value[1].items)} primary={false} />{/if} <a href={projectHref(project.name)}>Project {project.name}</a> <a href={logsHref(project.name)}>Logs</a> <a href="/deploy?project={encodeURIComponent(project.name)}">Edit files</a> <a href="/deployments?project={encodeURIComponent(project.name)}">Deployments</a></p>
     </Section>
   {:else}
-    {#if list.value && q}<p class="muted">No matching services <a href="/services">Show all services</a></p>
+    {#if list.value && q}<p class="muted">No matching services <a href="/services">Show all projects</a></p>
     {:else if list.value}
       <p>Start a project from a repository or an image. Or save this as <code>compose.yaml</code> and run <code>muster deploy</code> in the same directory, or <a href="/deploy">deploy it in the console</a>. You need at least one host; open <a href="/hosts">Hosts</a> to add one.</p>
       <CodeView text={FIRST_COMPOSE} name="compose.yaml" numbers={false} />
       <CodeView text="muster deploy" name="command" numbers={false} />
     {/if}
   {/each}
+  {#if inTrash.length > 0}<p class="muted">In the trash: {#each inTrash as { name }, at (name)}{at > 0 ? ', ' : ''}<a href={projectHref(name)}>{name}</a>{/each}</p>{/if}
   <AsCommand command="muster services list" call={curl(window.location.origin, `${api.base}/services`)} more={[{ name: 'projects', text: 'muster projects list' }, { name: 'replicas', text: 'muster ps' }]} />
 </div>
 

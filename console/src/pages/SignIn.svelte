@@ -2,52 +2,44 @@
 <script lang="ts">
   import BrandMark from '../components/BrandMark.svelte';
   import CopyButton from '../components/CopyButton.svelte';
+  import Form from '../components/Form.svelte';
   import Notice from '../components/Notice.svelte';
-  import { api, ApiError } from '../lib/api';
+  import { api, asApiError, type ApiError } from '../lib/api';
   import { currentInvite } from '../lib/login-link';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
-  import { signIn } from '../lib/sign-in';
 
   const invite = $derived(currentInvite());
   let username = $state(currentInvite()?.username ?? '');
   let password = $state('');
   /** Null until the server asks for a second factor. */
   let code = $state<string | null>(null);
-  let busy = $state(false);
-  let error = $state<ApiError | null>(null);
+  let error = $state.raw<ApiError | null>(null);
   const sso = $derived(session.methods?.sso);
   const passwords = $derived(session.methods?.password ?? true);
-  const isAbout = (cause: ApiError, problem: string): boolean => cause.said.type === `urn:muster:problem:${problem}`;
   const RESET = 'muster admin reset-login --data-dir DIRECTORY';
 
-  async function submit(event: SubmitEvent): Promise<void> {
-    event.preventDefault();
-    busy = true;
+  async function submit(): Promise<void> {
     error = null;
     try {
       if (invite) {
         username = invite.username;
         // Somebody else may be signed in here.
-        if (session.phase === 'in') await session.signOut();
+        if (session.phase === 'in') await session.signOut(true);
         await api.write('POST', '/sign-in/invite', { ...invite, password });
         router.go('/', true);
       }
       await session.signIn(username, password, code?.trim());
-      // Until a required second factor is set up, no other page works.
-      const totp = await signIn.totp().catch(() => null);
-      if (totp?.required && !totp.enabled) router.go('/settings/account');
     } catch (cause) {
-      error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
-      if (isAbout(error, 'totp-required')) [code, error] = ['', null];
-      else if (isAbout(error, 'wrong-code')) code = '';
+      error = asApiError(cause);
+      if (error.is('totp-required')) [code, error] = ['', null];
+      else if (error.is('wrong-code')) code = '';
       else [password, code] = ['', null];
     }
-    busy = false;
   }
 
   function advice(cause: ApiError): string {
-    if (isAbout(cause, 'wrong-code')) return "Incorrect code. Wait for the next one, and check your device's clock.";
+    if (cause.is('wrong-code')) return "Incorrect code. Wait for the next one, and check your device's clock.";
     if (invite && cause.status === 401) return 'This link is incomplete, used or expired. Ask an admin for a new one.';
     if (cause.status === 401 || cause.status === 403) return 'Incorrect username or password.';
     if (cause.status === 429) return `Too many attempts. Wait ${cause.retryAfter ?? 60} s and try again.`;
@@ -65,7 +57,7 @@
   {#if error}<Notice tone="bad" title={advice(error)} raw={error.status === 401 ? null : error.message} />{/if}
   {#if sso && !invite}<a class="button primary" href="{sso.url}?{new URLSearchParams({ next: router.path + router.search })}">Sign in with {sso.label}</a>{/if}
   {#if passwords}
-    <form onsubmit={submit}>
+    <Form name={null} action={invite ? 'Set password and sign in' : 'Sign in'} look={sso ? '' : 'primary'} act={submit}>
       <label for="username">Username</label>
       <!-- svelte-ignore a11y_autofocus -->
       <input class="field" id="username" autocomplete="username" autocapitalize="none" spellcheck="false" required autofocus readonly={invite !== null} bind:value={username} />
@@ -76,8 +68,7 @@
         <input class="field" id="code" autocomplete="one-time-code" autocapitalize="none" required aria-describedby="code-help" bind:value={code} {@attach (input) => input.focus()} />
         <p class="muted small" id="code-help">From your authenticator app, or a recovery code.</p>
       {/if}
-      <button type="submit" class="button" class:primary={!sso} disabled={busy}>{busy ? 'Signing in' : invite ? 'Set password and sign in' : 'Sign in'}</button>
-    </form>
+    </Form>
   {/if}
   {#if invite}<p><a href="/">I already have a password</a></p>
   {:else}
@@ -93,10 +84,10 @@
 <style>
   main { max-width: 360px; margin: 0 auto; padding: 12vh var(--u4) var(--u6); display: grid; gap: var(--u3); }
   h1 { display: flex; align-items: center; gap: var(--u2); }
-  form { display: grid; gap: var(--u1); }
-  label { font-size: var(--size); margin-top: var(--u2); }
+  label { margin-bottom: calc(-1 * var(--u2)); }
   .field { height: 36px; }
-  .button { height: 36px; margin-top: var(--u4); }
+  a.button, main :global([type='submit']) { flex: 1; height: 36px; margin-top: var(--u2); }
+  main :global(.act) { flex: 1; }
   section { border-top: 1px solid var(--line); margin-top: var(--u3); padding-top: var(--u4); font-size: var(--size); display: grid; gap: var(--u2); }
   .command { display: flex; align-items: center; justify-content: space-between; padding: var(--u1) var(--u2); background: var(--bg-sunk); border: 1px solid var(--line); border-radius: var(--radius); }
 </style>

@@ -6,7 +6,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import CommitChecks from '../components/CommitChecks.svelte';
   import CommitName from '../components/CommitName.svelte';
-  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import ConfirmButton from '../components/ConfirmButton.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Prose from '../components/Prose.svelte';
@@ -14,12 +14,14 @@
   import StatusMark from '../components/StatusMark.svelte';
   import Table from '../components/Table.svelte';
   import WebhookSecret from '../components/WebhookSecret.svelte';
-  import { api, asApiError, type ApiError } from '../lib/api';
+  import { api } from '../lib/api';
+  import { attentionWords } from '../lib/conditions';
   import type { Schema } from '../lib/openapi';
   import { assignmentHref, deploymentHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { awaitsCi, phaseMark, sources, type Source } from '../lib/sources';
+  import { Submission } from '../lib/submission.svelte';
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
@@ -33,18 +35,15 @@
   let editing = $state.raw<{ source: Source | null } | null>(null);
   let saved = $state.raw<Schema['SavedSource'] | null>(null);
   let approving = $state.raw<Source | null>(null);
-  let removing = $state<string | null>(null);
-  let error = $state.raw<ApiError | null>(null);
+  const syncing = new Submission();
 
   function summary(all: Source[]): string {
-    const stuck = all.filter(({ state }) => state === 'failed' || state === 'waiting').length;
-    return all.length === 0 ? 'No sources yet' : `${count(all.length, 'source')}${stuck > 0 ? `; ${stuck} failed or waiting for approval` : ''}.`;
+    const stuck = all.filter(({ state }) => state === 'failed' || state === 'waiting');
+    const parts = [count(all.length, 'source'), stuck.length > 0 && `${stuck.length} failed or waiting for approval`, attentionWords(all.filter((one) => !stuck.includes(one)))];
+    return all.length === 0 ? 'No sources yet' : `${parts.filter(Boolean).join('; ')}.`;
   }
 
-  async function sync(name: string): Promise<void> {
-    error = await sources.sync(name).then(() => null, asApiError);
-    watched.soon();
-  }
+  const sync = (name: string) => syncing.run(() => sources.sync(name).finally(() => watched.soon()));
 </script>
 
 {#snippet cell(id: string, source: Source)}
@@ -67,7 +66,12 @@
     {/if}
     {#if !session.whyNot('admin')}
       <button type="button" class="button plain" aria-label="Edit {name}" onclick={() => (editing = { source })}>Edit</button>
-      <button type="button" class="button plain danger" aria-label="Remove {name}" onclick={() => (removing = name)}>Remove</button>
+      <ConfirmButton
+        label="Remove" look="plain danger" name="Remove {name}" title="Remove the source {name}?" action="Remove source" danger
+        command="muster sources rm {shellQuote(name)}" item={source} act={(shown) => sources.remove(shown).then(() => watched.now())}>
+        <p>New commits are no longer deployed. What it deployed keeps running.</p>
+        {#if source.previews}<p>Its previews are deleted with their data.</p>{/if}
+      </ConfirmButton>
     {/if}
   {/if}
 {/snippet}
@@ -79,21 +83,14 @@
     <ActButton look="primary" why={session.whyNot('admin')} onclick={() => (editing = { source: null })}>Add source</ActButton>
   </PageTitle>
   <Fault what="Could not load the sources" error={watched.error} />
-  <Fault what="Could not start the sync" {error} />
+  <Fault what="Could not start the sync" error={syncing.error} />
   {#if saved?.secret}<WebhookSecret source={saved.source} secret={saved.secret} onclose={() => (saved = null)} />{/if}
   {#if watched.value}<Table caption="Sources" columns={COLUMNS} rows={watched.value} key={({ name }) => name} {cell} none="Add a repository, and each push to its branch is deployed or rolled out." />{/if}
   <AsCommand command="muster sources list" call={curl(window.location.origin, `${api.base}/sources`)} more={[{ name: 'add', text: 'muster sources set NAME URL' }]} />
 </div>
 
-{#if editing}<SourceDialog source={editing.source} onsaved={(value) => ((saved = value), watched.soon())} onclose={() => (editing = null)} />{/if}
+{#if editing}<SourceDialog source={editing.source} onsaved={(value) => ((saved = value), watched.now())} onclose={() => (editing = null)} />{/if}
 {#if approving}<ApproveCommitDialog source={approving} ondone={() => watched.soon()} onclose={() => (approving = null)} />{/if}
-{#if removing}
-  {@const name = removing}
-  <ConfirmDialog title="Remove the source {name}?" action="Remove source" danger command="muster sources rm {shellQuote(name)}" act={() => sources.remove(name).then(() => watched.now())} onclose={() => (removing = null)}>
-    <p>New commits are no longer deployed. What it deployed keeps running.</p>
-    {#if watched.value?.find((source) => source.name === name)?.previews}<p>Its previews are deleted with their data.</p>{/if}
-  </ConfirmDialog>
-{/if}
 
 <style>
   .phase :global(.mark) { white-space: normal; }

@@ -1,11 +1,11 @@
 <!-- One build or job run: its result, its live log, and cancelling it. -->
 <script lang="ts">
-  import ActButton from '../components/ActButton.svelte';
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
-  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import ConfirmButton from '../components/ConfirmButton.svelte';
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Prose from '../components/Prose.svelte';
@@ -24,7 +24,6 @@
   const { id }: { id: string } = $props();
   const watched = new Watched(() => tasks.get(id));
   $effect(() => watched.follow('projects'));
-  let cancelling = $state(false);
   const task = $derived(watched.value);
   const noun = $derived(task?.kind === 'build' ? 'build' : 'job');
   const mark = $derived(task && markOf('task', task.cancelling ? 'cancelling' : task.state));
@@ -48,20 +47,22 @@
 <svelte:head><title>{title} · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle {title} summary={mark?.word} tone={mark?.tone} crumbs={task ? [[`/${noun}s`, noun === 'build' ? 'Builds' : 'Jobs']] : []}>
-    {#if task && !task.finished_at && !task.cancelling}<ActButton look="danger" why={role} onclick={() => (cancelling = true)}>Cancel {noun}</ActButton>{/if}
-  </PageTitle>
-  <Fault what="Could not load the task" error={watched.error} />
-  {#if task}
-    {#if task.error}<Notice tone={['cancelled', 'skipped'].includes(task.state) ? 'info' : 'bad'} title="The {noun} did not succeed"><bdi><Prose text={visible(task.error)} /></bdi></Notice>{/if}
-    <KeyValues {facts} />
-    <Section title="Log">{#if role}<p class="muted small">{role}</p>{:else}<TaskOutput {id} oncomplete={() => watched.soon()} />{/if}</Section>
-    <AsCommand command="muster {noun}s logs {shellQuote(id)} --follow" call={curl(window.location.origin, `${api.base}${taskPath(id)}/log`)} />
+  {#if watched.error?.status === 404}
+    <NotFound what="Build or job" back={['/jobs', 'jobs']} />
+  {:else}
+    <PageTitle {title} summary={mark?.word} tone={mark?.tone} crumbs={task ? [[`/${noun}s`, noun === 'build' ? 'Builds' : 'Jobs']] : []}>
+      <ConfirmButton
+        label="Cancel {noun}" look="danger" why={role} offered={task !== null && !task.finished_at && !task.cancelling}
+        title="Cancel this {noun}?" action="Cancel {noun}" danger command="muster {noun}s cancel {shellQuote(id)}" act={() => tasks.cancel(id).finally(() => watched.soon())}>
+        <p>{noun === 'build' ? 'The build stops. Running services are not affected.' : 'Its container is stopped. A deployment that waits for this job fails.'}</p>
+      </ConfirmButton>
+    </PageTitle>
+    <Fault what="Could not load the task" error={watched.error} />
+    {#if task}
+      {#if task.error}<Notice tone={['cancelled', 'skipped'].includes(task.state) ? 'info' : 'bad'} title="The {noun} did not succeed"><bdi><Prose text={visible(task.error)} /></bdi></Notice>{/if}
+      <KeyValues {facts} />
+      <Section title="Log">{#if role}<p class="muted small">{role}</p>{:else}<TaskOutput {id} oncomplete={() => watched.soon()} />{/if}</Section>
+      <AsCommand command="muster {noun}s logs {shellQuote(id)} --follow" call={curl(window.location.origin, `${api.base}${taskPath(id)}/log`)} />
+    {/if}
   {/if}
 </div>
-
-{#if cancelling}
-  <ConfirmDialog title="Cancel this {noun}?" action="Cancel {noun}" danger command="muster {noun}s cancel {shellQuote(id)}" act={() => tasks.cancel(id).finally(() => watched.soon())} onclose={() => (cancelling = false)}>
-    <p>{noun === 'build' ? 'The build stops. Running services are not affected.' : 'Its container is stopped. A deployment that waits for this job fails.'}</p>
-  </ConfirmDialog>
-{/if}

@@ -3,6 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import CodeView from '../components/CodeView.svelte';
   import Fault from '../components/Fault.svelte';
+  import NotFound from '../components/NotFound.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
@@ -15,7 +16,7 @@
   import { servicePath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
-  import { visible } from '../lib/text';
+  import { oneLine, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
   const { project, service }: { project: string; service: string } = $props();
@@ -50,32 +51,36 @@
 <svelte:window onbeforeunload={(unload) => active && unload.preventDefault()} />
 
 <div class="page">
-  <PageTitle title="Terminal of {name}" {summary} crumbs={[['/services', 'Services'], [projectHref(project), project]]} />
-  <PartsNav label="Service pages" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs' }, { href: router.path, name: 'Terminal', here: true }]} />
-  <Fault what="Could not load the service" error={watched.error} />
-  {#if watched.value}
-    <div class="fields">
-      <label>Replica
-        <select class="field" bind:value={replica} disabled={active}>
-          <option value={0}>first available</option>
-          {#each running as one (one.id)}<option value={one.number}>{service}-{one.number} on {one.host}</option>{/each}
-        </select>
-      </label>
-      <label>User <input class="field" bind:value={user} disabled={active} placeholder="the service's" autocomplete="off" autocapitalize="none" /></label>
-      {#if active}<ActButton onclick={disconnect}>Disconnect</ActButton>
-      {:else}<ActButton look="primary" why={session.whyNot('operator') ?? (running.length === 0 ? 'No replica is running.' : null)} onclick={() => connect()}>Open shell</ActButton>{/if}
-    </div>
+  {#if watched.error?.status === 404}
+    <NotFound what="Service {oneLine(name, 120)}" back={['/services', 'projects']} />
+  {:else}
+    <PageTitle title="Terminal of {name}" {summary} crumbs={[['/services', 'Projects'], [projectHref(project), project]]} />
+    <PartsNav label="Service pages" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs' }, { href: router.path, name: 'Terminal', here: true }]} />
+    <Fault what="Could not load the service" error={watched.error} />
+    {#if watched.value}
+      <div class="fields">
+        <label>Replica
+          <select class="field" bind:value={replica} disabled={active}>
+            <option value={0}>first available</option>
+            {#each running as one (one.id)}<option value={one.number}>{service}-{one.number} on {one.host}</option>{/each}
+          </select>
+        </label>
+        <label>User <input class="field" bind:value={user} disabled={active} placeholder="the service's" autocomplete="off" autocapitalize="none" /></label>
+        {#if active}<ActButton onclick={disconnect}>Disconnect</ActButton>
+        {:else}<ActButton look="primary" why={session.whyNot('operator') ?? (running.length === 0 ? 'No replica is running.' : null)} onclick={() => connect()}>Open shell</ActButton>{/if}
+      </div>
+    {/if}
+    {#if event?.type === 'error'}
+      <Notice tone={event.status === NEEDS_HOST_ACCESS ? 'warn' : 'bad'} title={event.status === NEEDS_HOST_ACCESS ? 'This service has access to its host' : 'The session failed'}>
+        <p><bdi><Prose text={visible(event.message)} /></bdi></p>
+        {#if event.status === NEEDS_HOST_ACCESS}<button type="button" class="button danger" onclick={() => connect(true)}>Open shell with host access</button>{/if}
+      </Notice>
+    {/if}
+    {#if request}{#key request}<TerminalView path="{api.base}{servicePath(project, service)}/stream" {request} onevent={(next) => (event = next)} />{/key}{/if}
+    <Section title="From your machine" aside="a shell, and a local port forwarded to the replica">
+      <CodeView name="commands" numbers={false} text={`muster exec ${shellQuote(name)}\nmuster port-forward ${shellQuote(name)} 8080:${port}`} />
+    </Section>
   {/if}
-  {#if event?.type === 'error'}
-    <Notice tone={event.status === NEEDS_HOST_ACCESS ? 'warn' : 'bad'} title={event.status === NEEDS_HOST_ACCESS ? 'This service has access to its host' : 'The session failed'}>
-      <p><bdi><Prose text={visible(event.message)} /></bdi></p>
-      {#if event.status === NEEDS_HOST_ACCESS}<button type="button" class="button danger" onclick={() => connect(true)}>Open shell with host access</button>{/if}
-    </Notice>
-  {/if}
-  {#if request}{#key request}<TerminalView path="{api.base}{servicePath(project, service)}/stream" {request} onevent={(next) => (event = next)} />{/key}{/if}
-  <Section title="From your machine" aside="a shell, and a local port forwarded to the replica">
-    <CodeView name="commands" numbers={false} text={`muster exec ${shellQuote(name)}\nmuster port-forward ${shellQuote(name)} 8080:${port}`} />
-  </Section>
 </div>
 
 <style>

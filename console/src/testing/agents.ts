@@ -37,6 +37,7 @@ export function detail(over: Partial<AgentDetail> = {}): AgentDetail {
     description: { identifying: [{ key: 'service.name', type: 'string', value: 'otelcol' }], non_identifying: [] },
     capability_bits: '3',
     unknown_capability_bits: '0',
+    signed_messages: false,
     health: null,
     effective_config: null,
     components: null,

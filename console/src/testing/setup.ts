@@ -2,7 +2,10 @@
 import { cleanup, configure } from '@testing-library/svelte';
 import { afterEach } from 'vitest';
 
-afterEach(cleanup);
+afterEach(() => {
+  cleanup();
+  sessionStorage.clear();
+});
 
 // A busy machine can stall for longer than the default of one second.
 configure({ asyncUtilTimeout: 30_000 });

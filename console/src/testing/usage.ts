@@ -14,7 +14,7 @@ export const usageChange = (over: Partial<Schema['UsageChange']>): Schema['Usage
 export function usageRollout(savings: Partial<Schema['UsageSavings']> | null = {}): UsageRollout {
   const sources = [{ name: 'checkout', signal: 'logs', records_before: 82e6, records_after: 8e6, bytes_per_day: 37e9 }];
   return {
-    assignment: '7', title: 'base revision 4', started_at: '2026-11-30T03:00:00Z', ended_at: '2026-11-30T03:05:00Z', is_measuring: false, is_rolled_back: false,
+    assignment: '7', title: 'base revision 4', started_at: '2026-11-30T03:00:00Z', ended_at: '2026-11-30T03:05:00Z', is_measuring: false, is_rolled_back: false, is_removed: false,
     savings: savings && { minutes: 5, records_per_day: 74e6, bytes_per_day: 37e9, share: 0.34, sources, ...savings },
   };
 }

@@ -56,7 +56,15 @@ const RESTRICTED: &[RestrictedDependency] = &[
     },
     RestrictedDependency {
         dependency: "axum",
-        crates: &["server-base", "fleet-core", "fleet", "hosting", "hosting-data", "control-plane"],
+        crates: &[
+            "server-base",
+            "fleet-core",
+            "fleet",
+            "hosting",
+            "hosting-data",
+            "git-sources",
+            "control-plane",
+        ],
         reason: "the API lives in the server crates",
     },
     RestrictedDependency {
@@ -79,12 +87,12 @@ const RESTRICTED: &[RestrictedDependency] = &[
     },
     RestrictedDependency {
         dependency: "yawc",
-        crates: &["opamp-server", "host-agent", "hosting", "api", "hosting-api", "bench", "testkit"],
+        crates: &["opamp-server", "host-agent", "hosting", "hosting-api", "bench", "testkit"],
         reason: "WebSocket is spoken by the protocols' shells, the load harness and test peers",
     },
     RestrictedDependency {
         dependency: "reqwest",
-        crates: &["api", "api-base", "fleet-api", "hosting-api", "bench", "server-base"],
+        crates: &["api-base", "fleet-api", "hosting-api", "bench", "server-base"],
         reason: "the API crates are clients; bench downloads packages; server-base sends webhooks",
     },
     RestrictedDependency {

@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn crate_is_rendered_with_its_level_and_description() {
-        assert!(render(&graph()).contains("\n3 store            Speaks SQL\n"), "{}", render(&graph()));
+        assert!(render(&graph()).contains("\n3 store              Speaks SQL\n"), "{}", render(&graph()));
     }
 
     #[test]

@@ -13,9 +13,6 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("assembly", &["opamp", "base", "fleet", "host", "hosting", "assembly"]),
 ];
 
-/// The API client with a frozen public API, which only tests may use.
-const FROZEN: &str = "api";
-
 pub(crate) fn check(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, member) in &graph.members {
@@ -26,7 +23,7 @@ pub(crate) fn check(graph: &Graph) -> Vec<Finding> {
             let Some(other) = graph.members.get(dependency).and_then(Member::folder) else { continue };
             let is_allowed = match kind {
                 DependencyKind::Dev => allowed.contains(&other) || dependency == "testkit",
-                _ => allowed.contains(&other) && dependency != FROZEN,
+                _ => allowed.contains(&other),
             };
             if !is_allowed {
                 let message = format!("`{name}` in crates/{folder} uses `{dependency}` in crates/{other}");
@@ -67,8 +64,6 @@ mod tests {
             ("hosting/hosting-cli", "fleet/fleet-api", DependencyKind::Normal, 1),
             ("base/model", "opamp/opamp-proto", DependencyKind::Normal, 1),
             ("base/store", "hosting/hosting-model", DependencyKind::Normal, 1),
-            ("assembly/muster", "assembly/api", DependencyKind::Normal, 1),
-            ("assembly/muster", "assembly/api", DependencyKind::Dev, 0),
         ] {
             assert_eq!(findings(from, to, kind), expected, "{from} uses {to}");
         }

@@ -77,15 +77,21 @@ const RESTRICTED_PATHS: &[RestrictedPath] = &[
         allowed: not_planning,
         reason: "planning is told the time by deploy/io",
     },
+    RestrictedPath { name: ".await", allowed: not_attempts, reason: "attempts are pure; do it in follow" },
+    RestrictedPath { name: "clock::", allowed: not_attempts, reason: "attempts are told the time" },
 ];
 
 fn not_planning(file: &SourceFile) -> bool {
     !file.path.contains("/services/deploy/") || file.path.contains("/services/deploy/io")
 }
 
+fn not_attempts(file: &SourceFile) -> bool {
+    !file.path.contains("/git-sources/src/attempts")
+}
+
 /// The server must be able to run on a simulated clock with seeded randomness.
 fn may_bypass_the_simulation(file: &SourceFile) -> bool {
-    const SERVER: [&str; 8] = [
+    const SERVER: [&str; 9] = [
         "server-base",
         "fleet-plan",
         "fleet-core",
@@ -93,6 +99,7 @@ fn may_bypass_the_simulation(file: &SourceFile) -> bool {
         "hosting-core",
         "hosting",
         "hosting-data",
+        "git-sources",
         "control-plane",
     ];
     // The clock and randomness sources themselves, a thread's CPU time, and a test of file times.
@@ -103,7 +110,7 @@ fn may_bypass_the_simulation(file: &SourceFile) -> bool {
 }
 
 fn not_pure(file: &SourceFile) -> bool {
-    !file.crate_name().is_some_and(|name| PURE.contains(&name))
+    not_attempts(file) && !file.crate_name().is_some_and(|name| PURE.contains(&name))
 }
 
 fn serves_http(file: &SourceFile) -> bool {
@@ -170,12 +177,20 @@ mod tests {
     }
 
     #[test]
+    fn the_attempts_of_a_git_source_are_pure() {
+        let text = "//! A.\nstd::fs::read(clock::now()).await;\n";
+        let count = |path| check(&Tree::from_files(&[(path, text)])).len();
+        assert_eq!(count("crates/assembly/git-sources/src/attempts/machine.rs"), 3);
+        assert_eq!(count("crates/assembly/git-sources/src/follow.rs"), 0);
+    }
+
+    #[test]
     fn sql_and_http_servers_are_restricted_to_their_crates() {
         let sql = "//! A.\nuse rusqlite::Connection;\n";
         let http = "//! A.\nuse hyper_util::server::conn::auto;\n";
         let tree = Tree::from_files(&[
             ("crates/base/store/src/a.rs", sql),
-            ("crates/assembly/api/src/a.rs", sql),
+            ("crates/base/api-base/src/a.rs", sql),
             ("crates/opamp/opamp-server/src/a.rs", http),
             ("crates/opamp/opamp-client/src/a.rs", http),
             ("crates/opamp/opamp-client/tests/a.rs", http),

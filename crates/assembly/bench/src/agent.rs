@@ -39,8 +39,8 @@ impl Agent {
         random: &mut fastrand::Rng,
     ) -> anyhow::Result<Self> {
         let stream = target.connect().await?;
-        let mut agent =
-            Self { stream, inbox: ReadBuffer::default(), encoder: MessageEncoder::new(random), transport };
+        let encoder = MessageEncoder::new(random).with_attestation(target.attestation);
+        let mut agent = Self { stream, inbox: ReadBuffer::default(), encoder, transport };
         if transport == Transport::WebSocket {
             agent.upgrade(target).await?;
         }
@@ -76,7 +76,7 @@ impl Agent {
         profile: Profile,
         random: &mut fastrand::Rng,
     ) -> anyhow::Result<()> {
-        self.encoder = MessageEncoder::new(random);
+        self.encoder = MessageEncoder::new(random).with_attestation(target.attestation);
         for message in self.encoder.report_and_disconnect(profile) {
             self.exchange(target, &message).await?;
         }
@@ -148,7 +148,7 @@ impl Agent {
             [0, message @ ..] => message,
             _ => return Err(ResponseError::Malformed.into()),
         };
-        response::check(message, &self.encoder.uid)?;
+        let message = self.check(message)?;
         let hash = response::offered_hash(message)?.map(<[u8]>::to_vec);
         self.inbox.consume(payload.end);
         Ok(hash)
@@ -214,13 +214,19 @@ impl Agent {
         Ok(())
     }
 
+    /// Validates a response, and returns it without any envelope.
+    fn check<'a>(&self, response: &'a [u8]) -> Result<&'a [u8], ResponseError> {
+        let message = if self.encoder.attestation { response::signed_payload(response)? } else { response };
+        response::check(message, &self.encoder.uid)?;
+        Ok(message)
+    }
+
     async fn read_response(&mut self) -> anyhow::Result<()> {
         match self.transport {
             Transport::WebSocket => loop {
                 if let Some(payload) = self.frame().await? {
-                    let uid = self.encoder.uid;
                     let checked = match &self.inbox.unread()[payload.clone()] {
-                        [0, message @ ..] => response::check(message, &uid),
+                        [0, message @ ..] => self.check(message).map(drop),
                         _ => Err(ResponseError::Malformed),
                     };
                     self.inbox.consume(payload.end);
@@ -291,11 +297,11 @@ impl Agent {
         }
         let body = &self.inbox.unread()[..length];
         let checked = match (status, is_gzip) {
-            (200, false) => response::check(body, &self.encoder.uid),
+            (200, false) => self.check(body).map(drop),
             (200, true) => {
                 let mut plain = Vec::new();
                 flate2::read::GzDecoder::new(body).take(MAX_RESPONSE_BYTES as u64).read_to_end(&mut plain)?;
-                response::check(&plain, &self.encoder.uid)
+                self.check(&plain).map(drop)
             }
             (other, _) => Err(ResponseError::Status(other)),
         };

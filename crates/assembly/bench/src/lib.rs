@@ -119,6 +119,9 @@ struct LoadArgs {
     /// Start the server with TLS
     #[arg(long, conflicts_with = "url")]
     tls: bool,
+    /// Make the agents require signed messages; they check that each has a signature, but do not verify it
+    #[arg(long)]
+    attestation: bool,
     /// Number of concurrent agents [default: idle 5000, fleet, mix and ramp 15000, push 8000, inventory 100000, joins 64,
     /// other modes 256]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000))]
@@ -187,7 +190,7 @@ async fn run_workload(args: &LoadArgs) -> anyhow::Result<RunMetrics> {
         Some(_) => None,
         None => Some(Server::muster(&std::env::current_exe()?, args.tls)?),
     };
-    let (target, pid, api) = match (&local_server, &args.url) {
+    let (mut target, pid, api) = match (&local_server, &args.url) {
         (Some(server), _) => {
             let target = Target::new(&server.opamp, server.token.as_deref(), server.ca.as_deref(), false)?;
             let api = match &server.api {
@@ -210,6 +213,7 @@ async fn run_workload(args: &LoadArgs) -> anyhow::Result<RunMetrics> {
             (target, args.pid, api)
         }
     };
+    target.attestation = args.attestation;
     let plan = Plan {
         mode: args.mode,
         target,

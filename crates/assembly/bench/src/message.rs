@@ -58,6 +58,8 @@ pub(super) struct MessageEncoder {
     sequence: u64,
     /// Whether the agent accepts remote configuration.
     configurable: bool,
+    /// Whether the agent requires signed messages.
+    pub(super) attestation: bool,
 }
 
 impl MessageEncoder {
@@ -69,12 +71,16 @@ impl MessageEncoder {
         uid[..6].copy_from_slice(&(now.as_millis() as u64).to_be_bytes()[2..]);
         uid[6] = 0x70 | (uid[6] & 0x0f);
         uid[8] = 0x80 | (uid[8] & 0x3f);
-        Self { uid, sequence: FIRST_SEQUENCE, configurable: false }
+        Self { uid, sequence: FIRST_SEQUENCE, configurable: false, attestation: false }
     }
 
     /// Makes the agent accept remote configuration.
     pub(super) fn configurable(self) -> Self {
         Self { configurable: true, ..self }
+    }
+
+    pub(super) fn with_attestation(self, attestation: bool) -> Self {
+        Self { attestation, ..self }
     }
 
     /// A report that the configuration with `hash` is applied.
@@ -193,8 +199,13 @@ impl MessageEncoder {
             }
             false => 0,
         };
+        let attestation_capability = match self.attestation {
+            true => AgentCapabilities::RequiresPayloadTrustVerification as u64,
+            false => 0,
+        };
         // No ReportsHeartbeat: most modes send none, and the server would ask for them.
         let capabilities = config_capabilities
+            | attestation_capability
             | AgentCapabilities::ReportsStatus as u64
             | AgentCapabilities::ReportsEffectiveConfig as u64
             | AgentCapabilities::ReportsHealth as u64;

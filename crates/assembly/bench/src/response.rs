@@ -16,6 +16,9 @@ pub(super) enum ResponseError {
     /// The server lost state: a message was dropped or reordered.
     #[error("the server requested the full state again")]
     FullStateRequested,
+    /// The agent requires signed messages.
+    #[error("the response is not signed")]
+    Unsigned,
     /// An HTTP status other than 200.
     #[error("the server answered with HTTP status {0}")]
     Status(u16),
@@ -40,6 +43,28 @@ pub(super) fn check(mut rest: &[u8], uid: &[u8; 16]) -> Result<(), ResponseError
         }
     }
     if found { Ok(()) } else { Err(ResponseError::Uid) }
+}
+
+/// The payload of a signed message, or an unsigned heartbeat response. The signature is not verified, which would take
+/// more of the machine than the server under test.
+pub(super) fn signed_payload(response: &[u8]) -> Result<&[u8], ResponseError> {
+    let mut rest = response;
+    let mut payload = None;
+    let mut has_signature = false;
+    while !rest.is_empty() {
+        let tag = varint(&mut rest)?;
+        match (tag >> 3, tag & 7) {
+            (14, BYTES) => payload = Some(take(&mut rest)?),
+            (15, BYTES) => has_signature = !take(&mut rest)?.is_empty(),
+            (1 | 16, wire_type) => skip(&mut rest, wire_type)?,
+            _ => return Err(ResponseError::Unsigned),
+        }
+    }
+    match payload {
+        Some(_) if !has_signature => Err(ResponseError::Unsigned),
+        Some(payload) => Ok(payload),
+        None => Ok(response),
+    }
 }
 
 /// The hash of the remote configuration that a message offers.
@@ -112,7 +137,7 @@ fn take<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], ResponseError> {
 
 #[cfg(test)]
 mod tests {
-    use opamp_proto::wire::{Message, ServerErrorResponseType, ServerToAgent};
+    use opamp_proto::wire::{Message, ServerErrorResponseType, ServerToAgent, SignedServerToAgent};
 
     use super::*;
 
@@ -120,6 +145,19 @@ mod tests {
 
     fn checked(message: &ServerToAgent) -> Result<(), ResponseError> {
         check(&message.encode_to_vec(), &UID)
+    }
+
+    #[test]
+    fn only_a_heartbeat_response_passes_without_a_signature() {
+        let heartbeat = ServerToAgent { instance_uid: UID.to_vec().into(), ..Default::default() };
+        let plain = ServerToAgent { capabilities: 7, ..heartbeat.clone() }.encode_to_vec();
+        let heartbeat = heartbeat.encode_to_vec();
+        assert_eq!(signed_payload(&heartbeat), Ok(&heartbeat[..]));
+        assert_eq!(signed_payload(&plain), Err(ResponseError::Unsigned));
+        let mut envelope = SignedServerToAgent { payload: plain.clone().into(), ..Default::default() };
+        assert_eq!(signed_payload(&envelope.encode_to_vec()), Err(ResponseError::Unsigned));
+        envelope.signature = "signature".into();
+        assert_eq!(signed_payload(&envelope.encode_to_vec()), Ok(&plain[..]));
     }
 
     #[test]

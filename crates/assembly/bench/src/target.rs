@@ -22,6 +22,8 @@ pub(super) struct Target {
     /// Request headers shared by all agents: Host and Authorization.
     pub(super) headers: String,
     pub(super) path: String,
+    /// Whether the agents require signed messages.
+    pub(super) attestation: bool,
     source: Arc<AtomicU32>,
 }
 
@@ -72,6 +74,7 @@ impl Target {
             tls,
             headers,
             path: url.path().to_owned(),
+            attestation: false,
             source: Arc::new(AtomicU32::new(getrandom::u32()?)),
         })
     }

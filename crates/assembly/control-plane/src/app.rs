@@ -101,8 +101,11 @@ impl App {
         let cluster = Cluster::join(store.base(), &sealer, &supervisor)?;
         let hub = Arc::new(Hub::new(store.server_epoch().0));
         let history = History::load(store.base()).await?;
+        let certificates = certificates.map(Arc::new);
+        let public_host = config.public_url.as_ref().map(|url| url.host.as_str());
         let settings = fleet::Settings {
-            terminates_tls: certificates.is_some(),
+            hosts: server_base::ca::server_hosts(public_host, &config.addresses()),
+            certificates: certificates.clone(),
             history: history.clone(),
             max_agents: config.max_agents,
             max_admissions: config.max_admissions,
@@ -120,7 +123,6 @@ impl App {
         let fleet =
             fleet::Runtime::load(store.clone(), sealer.clone(), hub.clone(), cluster.clone(), settings)
                 .await?;
-        let certificates = certificates.map(Arc::new);
         let mut app = Self {
             config,
             store,
@@ -282,11 +284,7 @@ impl App {
         let retention = self.config.retention;
         base.supervise("retention", &base, move |base| server_base::retention::run(base, retention));
         let mut context = Context {
-            sources: crate::sources::Sources::new(
-                base.clone(),
-                self.fleet.store.clone(),
-                &self.config.data_dir,
-            ),
+            sources: git_sources::Sources::new(base.clone(), self.fleet.store.clone(), &self.config.data_dir),
             base,
             fleet: self.fleet.clone(),
             cluster: self.cluster.clone(),

@@ -92,7 +92,7 @@ async fn refresh(context: &Context) -> Result<Listing, ApiError> {
     let hosting = hosting::holds::list(&hosting_context(context)?).await?;
     holds.extend(hosting.holds);
     holds.extend(fleet::holds::list(&fleet::Context::new(&context.fleet, context.base.clone())).await?);
-    holds.extend(crate::sources::list(&context.sources).await?);
+    holds.extend(git_sources::list(&context.sources).await?);
     if std::mem::replace(&mut *lock(&context.holds.latest), holds.clone()) != holds {
         context.base.hub.holds_changed();
     }
@@ -197,7 +197,7 @@ async fn decide(
             let fleet = fleet::Context::new(&context.fleet, context.base.clone());
             fleet::holds::decide(&fleet, caller, &hold, decision).await?;
         }
-        HoldKind::Source => crate::sources::decide(&context.sources, caller, &hold, decision).await?,
+        HoldKind::Source => git_sources::decide(&context.sources, caller, &hold, decision).await?,
         HoldKind::History => context.base.history.release().await?,
     }
     context.base.hub.holds_changed();

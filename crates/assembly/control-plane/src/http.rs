@@ -1,6 +1,7 @@
 //! The router of the console port: API, host endpoint, health checks, metrics and the console.
 
 mod console;
+mod forms;
 mod health;
 mod metrics;
 pub(crate) mod router;
@@ -21,7 +22,7 @@ pub(crate) struct Context {
     pub(crate) cluster: Arc<server_base::cluster::Cluster>,
     /// `None` on a follower.
     pub(crate) hosting: Option<hosting_data::Runtime>,
-    pub(crate) sources: crate::sources::Sources,
+    pub(crate) sources: git_sources::Sources,
     pub(crate) readiness: Arc<health::Readiness>,
     pub(crate) holds: Arc<crate::holds::Holds>,
     /// `None` without `--acme`.

@@ -15,7 +15,6 @@ mod installation;
 pub mod listen;
 mod metrics;
 mod setup;
-mod sources;
 mod status;
 
 pub use app::{Addresses, App, BuildError, FirstStart, Port, ServeError};

@@ -22,6 +22,8 @@ struct Facts {
     unchecked_rules: Vec<Rule>,
     /// `None` without `--acme`.
     certificate: Option<Health>,
+    /// A sentence on what is wrong with the chain that signs messages to agents.
+    attestation: Option<String>,
 }
 
 /// Starts watching the server. Call it on the leader.
@@ -43,6 +45,7 @@ async fn evaluate(context: Context) -> Result<Vec<Subject>, StoreError> {
     let facts = Facts {
         trash,
         certificate,
+        attestation: fleet::attestation_problem(&context.fleet.server).await,
         free_bytes: context.base.store.free_space().await?,
         required_bytes: context.disk_reserve.saturating_add(database_bytes),
         are_writes_failing: context.fleet.metrics().writes_failing(),
@@ -79,6 +82,9 @@ fn conditions(facts: &Facts) -> Vec<Condition> {
         degraded("check_failed", format!("The server cannot evaluate {rules}. See its log."))
     } else if let Some(Health::Failed(message) | Health::Expiring(message)) = &facts.certificate {
         degraded("certificate_failed", message.clone())
+    } else if let Some(message) = &facts.attestation {
+        Condition::unmet(Rule::ServerDegraded, "signing_chain", message.clone())
+            .next_step("muster attestation status")
     } else {
         Condition::met(Rule::ServerDegraded)
     };
@@ -97,6 +103,10 @@ mod tests {
             (Facts { are_writes_failing: true, ..Facts::default() }, ["", "writes_failing"]),
             (Facts { failing_tasks: vec!["holds".to_owned()], ..Facts::default() }, ["", "task_crashing"]),
             (Facts { unchecked_rules: vec![Rule::HostOffline], ..Facts::default() }, ["", "check_failed"]),
+            (
+                Facts { attestation: Some("It expires.".to_owned()), ..Facts::default() },
+                ["", "signing_chain"],
+            ),
         ];
         for (facts, expected) in cases {
             assert_eq!(conditions(&facts).iter().map(|it| it.reason).collect::<Vec<_>>(), expected);

@@ -12,7 +12,9 @@ use cli_base::args::{
     holds, parse_count, sign_in, webhooks,
 };
 use fleet_cli::args::certificates;
-use hosting_cli::args::{builds, daily, images, ingress, jobs, mesh, sources, streams, telemetry, volumes};
+use hosting_cli::args::{
+    backups, builds, daily, images, ingress, jobs, mesh, sources, streams, telemetry, volumes,
+};
 
 use crate::dev::DevArgs;
 use crate::logging::LogFormat;
@@ -111,6 +113,8 @@ pub(crate) enum Command {
     Tokens(TokensArgs),
     /// Approve agents and manage their certificates and tokens
     Certificates(certificates::CertificatesArgs),
+    /// Manage the signing of messages to agents
+    Attestation(fleet_cli::args::attestation::AttestationArgs),
     /// Add and manage Docker hosts
     Hosts(HostsArgs),
     /// Inspect and configure the encrypted network between hosts
@@ -152,7 +156,7 @@ pub(crate) enum Command {
     /// Open an app or the console in the browser
     Open(daily::OpenArgs),
     /// Back up and restore the data of apps
-    Backups(daily::BackupsArgs),
+    Backups(backups::BackupsArgs),
     /// List everything that waits for a person, or let one item go ahead
     Approve(ApproveArgs),
     /// Manage project secrets (for agents, see muster configs secrets)

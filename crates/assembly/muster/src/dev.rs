@@ -11,6 +11,9 @@ mod fleet;
 #[cfg_attr(not(target_os = "linux"), path = "dev/host_unsupported.rs")]
 mod host;
 mod login;
+mod ottl;
+mod processors;
+mod records;
 mod samples;
 mod shop;
 #[cfg(target_os = "linux")]

@@ -21,9 +21,9 @@ pub(crate) fn start(format: LogFormat, debug: bool) {
 /// Like [`start`], with more directives for the default filter, each after a comma.
 pub(crate) fn start_with(format: LogFormat, debug: bool, directives: &str) {
     let default = if debug {
-        "info,gotatun=warn,object_store=warn,control_plane=debug,opamp_server=debug,store=debug,muster=debug,host_agent=debug,host_drivers=debug"
+        "info,gotatun=warn,object_store=warn,rustic_core=warn,control_plane=debug,opamp_server=debug,store=debug,muster=debug,host_agent=debug,host_drivers=debug"
     } else {
-        "info,gotatun=warn,object_store=warn"
+        "info,gotatun=warn,object_store=warn,rustic_core=warn"
     };
     let from_env = std::env::var(EnvFilter::DEFAULT_ENV).ok();
     let from_env = from_env.and_then(|directives| EnvFilter::try_new(expand(&directives)).ok());
@@ -52,6 +52,7 @@ fn without_bodies(filter: EnvFilter) -> EnvFilter {
 /// Makes a `control_plane` directive cover all the crates of the server.
 fn expand(directives: &str) -> String {
     let levels = directives.split(',').filter_map(|directive| directive.strip_prefix("control_plane"));
-    let implied = levels.map(|level| format!("server_base{level},fleet{level},hosting{level},"));
+    let implied =
+        levels.map(|level| format!("server_base{level},fleet{level},hosting{level},git_sources{level},"));
     implied.collect::<String>() + directives
 }

@@ -53,6 +53,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Views(args) => fleet_cli::command::views(args, global),
         Command::Tokens(args) => fleet_cli::command::tokens(args, global),
         Command::Certificates(args) => fleet_cli::command::certificates(args, global),
+        Command::Attestation(args) => fleet_cli::command::attestation(args, global),
         Command::Hosts(args) => hosting_cli::command::hosts(args, global),
         Command::Mesh(args) => hosting_cli::command::mesh(args, global),
         Command::Deploy(args) => hosting_cli::command::deploy(args, global),

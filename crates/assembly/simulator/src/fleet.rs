@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use crate::models::agent::ModelAgent;
 pub(crate) use configs::{VARIANTS, manifest};
+use opamp_attestation::TrustAnchor;
 pub(crate) use recovery::recover;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -41,6 +42,9 @@ pub(crate) struct Model {
     /// Numbers releases, secrets and installations.
     serial: u32,
     agents: BTreeMap<&'static str, ModelAgent>,
+    trust_anchor: Option<TrustAnchor>,
+    /// The ID of each restart that still has to be checked, when it was requested, and the number of rewinds before it.
+    restarts: Vec<(String, Instant, u32)>,
     /// The gateways that have been used, by name.
     gateways: BTreeMap<&'static str, SocketAddr>,
     /// The secret of each team's latest enrolment token.
@@ -60,6 +64,8 @@ pub(crate) struct Model {
     releases: BTreeMap<(u32, String, u64), String>,
     /// The subject of each agent's alerts, and since when it has been that.
     subjects: BTreeMap<&'static str, (String, Instant)>,
+    /// The agents that are shown with a change on hold.
+    held: BTreeSet<&'static str>,
     /// Since when the server has wrongly counted an agent as running a release.
     miscounted: BTreeMap<(String, &'static str), Instant>,
     /// The time of the last change by a person, and the number of rewinds before it.
@@ -72,6 +78,9 @@ pub(crate) struct Model {
 impl Model {
     pub(crate) async fn start(setup: &Setup<'_>) -> Self {
         let (mut model, api) = (Self { seed: setup.seed, ..Self::default() }, setup.api);
+        let attestation = api.call_ok("admin", "GET", "/attestation", Value::Null).await;
+        model.trust_anchor =
+            Some(TrustAnchor::from_pem(text(&attestation["trust_anchor"]).as_bytes()).unwrap());
         let profile = json!({ "own_metrics": { "this_server": true } });
         api.call_ok("admin", "PUT", "/connections/metrics", profile).await;
         let upstream = "supervisor=Upstream";
@@ -126,6 +135,10 @@ impl Model {
                     _ if !truth.is_online => (truth.link_since, &["optional"]),
                     (Some(failing), Some(observed)) => (failing.max(observed), &["agents_not_delivering"]),
                     (Some(failing), None) => (failing, &["optional"]),
+                    // It has been given nothing to run, and a hold keeps it so.
+                    _ if collector.is_none() && unhealthy_since.is_none() && self.held.contains(name) => {
+                        (truth.link_since, &["optional"])
+                    }
                     _ => (unhealthy_since?.max(truth.link_since), &["agents_unhealthy"]),
                 };
             Some(Breakage {
@@ -147,6 +160,7 @@ pub(crate) async fn check(world: &mut World) {
     let assignments = history::check(world).await;
     status::check(world, &assignments).await;
     usage::check(world).await;
+    agents::check_restarts(world).await;
 }
 
 /// Judges what has happened so far, while the database still shows its rollbacks.

@@ -13,6 +13,7 @@ mod moves;
 mod previews;
 mod recovery;
 mod rehearsals;
+mod restores;
 mod trash;
 mod truth;
 mod undo;
@@ -145,6 +146,7 @@ pub(crate) fn operations() -> Vec<&'static Operation> {
         .chain(&machines::OPERATIONS)
         .chain(&moves::OPERATIONS)
         .chain(&backups::OPERATIONS)
+        .chain(&restores::OPERATIONS)
         .chain(&trash::OPERATIONS)
         .chain(&rehearsals::OPERATIONS)
         .chain(&undo::OPERATIONS)

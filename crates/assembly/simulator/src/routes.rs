@@ -14,6 +14,8 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("/images", NO_IMAGES),
     ("/registr", NO_IMAGES),
     ("/blobs", "the model engine has no files to upload"),
+    ("/file-restores", "the model hosts keep the writes to a volume, and no single files"),
+    ("/imports", "an upload waits on a real thread, which stops the simulated clock; its load is a restore"),
     ("/domain", NO_TRAFFIC),
     ("/ingress", NO_TRAFFIC),
     ("/mesh", NO_TRAFFIC),
@@ -23,6 +25,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("/sign-in", SIGN_IN),
     ("/users", SIGN_IN),
     ("/api-tokens", SIGN_IN),
+    ("/attestation", "model agents keep the first trust anchor, and connect by one name"),
     ("/trust", NO_CREDENTIALS),
     ("/tokens/{id}/rotate", NO_CREDENTIALS),
     ("/connections", NO_CREDENTIALS),
@@ -51,6 +54,11 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("DELETE /hosts/{host}", SAME_HOSTS),
     ("DELETE /hosts/{host}/plan", SAME_HOSTS),
     ("/join-tokens", SAME_HOSTS),
+    ("/sources/{name}/domain", NO_TRAFFIC),
+    (
+        "POST /projects",
+        "it sets variables, and then deploys or sets a source, which operations do by themselves",
+    ),
     ("POST /previews", "it starts the same preview as a pull request"),
     ("/sources/{name}/hook", "it starts the same sync as the sync route"),
 ];

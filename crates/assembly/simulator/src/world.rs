@@ -10,7 +10,7 @@ use crate::violation::Violations;
 use crate::{alerts, faults, fleet, hosting, sources, teams};
 
 /// How often the invariants are checked while time passes. The models check their own at every event.
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Longer than any check allows.
 const CONCLUSION_LIMIT: Duration = Duration::from_mins(8);
 

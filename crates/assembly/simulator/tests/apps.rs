@@ -43,19 +43,14 @@ fn random(count: usize) -> impl Iterator<Item = (usize, String)> {
 }
 
 #[test]
-fn the_first_half_of_the_known_apps_deploy_upgrade_and_come_back() {
+fn the_first_four_known_apps_deploy_upgrade_and_come_back() {
     assert_eq!(known().count(), 30);
-    play(known().take(15), 1);
-}
-
-#[test]
-fn the_second_half_of_the_known_apps_deploy_upgrade_and_come_back() {
-    play(known().skip(15), 1);
+    play(known().take(4), 1);
 }
 
 #[test]
 fn apps_with_random_traits_deploy_upgrade_and_come_back() {
-    play(random(10), 1);
+    play(random(2), 1);
 }
 
 #[test]
@@ -74,6 +69,12 @@ mod full {
 
     #[test]
     #[ignore = "runs in make test-full"]
+    fn the_other_known_apps_deploy_upgrade_and_come_back() {
+        play(known().skip(4), 1);
+    }
+
+    #[test]
+    #[ignore = "runs in make test-full"]
     fn the_known_apps_come_back_from_further_bad_releases() {
         play(known().map(|(index, name)| (index + 1, name)), 2);
     }
@@ -81,6 +82,6 @@ mod full {
     #[test]
     #[ignore = "runs in make test-full"]
     fn more_apps_with_random_traits_come_back() {
-        play(random(70).skip(10), 1);
+        play(random(70).skip(2), 1);
     }
 }

@@ -25,22 +25,9 @@ fn regression_scripts() -> impl Iterator<Item = Script> + Send {
     paths.into_iter().map(|path| std::fs::read_to_string(path).unwrap().parse().unwrap())
 }
 
-/// Plays every second script, to stay well within the time limit of one test.
-#[cfg(test)]
-fn play_everyday_scripts(first: usize) {
-    let scripts = regression_scripts().filter(|script| !script.has_rare_step());
-    let summary = play_all(Path::new(BINARY), 1, scripts.skip(first).step_by(2));
-    assert!(summary.failures.is_empty() && summary.runs > 0, "{summary}");
-}
-
 #[test]
-fn first_half_of_the_everyday_scripts_keeps_every_invariant() {
-    play_everyday_scripts(0);
-}
-
-#[test]
-fn second_half_of_the_everyday_scripts_keeps_every_invariant() {
-    play_everyday_scripts(1);
+fn every_regression_script_has_steps() {
+    assert!(regression_scripts().all(|script| !script.steps.is_empty()));
 }
 
 #[test]
@@ -87,8 +74,8 @@ mod full {
 
     #[test]
     #[ignore = "runs in make test-full"]
-    fn scripts_with_rare_steps_keep_every_invariant() {
-        let summary = play_all(Path::new(BINARY), 1, regression_scripts().filter(Script::has_rare_step));
+    fn regression_scripts_keep_every_invariant() {
+        let summary = play_all(Path::new(BINARY), 1, regression_scripts());
         assert!(summary.failures.is_empty() && summary.runs > 0, "{summary}");
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, WeakUnboundedSender,
 
 use crate::raw::Connection;
 use crate::websocket::frame_bytes;
-use crate::{Peer, net, opcode};
+use crate::{Peer, net, opcode, signing};
 
 /// An agent's message, and where the frames for that agent go.
 struct Relayed {
@@ -87,6 +87,11 @@ impl Gateway {
     }
 }
 
+/// A signed message names its agent only inside the envelope.
+fn recipient(payload: &[u8]) -> Vec<u8> {
+    signing::unverified(frame::data(payload).unwrap()).instance_uid.to_vec()
+}
+
 /// Runs one connection to the server. Its messages go to the agent that last used their instance_uid.
 async fn relay(mut socket: Connection, mut messages: UnboundedReceiver<Relayed>) -> Option<()> {
     let mut agents = BTreeMap::<Vec<u8>, UnboundedSender<Vec<u8>>>::new();
@@ -97,7 +102,7 @@ async fn relay(mut socket: Connection, mut messages: UnboundedReceiver<Relayed>)
                 let frame = frame.filter(|frame| frame.opcode != opcode::CLOSE)?;
                 if frame.opcode == opcode::PING {
                     socket.try_send(opcode::PONG, &frame.payload).await;
-                } else if let Some(agent) = agents.get(&frame.message().instance_uid[..]) {
+                } else if let Some(agent) = agents.get(&recipient(&frame.payload)) {
                     let _ = agent.send(frame_bytes(opcode::BINARY, &frame.payload));
                 }
             }

@@ -22,6 +22,7 @@ pub mod operator;
 pub mod peer;
 pub mod postgres;
 pub mod raw;
+pub mod signing;
 pub mod sim_agent;
 pub mod sim_host;
 pub mod websocket;

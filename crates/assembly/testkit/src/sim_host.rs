@@ -192,7 +192,9 @@ pub struct HelloOptions {
     pub replicas_unknown: bool,
     /// Protocol features to announce.
     pub features: Vec<String>,
-    /// Simulates an agent that predates deltas and `ready_ports`.
+    /// Defaults to the version of this build.
+    pub version: Option<&'static str>,
+    /// Simulates an agent that takes no deltas.
     pub whole_states: bool,
 }
 
@@ -360,11 +362,7 @@ impl SimHost {
             };
             if let Some(target) = host.image_volumes.get(&spec.image.reference) {
                 let name = spec.inherited_volumes.get(target).cloned();
-                let new_name = || {
-                    let digits: String =
-                        spec.replica_id.as_str().bytes().map(|byte| format!("{byte:02x}")).collect();
-                    format!("{digits:0>64}")
-                };
+                let new_name = || format!("{:0>64}", hex::encode(spec.replica_id.as_str()));
                 report.anonymous_volumes.insert(target.clone(), name.unwrap_or_else(new_name));
             }
             if let Some(ImageBehavior::ListensOn(open)) = behavior
@@ -454,13 +452,14 @@ pub fn hello(machine: &Machine, options: HelloOptions) -> Hello {
     let HelloOptions { session_secret, applied, replicas, blocks, facts, replicas_unknown, .. } = options;
     let mut features = options.features;
     if !options.whole_states {
-        features.extend(
-            [delta::FEATURE, host_proto::desired::READY_PORTS, host_proto::desired::BOOT_ORDER]
-                .map(str::to_owned),
-        );
+        features.push(delta::FEATURE.to_owned());
     }
     let (epoch, generation) = applied.map_or((None, 0), |(epoch, generation)| (Some(epoch), generation));
     let facts = facts.unwrap_or_else(|| machine.facts());
+    let mut hello = fake::hello(machine.identity(session_secret), facts);
+    if let Some(version) = options.version {
+        version.clone_into(&mut hello.agent.version);
+    }
     Hello {
         features,
         epoch,
@@ -468,7 +467,7 @@ pub fn hello(machine: &Machine, options: HelloOptions) -> Hello {
         replicas,
         replicas_known: !replicas_unknown,
         foreign: Foreign { blocks, ..Foreign::default() },
-        ..fake::hello(machine.identity(session_secret), facts)
+        ..hello
     }
 }
 

@@ -147,9 +147,9 @@ pub struct NewSilence {
     /// Only alerts of this rule.
     #[schema(value_type = Option<states::AlertRuleName>)]
     pub rule: Option<String>,
-    /// Only alerts of this project.
+    /// Only alerts of this project. A final `*` matches any ending.
     pub project: Option<String>,
-    /// Only alerts with this subject.
+    /// Only alerts with this subject. A final `*` matches any ending.
     pub subject: Option<String>,
     /// How long it lasts, at most 366 days.
     pub duration_seconds: u64,

@@ -16,6 +16,10 @@ pub struct ApiToken {
     /// `viewer`, `operator` or `admin`; capped at the owner's role.
     #[schema(value_type = states::Role)]
     pub role: String,
+    /// Whether it works. A token is `suspended` while its owner is disabled or has no access.
+    #[serde(default)]
+    #[schema(required, value_type = states::ApiTokenState)]
+    pub state: String,
     /// The owner.
     pub created_by: String,
     /// Creation time (RFC 3339).

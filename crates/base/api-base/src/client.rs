@@ -16,8 +16,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use mask::masked;
+use model::release;
 pub use path::{percent_encode, with_query};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::header::HeaderMap;
 use reqwest::{Method, RequestBuilder};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -29,6 +31,9 @@ use crate::session::{Login, Session};
 /// Called with one line per request and response, with secrets masked.
 pub type Trace = fn(&str);
 
+/// Called for each response of a server that is older than this build, with its version if it states one.
+pub type OnOlderServer = fn(Option<&str>);
+
 /// A client for one server's API.
 #[derive(Clone)]
 pub struct Client {
@@ -37,6 +42,7 @@ pub struct Client {
     token: Option<String>,
     credential: Option<Credential>,
     trace: Option<Trace>,
+    on_older_server: Option<OnOlderServer>,
 }
 
 /// The source of a client's token, for the error message when it is rejected.
@@ -181,13 +187,20 @@ impl Client {
             None => builder,
         };
         let http = builder.build().map_err(|e| unreachable(base, &e))?;
-        Ok(Self { http, base: base.trim_end_matches('/').to_owned(), token, credential: None, trace: None })
+        let base = base.trim_end_matches('/').to_owned();
+        Ok(Self { http, base, token, credential: None, trace: None, on_older_server: None })
     }
 
     /// Passes every request and response to `trace`.
     #[must_use]
     pub fn with_trace(mut self, trace: Option<Trace>) -> Self {
         self.trace = trace;
+        self
+    }
+
+    #[must_use]
+    pub fn on_older_server(mut self, notify: Option<OnOlderServer>) -> Self {
+        self.on_older_server = notify;
         self
     }
 
@@ -341,6 +354,7 @@ impl Client {
         let response = request.send().await.map_err(|e| unreachable(&self.base, &e))?;
         let status = response.status();
         self.emit_trace(|| format!("< {status}"));
+        self.check_version(response.headers());
         if status.is_success() {
             return Ok(response);
         }
@@ -363,6 +377,20 @@ impl Client {
 
     pub fn unexpected(&self, path: &str, reason: String) -> ClientError {
         ClientError::Unexpected { url: format!("{}/api/v1{path}", self.base), reason }
+    }
+
+    fn check_version(&self, headers: &HeaderMap) {
+        let Some(notify) = self.on_older_server else { return };
+        let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+        let version = header(release::HEADER);
+        let is_older = match version {
+            Some(version) => release::is_older(version),
+            // Servers before 0.3.0 state none. Neither does a proxy's error page, but that is not JSON.
+            None => header("content-type").is_some_and(|kind| kind.contains("json")),
+        };
+        if is_older {
+            notify(version);
+        }
     }
 
     fn emit_trace(&self, line: impl FnOnce() -> String) {

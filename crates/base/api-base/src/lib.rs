@@ -1,7 +1,7 @@
 //! The shared part of /api/v1: request and response types, problem details and the HTTP client.
 //!
 //! The server and the CLI use these types, `fleet-api` and `hosting-api`. Only their JSON is stable: fields are added,
-//! never renamed. Programs outside this repository use the frozen `api` crate.
+//! never renamed.
 
 pub mod alerts;
 pub mod api_tokens;

@@ -54,6 +54,26 @@ pub struct PasswordChange {
     pub new: String,
 }
 
+/// One of a user's sessions, in a browser or in the CLI.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UserSession {
+    /// Identifies it for revocation.
+    pub id: String,
+    /// When the user signed in (RFC 3339).
+    pub created_at: String,
+    /// When it ends by itself (RFC 3339).
+    pub expires_at: String,
+    /// Whether this request was made with it.
+    pub current: bool,
+}
+
+/// Response of `GET /users/{name}/sessions`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UserSessionList {
+    /// The unexpired sessions, newest first.
+    pub items: Vec<UserSession>,
+}
+
 impl std::fmt::Debug for PasswordChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("PasswordChange").finish_non_exhaustive()

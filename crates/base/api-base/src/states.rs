@@ -30,6 +30,7 @@ publish! {
     AlertRuleName = model::alert::Rule::ALL,
     AlertSeverity = model::alert::Severity::ALL,
     AlertState = model::alert::State::ALL,
+    ApiTokenState = model::states::ApiTokenState::ALL,
     ConditionStatus = model::condition::Status::ALL,
     Database = model::states::Database::ALL,
     DeliveryState = model::states::DeliveryState::ALL,

@@ -59,7 +59,8 @@ pub fn from_server(
 ) -> ArgValueCompleter {
     completer(move |typed| {
         let (connection, global) = connection_flags();
-        let client = context::client(&connection, &global).ok()?;
+        // A warning would land in the middle of the command line.
+        let client = context::client(&connection, &global).ok()?.on_older_server(None);
         let request = async { tokio::time::timeout(FETCH_TIMEOUT, fetch(client, typed)).await };
         crate::runtime::runtime().ok()?.block_on(request).ok()?.ok()
     })

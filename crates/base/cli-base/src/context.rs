@@ -148,7 +148,7 @@ pub fn client(connection: &Connection, global: &Global) -> Result<Client, Failur
     };
     let token = explicit_token.map(str::to_owned).or(stored_token);
     let client = Client::new(&url, &trust(fingerprint.as_deref())?, token)?.with_credential(credential);
-    Ok(client.with_trace(global.debug.then_some(print_trace)))
+    Ok(client.with_trace(global.debug.then_some(print_trace)).on_older_server(Some(warn_of_older_server)))
 }
 
 /// The selected context and its name. With an explicit URL, a context saved for another server is never used.
@@ -211,6 +211,19 @@ pub(crate) fn trust(fingerprint: Option<&str>) -> Result<Trust, Failure> {
     hex::decode_to_slice(digits, &mut pin)
         .map_err(|_| Failure::usage("--fingerprint: expected 64 hexadecimal digits"))?;
     Ok(Trust::Pinned(pin))
+}
+
+/// Warns once that the server may lack what a command needs.
+pub(crate) fn warn_of_older_server(version: Option<&str>) {
+    static WARNING: std::sync::Once = std::sync::Once::new();
+    WARNING.call_once(|| {
+        crate::output::warning(&format!(
+            "this CLI ({}) is newer than the server ({}), which may refuse or ignore what it does not know; \
+             upgrade the server, or use its version of the CLI",
+            model::release::CURRENT,
+            version.unwrap_or("0.2.0 or earlier")
+        ));
+    });
 }
 
 /// Prints a `--debug` trace line.

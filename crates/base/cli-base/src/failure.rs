@@ -175,11 +175,9 @@ impl From<ClientError> for Failure {
 }
 
 /// Resource names in the server's not-found messages, and the commands that list them.
-pub const LIST_COMMANDS: [(&str, &str); 14] = [
+pub const LIST_COMMANDS: [(&str, &str); 13] = [
     ("agent ", "agents list"),
     ("rollout ", "rollouts list"),
-    // The word of older servers.
-    ("assignment ", "rollouts list"),
     ("configuration ", "configs list"),
     ("deployment ", "deployments list"),
     ("enrolment token ", "tokens list"),

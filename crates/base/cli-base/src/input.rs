@@ -12,41 +12,43 @@ const MAX_SECRET_BYTES: u64 = 512 << 10;
 /// The server's limit for the total size of a configuration's files.
 const MAX_BYTES: u64 = 1 << 20;
 
-pub fn read_stdin() -> Result<String, Failure> {
-    text(std::io::stdin().lock(), "standard input")
-}
-
-/// Reads a password, token or other secret text. A byte order mark is not part of it.
-pub fn secret_text(source: impl Read, description: &str) -> Result<String, Failure> {
-    Ok(text(source, description)?.trim_start_matches('\u{feff}').to_owned())
-}
-
+/// Reads a file or standard input as text, without its byte order mark.
 pub fn text(source: impl Read, description: &str) -> Result<String, Failure> {
+    decode(&read_limited(source, description)?, description)
+}
+
+/// Like [`text`], for a file that agents get. UTF-8 stays byte for byte, because some on Windows need its mark.
+pub fn config_text(source: impl Read, description: &str) -> Result<String, Failure> {
+    let bytes = read_limited(source, description)?;
+    let text = decode(&bytes, description)?;
+    Ok(String::from_utf8(bytes).unwrap_or(text))
+}
+
+fn decode(bytes: &[u8], description: &str) -> Result<String, Failure> {
+    model::text::decode(bytes)
+        .map_err(|error| Failure::new(Kind::Content, format!("{description} is {error}")))
+}
+
+fn read_limited(source: impl Read, description: &str) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let read = source.take(MAX_BYTES + 1).read_to_end(&mut bytes);
     read.map_err(|error| read_failure(description, &error))?;
     if bytes.len() as u64 > MAX_BYTES {
         return Err(Failure::new(Kind::Content, format!("{description} exceeds 1 MiB")));
     }
-    let text = model::text::decode(&bytes)
-        .map_err(|error| Failure::new(Kind::Content, format!("{description} is {error}")))?;
-    // Agents get a UTF-8 file byte for byte, and some on Windows need its byte order mark.
-    Ok(if bytes.starts_with("\u{feff}".as_bytes()) { format!("\u{feff}{text}") } else { text })
+    Ok(bytes)
 }
 
 /// Reads a file of certificates or keys, as strict PEM.
 pub fn pem_file(path: &Path) -> Result<String, Failure> {
     let name = path.display().to_string();
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
-    read.map_err(|error| read_failure(&name, &error))?;
-    let pem = model::text::decode_pem(&bytes);
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(Failure::new(Kind::Content, format!("{name} exceeds 1 MiB")));
-    }
+    let file = std::fs::File::open(path).map_err(|error| read_failure(&name, &error))?;
+    let pem = model::text::decode_pem(&read_limited(file, &name)?);
     if !pem.contains("-----BEGIN ") {
-        return Err(Failure::usage(format!("{name} is not in PEM format: it has no -----BEGIN line"))
-            .hint("Convert DER with `openssl x509 -inform der`, or PKCS #12 with `openssl pkcs12 -noenc`."));
+        return Err(Failure::usage(format!("{name} is not in PEM format: it has no -----BEGIN line")).hint(
+            "Convert DER with `openssl x509 -inform der`, or PKCS #12 with `openssl pkcs12 -noenc`. \
+                   UTF-16 needs a byte order mark.",
+        ));
     }
     Ok(pem)
 }

@@ -3,11 +3,13 @@
 use std::io::{self, Write};
 
 use api_base::problem::ConfigProblem;
+use bytesize::ByteSize;
 use comfy_table::Table;
-use serde::Serialize;
+use jiff::Timestamp;
+use serde::ser::SerializeMap as _;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use serde_saphyr::{DoubleQuoted, Tagged};
 
 use crate::args::Format;
 use crate::failure::{Failure, Kind};
@@ -69,9 +71,7 @@ pub fn value<T: Serialize>(
         Format::Json => line(&serde_json::to_string_pretty(value).map_err(|error| Failure::of(&error))?),
         Format::Yaml => {
             let value = serde_json::to_value(value).map_err(|error| Failure::of(&error))?;
-            let mut text = String::new();
-            yaml(&value, 0, &mut text);
-            line(text.trim_end())
+            line(yaml(&value).map_err(|error| Failure::of(&error))?.trim_end())
         }
     }
 }
@@ -79,7 +79,7 @@ pub fn value<T: Serialize>(
 /// Formats a borderless table that fits the terminal.
 pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     match terminal::width(io::stdout()) {
-        Some(width) => terminal::table(header, &Vec::from_iter(rows), width, OffsetDateTime::now_utc()),
+        Some(width) => terminal::table(header, &Vec::from_iter(rows), width, Timestamp::now()),
         None => full_table(header, rows),
     }
 }
@@ -87,22 +87,27 @@ pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> St
 /// Formats a table with every cell in full.
 pub fn full_table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
-    table.load_style(comfy_table::presets::NOTHING);
-
-    table.set_header(header.iter().map(|title| title.to_uppercase()).collect::<Vec<_>>());
+    table.set_header(header.iter().map(|title| title.to_uppercase()));
     for row in rows {
         table.add_row(row.iter().map(|cell| escape(&abbreviate(cell))));
     }
-    // Cells are padded on both sides; strip the padding before the first column.
-    let lines = table.lines().map(|line| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned());
-    lines.collect::<Vec<_>>().join("\n")
+    render(table)
+}
+
+/// Formats a table without borders, with a gap after each column.
+pub(crate) fn render(mut table: Table) -> String {
+    table.load_style(comfy_table::presets::NOTHING);
+    for column in table.column_iter_mut() {
+        column.set_padding((0, terminal::GAP.into()));
+    }
+    table.trim_fmt()
 }
 
 /// Drops what nobody reads in a table: fractions of seconds, and all but twelve digits of an image's digest.
 pub(crate) fn abbreviate(cell: &str) -> String {
     let word = |word: &str| {
         if let Some((whole, fraction)) = word.split_once('.').filter(|(whole, _)| whole.len() == 19)
-            && OffsetDateTime::parse(&format!("{whole}Z"), &Rfc3339).is_ok()
+            && format!("{whole}Z").parse::<Timestamp>().is_ok()
         {
             return format!("{whole}{}", fraction.trim_start_matches(|c: char| c.is_ascii_digit()));
         }
@@ -154,60 +159,38 @@ fn is_unsafe_char(c: char) -> bool {
         || matches!(c, '\u{61c}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}')
 }
 
-/// Writes JSON as YAML. Strings use JSON quoting, which is valid YAML.
-fn yaml(value: &Value, depth: usize, text: &mut String) {
-    let indent = "  ".repeat(depth);
-    match value {
-        Value::Object(fields) if !fields.is_empty() => {
-            for (name, value) in fields {
-                text.push_str(&format!("{indent}{}:", key(name)));
-                nested(value, depth, text);
-            }
-        }
-        Value::Array(items) if !items.is_empty() => {
-            for item in items {
-                text.push_str(&format!("{indent}-"));
-                nested(item, depth, text);
-            }
-        }
-        scalar => text.push_str(&format!("{indent}{scalar}\n")),
-    }
+fn yaml(value: &Value) -> Result<String, serde_saphyr::SerializeError> {
+    serde_saphyr::to_string_with_options(
+        &Quoted(value),
+        serde_saphyr::ser_options! { compact_list_indent: false },
+    )
 }
 
-fn nested(value: &Value, depth: usize, text: &mut String) {
-    let is_nested = match value {
-        Value::Object(fields) => !fields.is_empty(),
-        Value::Array(items) => !items.is_empty(),
-        _ => false,
-    };
-    if is_nested {
-        text.push('\n');
-        yaml(value, depth + 1, text);
-    } else {
-        text.push_str(&format!(" {value}\n"));
-    }
-}
+/// A value with its strings in double quotes, where [`escape`] keeps their meaning.
+struct Quoted<'a>(&'a Value);
 
-fn key(name: &str) -> String {
-    let plain = name.starts_with(|c: char| c.is_ascii_alphabetic())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-        && !matches!(
-            name.to_ascii_lowercase().as_str(),
-            "y" | "n" | "yes" | "no" | "on" | "off" | "true" | "false" | "null"
-        );
-    if plain { name.to_owned() } else { Value::String(name.to_owned()).to_string() }
+impl Serialize for Quoted<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::String(text) => DoubleQuoted(text).serialize(serializer),
+            Value::Array(items) => serializer.collect_seq(items.iter().map(Quoted)),
+            Value::Object(fields) => {
+                let mut map = serializer.serialize_map(Some(fields.len()))?;
+                for (name, value) in fields {
+                    // A key gets the quotes that it asks for only with a tag.
+                    let tag = name.contains(is_unsafe_char).then(|| "tag:yaml.org,2002:str".to_owned());
+                    map.serialize_entry(&Tagged(DoubleQuoted(name), tag), &Quoted(value))?;
+                }
+                map.end()
+            }
+            scalar => scalar.serialize(serializer),
+        }
+    }
 }
 
 /// Formats a byte count with a binary unit.
 pub fn bytes(count: u64) -> String {
-    const UNITS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    match UNITS.iter().find(|(_, size)| count >= *size) {
-        Some((unit, size)) => {
-            let tenths = count.saturating_mul(10) / size;
-            format!("{}.{} {unit}", tenths / 10, tenths % 10)
-        }
-        None => format!("{count} B"),
-    }
+    ByteSize(count).to_string()
 }
 
 #[cfg(test)]
@@ -218,17 +201,15 @@ mod tests {
 
     #[test]
     fn yaml_has_the_shape_of_the_json() {
-        let mut text = String::new();
-        yaml(&json!({"a": [1, {"b": "x: y"}, []], "on": null, "s": "a\nb"}), 0, &mut text);
-        assert_eq!(text, "a:\n  - 1\n  -\n    b: \"x: y\"\n  - []\n\"on\": null\ns: \"a\\nb\"\n");
+        let text = yaml(&json!({"a": [1, {"b": "x: y"}, []], "on": null, "s": "a\nb"})).unwrap();
+        assert_eq!(text, "a:\n  - 1\n  - b: \"x: y\"\n  - []\n\"on\": null\ns: \"a\\nb\"\n");
     }
 
     #[test]
     fn escaped_json_and_yaml_keep_their_values() {
         let text = "a\u{9b}31m\u{202e}\u{7f}\u{85}\u{2028}\u{1b}\\\u{2066}\r\n";
-        let value = json!({text: [text], "NULL": "x"});
-        let mut as_yaml = String::new();
-        yaml(&value, 0, &mut as_yaml);
+        let value = json!({text: [text], "NULL": "x", "a\u{202e}": {"b\u{200f}": "c\u{202e}", "d": {}}});
+        let as_yaml = yaml(&value).unwrap();
         let (as_json, as_yaml) = (escape(&format!("{value:#}")), escape(&as_yaml));
         for output in [&as_json, &as_yaml, &full_table(&["a"], [vec![text.to_owned()]])] {
             assert!(output.chars().all(|c| c == '\n' || (' '..='~').contains(&c)), "{output:?}");

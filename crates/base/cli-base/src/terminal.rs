@@ -4,18 +4,21 @@ use std::collections::BTreeSet;
 use std::io;
 use std::process::{Command, Stdio};
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
+use comfy_table::{ColumnConstraint, ContentArrangement, Row, Table};
+use jiff::{SignedDuration, Timestamp};
+use unicode_width::UnicodeWidthStr as _;
 
-use crate::output::{abbreviate, escape};
+use crate::output::{abbreviate, escape, render};
 
 /// For a terminal that does not report its width.
 const DEFAULT_WIDTH: usize = 80;
-const GAP: usize = 2;
+/// The spaces between two columns.
+pub(crate) const GAP: u8 = 2;
 /// Columns are left out before any is cut below this width.
 const READABLE_WIDTH: usize = 28;
 const MIN_WIDTH: usize = 7;
+/// More than any terminal shows on one line.
+const MAX_CELL_CHARS: usize = 1_000;
 /// The columns that a narrow terminal does without, the least useful first.
 const SECONDARY: [&str; 15] = [
     "address",
@@ -48,7 +51,8 @@ pub fn wrap(text: &str) -> String {
 
 pub(crate) fn wrap_for(stream: impl std::os::fd::AsFd, text: &str) -> String {
     // The margin lets a caller indent the result.
-    width(stream).map_or_else(|| text.to_owned(), |width| crate::wrap::wrap(text, width.saturating_sub(GAP)))
+    width(stream)
+        .map_or_else(|| text.to_owned(), |width| crate::wrap::wrap(text, width.saturating_sub(GAP.into())))
 }
 
 /// On a terminal, shortens the digests and times in a text.
@@ -58,28 +62,23 @@ pub fn shorten(text: &str) -> String {
 
 /// On a terminal, also turns its times into ages.
 pub fn humanize(text: &str) -> String {
-    if width(io::stdout()).is_some() { with_ages(text, OffsetDateTime::now_utc()) } else { text.to_owned() }
+    if width(io::stdout()).is_some() { with_ages(text, Timestamp::now()) } else { text.to_owned() }
 }
 
-fn with_ages(text: &str, now: OffsetDateTime) -> String {
+fn with_ages(text: &str, now: Timestamp) -> String {
     let convert = |word: &str| {
         let stamp = word.trim_end_matches([' ', '\n', ')', ',', ';', '.', ':']);
-        match OffsetDateTime::parse(stamp, &Rfc3339) {
-            Ok(time) => age((now - time).whole_seconds()) + &word[stamp.len()..],
+        match stamp.parse::<Timestamp>() {
+            Ok(time) => age(now.duration_since(time)) + &word[stamp.len()..],
             Err(_) => word.to_owned(),
         }
     };
     abbreviate(text).split_inclusive([' ', '(', '\n']).map(convert).collect()
 }
 
-fn age(seconds: i64) -> String {
-    let span = match seconds.unsigned_abs() {
-        count @ ..120 => format!("{count}s"),
-        count @ 120..7_200 => format!("{}m", count / 60),
-        count @ 7_200..172_800 => format!("{}h", count / 3_600),
-        count => format!("{}d", count / 86_400),
-    };
-    if seconds < 0 { format!("in {span}") } else { format!("{span} ago") }
+fn age(age: SignedDuration) -> String {
+    let span = model::duration::describe(age.unsigned_abs());
+    if age.as_secs() < 0 { format!("in {span}") } else { format!("{span} ago") }
 }
 
 struct Column<'a> {
@@ -140,68 +139,64 @@ fn shorten_uids(uids: &mut [String]) {
 }
 
 /// Formats a table with one line for each row, none of them longer than `width`.
-pub(crate) fn table(header: &[&str], rows: &[Vec<String>], width: usize, now: OffsetDateTime) -> String {
+pub(crate) fn table(header: &[&str], rows: &[Vec<String>], width: usize, now: Timestamp) -> String {
     let layout = Layout::of(header, rows);
     let mut columns = Vec::new();
     for (index, title) in header.iter().enumerate() {
         let cells = rows.iter().map(|row| row.get(index).map_or("", String::as_str));
         let cells = cells.map(|cell| escape(&with_ages(cell, now)).replace(['\n', '\t'], " "));
+        // The layout's time grows with the square of a cell's length.
+        let cells = cells.map(|cell| cell.chars().take(MAX_CELL_CHARS).collect::<String>());
         // A row is named by its label or, beside a number, by its configuration.
         let names_row = index == layout.label || header[..=index] == ["id", "config"];
         columns.push(Column::new(title, cells.collect(), names_row));
     }
-    let is_cut = fit(&mut columns, &layout.secondary, width);
-    let line = |row: usize| {
-        let cells: Vec<_> = columns.iter().map(|column| pad(&column.cells[row], column.width)).collect();
-        cells.join(&" ".repeat(GAP)).trim_end().to_owned()
-    };
-    let mut lines: Vec<_> = (0..=rows.len()).map(line).collect();
-    lines.extend(is_cut.then(|| "(cut to fit; add | cat to see all)".to_owned()));
-    lines.join("\n")
+    let is_cut = leave_out(&mut columns, &layout.secondary, width);
+    let mut table = Table::new();
+    // The gap after the last column is trimmed. No cell has the delimiter, so they are cut within a word.
+    table.set_width(u16::try_from(width + usize::from(GAP)).unwrap_or(u16::MAX));
+    table
+        .set_content_arrangement(ContentArrangement::Dynamic)
+        .set_delimiter('\n')
+        .set_truncation_indicator("…");
+    for index in 0..=rows.len() {
+        let mut row = Row::from(columns.iter().map(|column| &column.cells[index]));
+        row.max_height(1);
+        table.add_row(row);
+    }
+    if !overflows(&columns, MIN_WIDTH, width) {
+        for (shown, _) in table.column_iter_mut().zip(&columns).filter(|(_, column)| column.is_key) {
+            shown.set_constraint(ColumnConstraint::ContentWidth);
+        }
+    }
+    let text = render(table);
+    if is_cut { text + "\n(cut to fit; add | cat to see all)" } else { text }
 }
 
-/// Leaves out and narrows columns. Returns whether that hides anything.
-fn fit(columns: &mut Vec<Column<'_>>, secondary: &[&str], width: usize) -> bool {
-    let overflows = |columns: &[Column<'_>], cap: usize| {
-        let widths = columns.iter().map(|it| if it.is_key { it.width } else { it.width.min(cap) });
-        widths.map(|it| it + GAP).sum::<usize>() > width + GAP
-    };
-    if overflows(columns, usize::MAX) {
+/// Leaves out the columns that a terminal has no room for. Returns whether the table will hide anything.
+fn leave_out(columns: &mut Vec<Column<'_>>, secondary: &[&str], width: usize) -> bool {
+    if overflows(columns, usize::MAX, width) {
         columns.retain(|it| it.is_key || it.cells[1..].iter().any(|cell| !matches!(cell.as_str(), "" | "-")));
     }
-    let is_cut = overflows(columns, usize::MAX);
+    let is_cut = overflows(columns, usize::MAX, width);
     for &title in secondary {
-        if overflows(columns, READABLE_WIDTH) {
+        if overflows(columns, READABLE_WIDTH, width) {
             columns.retain(|it| it.is_key || it.title != title);
         }
     }
-    while overflows(columns, MIN_WIDTH)
+    while overflows(columns, MIN_WIDTH, width)
         && let Some(last) = columns.iter().rposition(|it| !it.is_key)
     {
         columns.remove(last);
     }
-    while overflows(columns, usize::MAX)
-        && let Some(widest) =
-            columns.iter_mut().filter(|it| it.width > MIN_WIDTH).max_by_key(|it| (!it.is_key, it.width))
-    {
-        widest.width = (widest.width - 1).min(width);
-    }
     is_cut
 }
 
-/// Pads or cuts a cell to exactly this width.
-fn pad(cell: &str, width: usize) -> String {
-    let mut text = cell.to_owned();
-    if cell.width() > width {
-        let mut used = 0;
-        let fits = |c: &char| {
-            used += c.width().unwrap_or(0);
-            used < width
-        };
-        text = cell.chars().take_while(fits).chain(['…']).collect();
-    }
-    let padding = " ".repeat(width.saturating_sub(text.width()));
-    text + &padding
+/// Whether the columns are too wide even if all but the keys are cut to `cap`.
+fn overflows(columns: &[Column<'_>], cap: usize, width: usize) -> bool {
+    let gap = usize::from(GAP);
+    let widths = columns.iter().map(|it| if it.is_key { it.width } else { it.width.min(cap) });
+    widths.map(|it| it + gap).sum::<usize>() > width + gap
 }
 
 /// Opens a web page in a local browser. Returns `false` if there is none.
@@ -234,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_table_fits_every_width_and_keeps_its_ids_usable() {
-        let now = OffsetDateTime::parse("2026-11-30T03:09:06Z", &Rfc3339).unwrap();
+        let now = "2026-11-30T03:09:06Z".parse().unwrap();
         let row = |name: &str, uid: &str| {
             [name, "0.164.0", "2026-11-30T03:04:05.678Z", &"拒否 401\n".repeat(90), uid]
                 .map(str::to_owned)
@@ -248,9 +243,10 @@ mod tests {
             let text = table(&["name", "version", "started", "reason", "instance_uid"], &rows, width, now);
             let lines: Vec<_> = text.lines().collect();
             assert!(lines.len() == 4 && lines.iter().all(|line| line.width() <= width), "{text}");
-            assert!(lines[1].ends_with(" 0193a1b2-c3d4-7a") && lines[1].contains(" 5m ago "), "{text}");
+            assert!(lines[1].ends_with(" 0193a1b2-c3d4-7a"), "{text}");
+            assert!(lines[1].contains(if width < 44 { " 5 min " } else { " 5 min ago " }), "{text}");
             assert_eq!(lines[1].width(), lines[2].width(), "{text}");
-            assert_eq!(text.contains("VERSION"), width >= 70, "{width}: {text}");
+            assert_eq!(text.contains("VERSION"), width >= 72, "{width}: {text}");
         }
     }
 
@@ -266,7 +262,7 @@ mod tests {
         };
         let rows: Vec<_> = (0..37).map(row).collect();
         for width in [80, 100] {
-            let text = table(&header, &rows, width, OffsetDateTime::UNIX_EPOCH);
+            let text = table(&header, &rows, width, Timestamp::UNIX_EPOCH);
             assert!(
                 ["0.164.0", "eu-west-36", "edge 12 in sync"].iter().all(|cell| text.contains(cell)),
                 "{text}"
@@ -278,8 +274,8 @@ mod tests {
     #[test]
     fn ages_run_both_ways() {
         assert_eq!(
-            [0, 119, 7_199, 7_200, -259_200].map(age),
-            ["0s ago", "119s ago", "119m ago", "2h ago", "in 3d"]
+            [0, 119, 7_199, 7_200, -259_200].map(SignedDuration::from_secs).map(age),
+            ["0 s ago", "119 s ago", "119 min ago", "2 h ago", "in 3 days"]
         );
     }
 }

@@ -49,22 +49,11 @@ pub fn describe_recent(rfc3339: &str, now: SystemTime) -> String {
     zone.to_datetime(at).strftime(format).to_string()
 }
 
-/// The time since a timestamp, as [`describe_length`] words it.
+/// The time since a timestamp, such as `12 min`.
 pub fn describe_age(rfc3339: &str, now: SystemTime) -> String {
     let times = rfc3339.parse::<Timestamp>().ok().zip(Timestamp::try_from(now).ok());
-    describe_length(
-        times.and_then(|(at, now)| u64::try_from(now.as_second() - at.as_second()).ok()).unwrap_or(0),
-    )
-}
-
-/// Such as `40 s`, `12 min`, `3 h` or `7 days`.
-pub fn describe_length(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
+    let age = times.and_then(|(at, now)| now.duration_since(at).try_into().ok());
+    model::duration::describe(age.unwrap_or_default())
 }
 
 fn parse(text: &str, now: Timestamp, local_zone: Option<&TimeZone>) -> Option<Timestamp> {

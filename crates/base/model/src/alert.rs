@@ -241,12 +241,19 @@ pub struct Silence {
 impl Silence {
     /// Whether it applies to a condition now.
     pub fn matches(&self, condition: &Problem, now: RunningTime) -> bool {
+        let is_its_project =
+            |pattern: &str| condition.owner.project().is_some_and(|project| matches_name(pattern, project));
         now < self.until
             && self.rule.is_none_or(|it| it == condition.rule)
-            && self.project.as_deref().is_none_or(|it| Some(it) == condition.owner.project())
-            && self.subject.as_ref().is_none_or(|it| *it == condition.subject)
+            && self.project.as_deref().is_none_or(is_its_project)
+            && self.subject.as_deref().is_none_or(|subject| matches_name(subject, &condition.subject))
             && condition.owner.is_in(self.scope.as_ref())
     }
+}
+
+/// As in a scope, a final `*` matches any ending.
+fn matches_name(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
 }
 
 /// Which alerts and events a channel receives.

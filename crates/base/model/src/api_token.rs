@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::credential::TokenHash;
 use crate::scope::Scope;
+use crate::states::ApiTokenState;
 use crate::time::{RunningTime, WallTime};
 use crate::user::Role;
 
@@ -28,8 +29,7 @@ impl ApiTokenText {
 
     /// Creates a token from 32 random bytes.
     pub fn from_random(random: [u8; 32]) -> Self {
-        let digits = random.iter().map(|byte| format!("{byte:02x}"));
-        Self(Self::PREFIX.to_owned() + &digits.collect::<String>())
+        Self(Self::PREFIX.to_owned() + &hex::encode(random))
     }
 
     /// The text, to be shown once.
@@ -71,6 +71,17 @@ pub struct ApiToken {
 }
 
 impl ApiToken {
+    /// Whether it works, and if not, why.
+    pub fn state(&self, owner_has_access: bool, now: WallTime) -> ApiTokenState {
+        if self.revoked_at.is_some() {
+            return ApiTokenState::Revoked;
+        }
+        if self.expires_at.is_some_and(|expiry| expiry <= now) {
+            return ApiTokenState::Expired;
+        }
+        if owner_has_access { ApiTokenState::Valid } else { ApiTokenState::Suspended }
+    }
+
     /// Returns its name in the audit log. Includes the ID, since labels need not be unique.
     pub fn name(&self) -> String {
         format!("{}#{}", self.label, self.id)

@@ -32,7 +32,7 @@ impl TokenHash {
 
 impl fmt::Debug for TokenHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TokenHash({:02x}{:02x}…)", self.0[0], self.0[1])
+        write!(f, "TokenHash({}…)", hex::encode(&self.0[..2]))
     }
 }
 

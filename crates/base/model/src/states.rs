@@ -69,6 +69,15 @@ states! {
         System = "system",
     }
 
+    /// Whether an API token works.
+    pub enum ApiTokenState {
+        Valid = "valid",
+        Expired = "expired",
+        Revoked = "revoked",
+        /// Its owner is disabled, or must sign in through the identity provider again.
+        Suspended = "suspended",
+    }
+
     /// The progress of a webhook delivery.
     pub enum DeliveryState {
         Pending = "pending",

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use encoding_rs::UTF_8;
+
 const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The dashes on each side of a PEM block's BEGIN and END lines.
 const PEM_DASHES: &str = "-----";
@@ -13,31 +15,25 @@ pub enum InvalidText {
     Utf8 { line: usize },
     #[error("not valid UTF-16; save it as UTF-8")]
     Utf16,
+    #[error("not text: it has zero bytes, like UTF-32 or UTF-16 without a byte order mark; save it as UTF-8")]
+    ZeroBytes,
 }
 
-/// Decodes UTF-8, or UTF-16 as Windows PowerShell writes it. Drops a byte order mark and keeps the line ends.
+/// Decodes a file: UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell writes it. Drops the mark and keeps
+/// the line ends.
 pub fn decode(bytes: &[u8]) -> Result<String, InvalidText> {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Without a byte order mark, the zero bytes of ASCII characters give the byte order.
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=0x7f, 0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
-        _ => match str::from_utf8(bytes) {
-            Ok(text) => Ok(text.trim_start_matches(BYTE_ORDER_MARK).to_owned()),
-            Err(error) => {
-                let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-                Err(InvalidText::Utf8 { line })
-            }
-        },
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if text.contains('\0') {
+        return Err(InvalidText::ZeroBytes);
     }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, InvalidText> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text: Option<String> = char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect();
-    // UTF-32 decodes as UTF-16 with a NUL between the characters.
-    text.filter(|text| rest.is_empty() && !text.contains('\0')).ok_or(InvalidText::Utf16)
+    if !is_malformed {
+        return Ok(text.into_owned());
+    }
+    if encoding != UTF_8 {
+        return Err(InvalidText::Utf16);
+    }
+    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    Err(InvalidText::Utf8 { line: valid.split('\n').count() })
 }
 
 /// Whether a character looks like a space, or like nothing, but is not ASCII white space.
@@ -75,9 +71,9 @@ pub fn pem(text: &str) -> String {
     out
 }
 
-/// Like [`pem`], for the content of a file. Text between the blocks may be in a legacy encoding.
+/// Like [`pem`], for the content of a file. Any bytes may stand between the blocks, which are ASCII.
 pub fn decode_pem(bytes: &[u8]) -> String {
-    pem(&decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned()))
+    pem(&UTF_8.decode(bytes).0)
 }
 
 /// Converts an international domain name to ASCII (UTS #46), keeping a `:PORT` suffix. ASCII text and invalid names
@@ -97,22 +93,29 @@ mod tests {
 
     const PEM: &str = "-----BEGIN CERTIFICATE-----\nQUJD\nREVG\n-----END CERTIFICATE-----\n";
 
-    #[test]
-    fn every_unicode_encoding_of_a_file_gives_the_same_text() {
-        for text in ["a: é\r\n", "\u{feff}a: é\r\n"] {
-            let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            for bytes in [text.as_bytes(), &little, &big] {
-                assert_eq!(decode(bytes).as_deref(), Ok("a: é\r\n"), "{bytes:?}");
-            }
-        }
+    fn utf16(text: &str) -> [Vec<u8>; 2] {
+        [u16::to_le_bytes, u16::to_be_bytes].map(|unit| text.encode_utf16().flat_map(unit).collect())
     }
 
     #[test]
-    fn other_encodings_are_refused_with_their_line() {
+    fn utf8_and_utf16_with_a_byte_order_mark_give_the_same_text() {
+        let (plain, marked) = ("a: é\r\n", "\u{feff}a: é\r\n");
+        let [little, big] = utf16(marked);
+        for bytes in [plain.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(decode(bytes).as_deref(), Ok(plain), "{bytes:?}");
+        }
+        assert_eq!(utf16(&format!("\u{feff}{PEM}")).map(|bytes| decode_pem(&bytes)), [PEM, PEM]);
+    }
+
+    #[test]
+    fn other_encodings_are_refused_with_the_cause() {
         assert_eq!(decode(b"a: 1\nb: caf\xe9\n"), Err(InvalidText::Utf8 { line: 2 }));
+        assert_eq!(decode(b"\xef\xbb\xbf\xef\xbf\xbd\n\n# \xe9"), Err(InvalidText::Utf8 { line: 3 }));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(InvalidText::Utf16));
-        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(InvalidText::Utf16));
+        assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(InvalidText::ZeroBytes));
+        for bytes in ["a: 1\r\n", "é: 1\r\n"].into_iter().flat_map(utf16) {
+            assert_eq!(decode(&bytes), Err(InvalidText::ZeroBytes), "{bytes:?}");
+        }
     }
 
     #[test]

@@ -1,16 +1,16 @@
 //! /api/v1/audit: paginated listing and export of the audit log.
 
 use api_base::audit::{AuditActor, AuditFilter, AuditItem, AuditPage};
-use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use axum::{BoxError, Json};
 use futures_util::Stream;
 use model::{Role, RunningTime};
 use redact::{MASK, redact_message};
 use serde_json::Value;
-use store::{AuditOrder, AuditQuery, AuditRecord, Store, StoreError};
+use store::{AuditOrder, AuditQuery, AuditRecord, Store};
 
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
@@ -128,48 +128,50 @@ fn export_stream(
     store: Store,
     query: AuditQuery,
     format: Format,
-) -> impl Stream<Item = Result<Bytes, StoreError>> {
+) -> impl Stream<Item = Result<Bytes, BoxError>> {
     let head = match format {
         // Without the byte order mark, Excel reads the file in a legacy code page.
         Format::Csv => "\u{feff}id,at,actor_kind,actor,address,action,object,before,after\r\n",
         Format::Ndjson => "",
     };
-    let start = (Some(0), head.to_owned());
-    futures_util::stream::unfold(start, move |(after, mut text)| {
+    futures_util::stream::try_unfold((Some(0), Vec::from(head)), move |(after, mut text)| {
         let (store, query) = (store.clone(), query.clone());
         async move {
-            let records = match store.audit(query, AuditOrder::OldestAfter(after?), EXPORT_BATCH_SIZE).await {
-                Ok(records) => records,
-                Err(error) => return Some((Err(error), (None, String::new()))),
-            };
-            let next = records
-                .last()
-                .map(|record| record.id)
-                .filter(|_| records.len() == EXPORT_BATCH_SIZE as usize);
-            records.into_iter().for_each(|record| text.push_str(&format_line(record_to_api(record), format)));
-            Some((Ok(Bytes::from(text)), (next, String::new())))
+            let Some(after) = after else { return Ok::<_, BoxError>(None) };
+            let records = store.audit(query, AuditOrder::OldestAfter(after), EXPORT_BATCH_SIZE).await?;
+            let is_full = records.len() == EXPORT_BATCH_SIZE as usize;
+            let next = records.last().map(|record| record.id).filter(|_| is_full);
+            let items = records.into_iter().map(record_to_api);
+            match format {
+                Format::Csv => write_csv(&mut text, items)?,
+                Format::Ndjson => write_ndjson(&mut text, items)?,
+            }
+            Ok(Some((Bytes::from(text), (next, Vec::new()))))
         }
     })
 }
 
-fn format_line(item: AuditItem, format: Format) -> String {
-    match format {
-        Format::Ndjson => serde_json::to_string(&item).unwrap_or_default() + "\n",
-        Format::Csv => {
-            let AuditItem { id, at, actor, address, action, object, before, after } = item;
-            let json =
-                |value: Option<serde_json::Value>| value.map_or(String::new(), |value| value.to_string());
-            let fields = [id, at, actor.kind, actor.name, address, action, object, json(before), json(after)];
-            fields.map(|field| csv_field(&field)).join(",") + "\r\n"
-        }
+fn write_ndjson(text: &mut Vec<u8>, items: impl Iterator<Item = AuditItem>) -> serde_json::Result<()> {
+    for item in items {
+        serde_json::to_writer(&mut *text, &item)?;
+        text.push(b'\n');
     }
+    Ok(())
 }
 
-/// Escapes a field according to RFC 4180. Prefixes an apostrophe if a spreadsheet would read it as a formula.
-fn csv_field(field: &str) -> String {
-    let guard = if field.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
-    let text = format!("{guard}{field}");
-    if text.contains([',', '"', '\r', '\n']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
+fn write_csv(text: &mut Vec<u8>, items: impl Iterator<Item = AuditItem>) -> csv::Result<()> {
+    let mut writer = csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(text);
+    let json = |value: Option<Value>| value.map_or(String::new(), |value| value.to_string());
+    for AuditItem { id, at, actor, address, action, object, before, after } in items {
+        let fields = [id, at, actor.kind, actor.name, address, action, object, json(before), json(after)];
+        writer.write_record(fields.map(escape_formula))?;
+    }
+    Ok(writer.flush()?)
+}
+
+/// Prefixes an apostrophe if a spreadsheet would read the field as a formula.
+fn escape_formula(field: String) -> String {
+    if field.starts_with(['=', '+', '-', '@', '\t', '\r']) { format!("'{field}") } else { field }
 }
 
 fn parse_query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
@@ -220,9 +222,21 @@ mod tests {
 
     #[test]
     fn csv_fields_are_quoted_and_formulas_escaped() {
-        assert_eq!(csv_field("user/admin"), "user/admin");
-        assert_eq!(csv_field("a,\"b\"\n"), "\"a,\"\"b\"\"\n\"");
-        assert_eq!(csv_field("=1+1"), "'=1+1");
-        assert_eq!(csv_field("@SUM(1,2)"), "\"'@SUM(1,2)\"");
+        let item = AuditItem {
+            id: "1".to_owned(),
+            at: "now".to_owned(),
+            actor: AuditActor { kind: "token".to_owned(), name: "@SUM(1,2)".to_owned() },
+            address: String::new(),
+            action: "=1+1".to_owned(),
+            object: "a,\"b\"\n".to_owned(),
+            before: None,
+            after: None,
+        };
+        let mut text = Vec::new();
+        write_csv(&mut text, [item].into_iter()).unwrap();
+        assert_eq!(
+            String::from_utf8(text).unwrap(),
+            "1,now,token,\"'@SUM(1,2)\",,'=1+1,\"a,\"\"b\"\"\n\",,\r\n"
+        );
     }
 }

@@ -4,6 +4,7 @@
 mod authority;
 mod client;
 mod names;
+mod signing;
 mod source;
 pub(crate) mod task;
 mod verify;
@@ -12,9 +13,11 @@ use std::net::IpAddr;
 
 pub use authority::{CaError, CertificateAuthority};
 pub use client::{ClientAuthority, ClientCertificate, CsrError, csr_public_key};
-pub use names::server_names;
+pub use names::{certificate_names, server_hosts, server_names};
 use rustls::sign::CertifiedKey;
 use sha2::{Digest, Sha256};
+pub(crate) use signing::derived_key;
+pub use signing::{SigningKey, derive_signing_root};
 pub use source::{CertificateFiles, CertificateSource, FilesError};
 pub use verify::BootstrapCas;
 use x509_parser::prelude::{FromDer, X509Certificate};

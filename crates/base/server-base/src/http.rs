@@ -3,6 +3,7 @@
 pub mod caller;
 pub mod client_address;
 pub mod context;
+pub mod editable;
 pub mod headers;
 pub mod idempotency;
 pub mod openapi;

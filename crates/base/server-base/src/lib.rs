@@ -11,6 +11,7 @@ pub mod charts;
 pub mod clock;
 pub mod cluster;
 pub mod coalescing;
+mod editable;
 pub mod events;
 pub mod history;
 pub mod http;
@@ -23,6 +24,7 @@ pub mod tasks;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub use editable::editable;
 pub use http::context::Context;
 use http::openapi;
 use utoipa_axum::router::OpenApiRouter;

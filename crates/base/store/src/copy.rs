@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use model::WallTime;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
 use crate::clock;
@@ -185,9 +186,9 @@ impl DatabaseCopy {
             conn.busy_timeout(Duration::from_secs(5))?;
             return Ok(conn);
         }
+        const URI_SYNTAX: &AsciiSet = &CONTROLS.add(b'%').add(b'?').add(b'#');
         let path = self.path.to_string_lossy();
-        let path = path.replace('%', "%25").replace('?', "%3f").replace('#', "%23");
-        let uri = format!("file:{path}?immutable=1");
+        let uri = format!("file:{}?immutable=1", utf8_percent_encode(&path, URI_SYNTAX));
         Ok(Connection::open_with_flags(uri, flags | OpenFlags::SQLITE_OPEN_URI)?)
     }
 }

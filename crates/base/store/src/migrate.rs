@@ -74,6 +74,10 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0060_commit_statuses.sql"),
     include_str!("../migrations/0061_project_kinds.sql"),
     include_str!("../migrations/0062_safe_defaults.sql"),
+    include_str!("../migrations/0063_deployment_stages.sql"),
+    include_str!("../migrations/0064_source_attempts.sql"),
+    include_str!("../migrations/0065_deployment_plans.sql"),
+    include_str!("../migrations/0066_command_status.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

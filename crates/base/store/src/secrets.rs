@@ -8,7 +8,7 @@ use crate::store::Store;
 use crate::writer::Durability;
 
 /// A secret as it is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SealedSecret {
     /// ID of the key that sealed it.
     pub key_id: String,

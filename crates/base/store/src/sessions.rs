@@ -66,6 +66,40 @@ impl Store {
         .await
     }
 
+    /// A user's unexpired sessions as they were created, newest first.
+    pub async fn sessions_of(&self, user: UserId, now: WallTime) -> Result<Vec<NewSession>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT sha256, csrf_sha256, created_at, expires_at FROM session
+                 WHERE account_id = ?1 AND expires_at > ?2 ORDER BY created_at DESC, sha256",
+            )?;
+            let from_row = |row: &Row<'_>| -> Result<NewSession, StoreError> {
+                Ok(NewSession {
+                    hash: value::hash(row, 0)?,
+                    user,
+                    csrf_hash: value::hash(row, 1)?,
+                    created_at: value::millis(row, 2)?,
+                    expires_at: value::wall_time(row, 3)?,
+                })
+            };
+            let rows = statement.query_map((user.0, now.0), |row| Ok(from_row(row)))?;
+            rows.collect::<Result<Vec<_>, _>>()?.into_iter().collect()
+        })
+        .await
+    }
+
+    /// The names of the users whose sessions and API tokens work.
+    pub async fn users_with_access(&self, now: WallTime) -> Result<Vec<String>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT name FROM account WHERE disabled_at IS NULL AND (access_until IS NULL OR access_until > ?1)",
+            )?;
+            let names = statement.query_map([now.0], |row| row.get::<_, String>(0))?;
+            Ok(names.collect::<Result<Vec<_>, _>>()?)
+        })
+        .await
+    }
+
     /// Deletes a session. Returns whether it existed. Durable.
     pub async fn delete_session(&self, hash: TokenHash, entry: AuditEntry) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {

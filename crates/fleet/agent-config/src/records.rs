@@ -104,7 +104,7 @@ impl Telemetry {
     /// Parses OTLP JSON: one document, or several in a row as the `file` exporter writes them.
     pub fn from_json(text: &str) -> Result<Self, String> {
         let mut all = Self::default();
-        let documents = serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}')).into_iter();
+        let documents = serde_json::Deserializer::from_str(text).into_iter();
         for (index, document) in documents.enumerate() {
             let document: serde_json::Value = document.map_err(|error| format!("invalid JSON: {error}"))?;
             all.append(Self::read(&document).map_err(|error| format!("document {}: {error}", index + 1))?);

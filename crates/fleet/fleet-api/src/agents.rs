@@ -283,6 +283,9 @@ pub struct AgentDetail {
     pub capability_bits: String,
     /// Capability bits unknown to this version, as a decimal string.
     pub unknown_capability_bits: String,
+    /// Whether the agent requires message attestation, so that the server signs its messages to it.
+    #[serde(default)]
+    pub signed_messages: bool,
     /// The health tree.
     #[schema(required)]
     pub health: Option<Health>,

@@ -18,7 +18,7 @@ pub use self::staged::{
     GateCoverage, RolloutFinding, RolloutPoint, RolloutPolicy, RolloutStage, RolloutStrategy, RolloutTimeline,
 };
 use crate::components::MissingComponents;
-use crate::impact::Impact;
+use crate::impact::{Impact, ImpactList};
 use crate::states;
 
 /// Query of `GET /assignments`.
@@ -108,6 +108,9 @@ pub struct Assignment {
     #[serde(default)]
     #[schema(required)]
     pub layer: bool,
+    /// The secret whose next value it rolls out. Its layer is then Muster's own, and not to be edited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staged_secret: Option<String>,
     /// For a package, the version of `revision`.
     #[serde(default)]
     #[schema(required)]
@@ -138,9 +141,9 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// Whether the server lists this action; `None` for an older server, which lists none.
-    pub fn allows(&self, action: Action) -> Option<bool> {
-        Some(self.actions.as_ref()?.iter().any(|name| name == action.as_str()))
+    /// Whether the server lists this action.
+    pub fn allows(&self, action: Action) -> bool {
+        self.actions.iter().flatten().any(|name| name == action.as_str())
     }
 
     /// Whether a gate has rolled it back, or is doing so.
@@ -443,6 +446,10 @@ pub struct Preview {
     #[serde(default)]
     #[schema(required)]
     pub impact: Impact,
+    /// For an existing assignment, the agents that it would no longer govern. `detail` says what becomes of each.
+    #[serde(default)]
+    #[schema(required)]
+    pub leaving: ImpactList,
     /// For an existing assignment, the revision that its agents run, and so the one to compare with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_revision: Option<u32>,

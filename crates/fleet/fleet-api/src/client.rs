@@ -3,6 +3,7 @@
 mod agent_trust;
 mod agents;
 mod assignments;
+mod attestation;
 mod commands;
 mod configs;
 mod connections;

@@ -45,10 +45,18 @@ pub struct RestartedAgent {
     /// `host.name`.
     #[schema(required)]
     pub host: Option<String>,
-    /// `requested`, then `restarted`, `reconnected`, `unhealthy` or `timed out`. An agent that was not sent the command
-    /// is `offline`, `unsupported` or `unapproved`.
+    /// `requested` at first. An agent that reports the result goes on to `executing`, and `restarted`, `failed` or
+    /// `unsupported`. For other agents the server infers `restarted`, `reconnected` or `unhealthy`. Without either it is
+    /// `timed out`. An agent that was not sent the command is `offline`, `unsupported` or `unapproved`.
     #[schema(value_type = states::RestartState)]
     pub state: String,
+    /// Whether the agent reports the result of the command.
+    #[serde(default)]
+    pub reports_result: bool,
+    /// The error that the agent reported, or what the state is inferred from.
+    #[serde(default)]
+    #[schema(required)]
+    pub detail: Option<String>,
 }
 
 /// Body of `POST /agents/{uid}/custom-messages`.

@@ -39,4 +39,22 @@ pub struct ConfigSecret {
     /// The IDs of the rollouts that stage its next value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<String>,
+    /// What has become of the value that those rollouts stage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staged: Option<StagedValue>,
+}
+
+/// The outcome of a secret's next value.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StagedValue {
+    /// The ID of the rollout that is furthest from passing.
+    pub rollout: String,
+    /// That rollout's state.
+    #[schema(value_type = crate::states::AssignmentState)]
+    pub state: String,
+    /// Why it has stopped or was rolled back.
+    #[schema(required)]
+    pub reason: Option<String>,
+    /// Whether the value has passed, and is the secret's own.
+    pub is_adopted: bool,
 }

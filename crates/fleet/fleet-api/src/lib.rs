@@ -2,6 +2,7 @@
 
 pub mod agents;
 pub mod assignments;
+pub mod attestation;
 pub mod client;
 pub mod commands;
 pub mod components;

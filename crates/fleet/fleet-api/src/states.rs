@@ -7,6 +7,7 @@ publish! {
     AssignmentAction = fleet_model::assignment::actions::Action::ALL,
     AssignmentKind = fleet_model::states::AssignmentKind::ALL,
     AssignmentState = fleet_model::AssignmentState::ALL,
+    AttestationSource = fleet_model::states::AttestationSource::ALL,
     AttributeType = model::states::AttributeType::ALL,
     ChangeKind = fleet_model::states::ChangeKind::ALL,
     ConfigState = fleet_model::ConfigState::ALL,

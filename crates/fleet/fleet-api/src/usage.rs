@@ -118,8 +118,12 @@ pub struct UsageRollout {
     pub ended_at: Option<String>,
     /// Whether it has ended, and its savings may still appear.
     pub is_measuring: bool,
-    /// Whether a gate has rolled it back, so that it has no savings.
+    /// Whether a gate or an operator has rolled it back, so that it has no savings.
     pub is_rolled_back: bool,
+    /// Whether its assignment has been removed, as by the rollback of a first revision. It then has no savings.
+    #[serde(default)]
+    #[schema(required)]
+    pub is_removed: bool,
     /// `null` until a minute before it and a minute after it have been counted.
     #[schema(required)]
     pub savings: Option<UsageSavings>,

@@ -3,6 +3,7 @@
 pub mod agent_commands;
 pub mod agents;
 pub mod assignments;
+pub mod attestation;
 pub mod certificates;
 pub mod configs;
 pub mod connections;

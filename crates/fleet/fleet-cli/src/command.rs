@@ -5,6 +5,7 @@ pub mod agents;
 mod apply;
 mod assign;
 pub mod assignments;
+mod attestation;
 pub mod certificates;
 mod components;
 mod config_rollout;
@@ -30,6 +31,7 @@ pub mod views;
 
 pub use agents::agents;
 pub use assignments::assignments;
+pub use attestation::attestation;
 pub use certificates::certificates;
 pub use configs::configs;
 pub use connections::connections;

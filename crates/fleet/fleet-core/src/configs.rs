@@ -16,6 +16,7 @@ mod decide;
 pub mod error;
 pub(crate) mod gate_metrics;
 mod guard;
+pub(crate) mod late_statuses;
 pub mod ledger;
 pub(crate) mod live;
 pub(crate) mod mirror;
@@ -136,6 +137,7 @@ pub struct Configs {
     unsaved_baselines: Mutex<baselines::UnsavedBaselines>,
     offers: offers::SharedOfferState,
     comparisons: recovery::Comparisons,
+    waiting: late_statuses::Waiting,
     /// Latest status of each active rollout.
     pub statuses: Mutex<HashMap<AssignmentId, Status>>,
     /// The sources for which each rollout waits.
@@ -178,6 +180,7 @@ impl Configs {
             unsaved_baselines: Mutex::default(),
             offers: offers::SharedOfferState::new(settings.public_tls, settings.server_ca.clone()),
             comparisons: recovery::Comparisons::new(settings.history.clone()),
+            waiting: Mutex::default(),
             statuses: Mutex::default(),
             awaited_sources: Mutex::default(),
             telemetry: Default::default(),

@@ -4,6 +4,7 @@
 
 pub mod agents;
 pub mod assignments;
+pub mod attestation;
 mod cluster;
 mod components;
 pub mod configs;

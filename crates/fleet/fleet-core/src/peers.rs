@@ -89,6 +89,8 @@ pub enum Notice {
     Tokens,
     /// The trust policy or the client CAs changed.
     TrustSettings,
+    /// The signing keys or their names changed.
+    Attestation,
     /// An operator's trust decision. Each agent is paired with whether its CSR was rejected.
     Decision {
         agents: Vec<(Uid, bool)>,

@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use fleet_model::assignment::{ApprovalState, DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_plan::Plan;
-use fleet_store::{MatchCounts, Preview, PreviewQuery};
+use fleet_store::{AssignmentPreview, MatchCounts, PreviewQuery};
 use model::{AssignmentId, ConfigId, RevisionId, RunningTime, Selector};
 use store::StoreError;
 
@@ -73,7 +73,7 @@ impl Configs {
         proposal: Proposal<'_>,
         revision: RevisionId,
         limit: u32,
-    ) -> Result<Preview, StoreError> {
+    ) -> Result<AssignmentPreview, StoreError> {
         let query = preview_query(&self.plan(), proposal, revision, limit);
         self.store.preview(query).await
     }

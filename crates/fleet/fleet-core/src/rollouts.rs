@@ -202,6 +202,7 @@ impl Rollouts {
         if let Err(error) = self.configs.review_recovery(&self.server).await {
             tracing::warn!(error = %error_chain(&error), "cannot compare agents with the database");
         }
+        self.configs.review_waiting(&self.server);
         self.drain_updates(placements);
         self.configs.review_holds(&self.server).await;
         self.persist_placements(placements).await;

@@ -25,6 +25,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::agents::{self};
+use crate::attestation::{self, Attestation};
 use crate::cluster::{calls, invalidation};
 use crate::components::Components;
 use crate::configs::Configs;
@@ -47,8 +48,6 @@ const FINAL_WRITE_TIMEOUT: Duration = Duration::from_mins(5);
 /// Fleet settings.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Whether the OpAMP listener itself uses TLS.
-    pub terminates_tls: bool,
     /// Maximum number of stored agents.
     pub max_agents: Option<u64>,
     /// Maximum number of connections that may be waiting for admission.
@@ -69,6 +68,10 @@ pub struct Settings {
     pub public_tls: bool,
     /// The server's own CA in PEM, if it issued the server's certificate.
     pub server_ca: Option<String>,
+    /// The server's own host names and addresses.
+    pub hosts: Vec<String>,
+    /// The source of the server's TLS certificate.
+    pub certificates: Option<Arc<server_base::ca::CertificateSource>>,
     /// Whether the database has lost changes.
     pub history: server_base::history::History,
 }
@@ -103,7 +106,9 @@ impl Runtime {
         }
         let counts = store.agent_counts().await?;
         let quota = Arc::new(AgentQuota::new(counts.total + counts.replaced, settings.max_agents));
-        let trust = Trust::load(store.clone(), sealer.clone(), settings.terminates_tls).await?;
+        let trust = Trust::load(store.clone(), sealer.clone(), settings.certificates.is_some()).await?;
+        let attestation =
+            Attestation::new(sealer.clone(), settings.hosts.clone(), settings.certificates.clone());
         let configs =
             Arc::new(Configs::load(store.clone(), sealer, hub.clone(), peers.clone(), &settings).await?);
         let endpoint = Endpoint {
@@ -122,6 +127,8 @@ impl Runtime {
             components: Components::load(store.clone()).await?,
             custom_messages: Default::default(),
             restart_started: Default::default(),
+            restart_reports: Default::default(),
+            attestation,
             peers,
             cursor,
         };
@@ -131,6 +138,7 @@ impl Runtime {
             server_base::clock::now_utc().into(),
             server_base::random::fill,
         );
+        attestation::reload(&server).await?;
         let proxies = settings.trusted_proxies.clone();
         server.set_trusted_proxies(move |address| proxies.trusts(address));
         server.admission().set_limit(settings.max_admissions);
@@ -268,6 +276,8 @@ impl Runtime {
         base.supervise("silent agents", &self.server, agents::silence::run);
         base.supervise("agent monitor", &self.server, agents::monitor::run);
         base.supervise("server heartbeat", self, crate::agents::heartbeat::run);
+        base.supervise("restart results", &self.server, crate::restarts::store_reports);
+        base.supervise("message attestation", &self.server, attestation::run);
         base.supervise("agent trust", &self.server, trust::task::run);
         if self.store.is_shared() {
             base.supervise("cluster notices", &self.server.handler().peers, Peers::run);
@@ -306,7 +316,11 @@ impl Serving {
         self.shutdown_tx.send_replace(true);
         let configs = &self.server.handler().configs;
         let outlines = configs.ledger.flush(&configs.store, &configs.peers);
-        let writes = async { tokio::join!(self.writer, outlines) };
+        let restarts = async {
+            let reports = self.server.handler().restart_reports.take();
+            if reports.is_empty() { Ok(()) } else { configs.store.report_restarts(reports).await }
+        };
+        let writes = async { tokio::join!(self.writer, outlines, restarts) };
         let _ = tokio::time::timeout(FINAL_WRITE_TIMEOUT, writes).await;
         let join = move || self.threads.into_iter().for_each(|thread| drop(thread.join()));
         let _ = tokio::task::spawn_blocking(join).await;

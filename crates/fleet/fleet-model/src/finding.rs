@@ -72,7 +72,7 @@ pub struct Finding {
     pub detail: String,
     /// Whether a person has accepted it, or it needs nobody to, like a drop of debug logs alone.
     pub is_accepted: bool,
-    /// The exporters whose content showed it; none if counters did, or an older supervisor.
+    /// The exporters whose content showed it; none if counters did.
     #[serde(default)]
     pub exporters: Vec<String>,
     /// The number of records behind `percent`; 0 if that is unknown.

@@ -1,13 +1,29 @@
-//! The outcome of a restart command. OpAMP has no reply to a command, so it is inferred from later reports.
+//! The outcome of a restart command. An agent with ReportsCommandStatus reports it. For other agents it is inferred from
+//! their health reports.
+
+use opamp_proto::wire::CommandStatuses;
 
 use crate::states::RestartState;
 
-/// The state of an agent that has no outcome yet.
-pub const REQUESTED: &str = RestartState::Requested.as_str();
+/// The states of an agent that has no outcome yet.
+pub const OPEN: [&str; 2] = [RestartState::Requested.as_str(), RestartState::Executing.as_str()];
+
+/// The state that a reported command status stands for; `None` if it is unset or unknown to this version.
+pub fn reported_state(status: i32) -> Option<RestartState> {
+    match CommandStatuses::try_from(status) {
+        Ok(CommandStatuses::Executing) => Some(RestartState::Executing),
+        Ok(CommandStatuses::Completed) => Some(RestartState::Restarted),
+        Ok(CommandStatuses::Failed) => Some(RestartState::Failed),
+        Ok(CommandStatuses::Unsupported) => Some(RestartState::Unsupported),
+        Ok(CommandStatuses::Unset) | Err(_) => None,
+    }
+}
 
 /// An agent's observed state since the command was queued.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Observation {
+    /// Whether it reports the command's result. Nothing is then inferred.
+    pub reports_result: bool,
     /// The start time in its health report before the command; 0: none.
     pub started_before: u64,
     /// The start time that it, or the agent that replaced it, reports now.
@@ -23,6 +39,9 @@ pub struct Observation {
 impl Observation {
     /// The final state, once there is one. An unhealthy agent has until the timeout to recover.
     pub const fn outcome(self) -> Option<&'static str> {
+        if self.reports_result {
+            return if self.overdue { Some(RestartState::TimedOut.as_str()) } else { None };
+        }
         if self.unhealthy {
             return if self.overdue { Some(RestartState::Unhealthy.as_str()) } else { None };
         }
@@ -32,5 +51,27 @@ impl Observation {
             _ if self.overdue => Some(RestartState::TimedOut.as_str()),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_command_status_is_no_outcome() {
+        assert_eq!(reported_state(CommandStatuses::Completed.into()), Some(RestartState::Restarted));
+        for status in [0, 5, -1, i32::MAX] {
+            assert_eq!(reported_state(status), None);
+        }
+    }
+
+    #[test]
+    fn new_start_time_is_no_outcome_for_an_agent_that_reports_results() {
+        let restarted = Observation { started_before: 1, started: 2, ..Observation::default() };
+        assert_eq!(restarted.outcome(), Some("restarted"));
+        let reporting = Observation { reports_result: true, ..restarted };
+        assert_eq!(reporting.outcome(), None);
+        assert_eq!(Observation { overdue: true, ..reporting }.outcome(), Some("timed out"));
     }
 }

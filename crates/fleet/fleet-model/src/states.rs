@@ -48,10 +48,18 @@ states! {
         ToAgent = "to_agent",
     }
 
+    /// Where the keys that sign messages to agents come from.
+    pub enum AttestationSource {
+        BuiltIn = "built-in",
+        Imported = "imported",
+    }
+
     /// The outcome of a restart command for one agent.
     pub enum RestartState {
         Requested = "requested",
+        Executing = "executing",
         Restarted = "restarted",
+        Failed = "failed",
         Reconnected = "reconnected",
         Unhealthy = "unhealthy",
         TimedOut = "timed out",

@@ -2,7 +2,6 @@
 //! revisions. A `Rendering` adds one agent's values. Its text is generated on send and never stored.
 
 use std::collections::HashMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use agent_config::bridge::Contents;
@@ -295,8 +294,7 @@ impl Rendering {
             hashed.extend((bytes.len() as u64).to_be_bytes());
             hashed.extend(bytes);
         }
-        // The rendering is immutable, so it is unwind-safe.
-        let this = AssertUnwindSafe(self.clone());
+        let this = self.clone();
         ConfigOffer::deferred(tagged(&sha256(&hashed), self.composition.has_base), move || this.to_wire())
     }
 

@@ -42,7 +42,7 @@ pub use forget::ForgetOutcome;
 pub use labels::{LabelReport, LabelTarget};
 pub use placements::{AgentName, AssignmentCount};
 pub use precedence::MatchCounts;
-pub use preview::{Preview, PreviewAgent, PreviewOutcome, PreviewQuery};
+pub use preview::{AssignmentPreview, PreviewAgent, PreviewOutcome, PreviewQuery};
 pub use query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 pub use row::AgentBinding;
 pub(crate) use statements::Statements;

@@ -230,8 +230,7 @@ impl Store {
 
 /// Returns a revision's state for the audit log: its number, hash and message, never its content.
 fn audit_state(row: &RevisionRow) -> serde_json::Value {
-    let hash: String = row.hash.iter().map(|byte| format!("{byte:02x}")).collect();
-    serde_json::json!({ "revision": row.number, "hash": hash, "message": row.message })
+    serde_json::json!({ "revision": row.number, "hash": hex::encode(&row.hash), "message": row.message })
 }
 
 fn insert_revision(

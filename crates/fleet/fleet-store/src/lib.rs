@@ -23,7 +23,7 @@ pub use agents::forget::ForgetOutcome;
 pub use agents::labels::{LabelReport, LabelTarget};
 pub use agents::placements::{AgentName, AssignmentCount};
 pub use agents::precedence::MatchCounts;
-pub use agents::preview::{Preview, PreviewAgent, PreviewOutcome, PreviewQuery};
+pub use agents::preview::{AssignmentPreview, PreviewAgent, PreviewOutcome, PreviewQuery};
 pub use agents::query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 pub use agents::row::AgentBinding;
 pub use agents::stats::VersionCount;
@@ -37,7 +37,7 @@ pub use configs::types::{
 pub use credentials::NewCredential;
 pub use packages::{PackageFile, PackageRow};
 pub use rejections::Rejection;
-pub use restarts::RestartRow;
+pub use restarts::{CommandId, RestartReport, RestartRow, RestartTarget};
 pub use token_rotations::TokenRotation;
 pub use views::{CreateViewOutcome, NewView, ViewRow};
 

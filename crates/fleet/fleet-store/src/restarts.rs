@@ -1,6 +1,7 @@
-//! Restart commands and their observed outcomes.
+//! Restart commands and their outcomes.
 
-use fleet_model::restart::{Observation, REQUESTED};
+use fleet_model::restart::{OPEN, Observation};
+use fleet_model::states::RestartState;
 use model::RunningTime;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{ComponentHealth, Message};
@@ -16,6 +17,27 @@ use crate::value::{self, signed, unsigned};
 /// Number of restarts whose outcomes are retained.
 const MAX_HISTORY: i64 = 100;
 
+/// Identifies the command to one agent. It is random, so only that agent can report on it, also under a new
+/// instance_uid, and a restored database never reuses one.
+pub type CommandId = [u8; 16];
+
+/// One agent of a new restart.
+#[derive(Debug, Clone, Copy)]
+pub struct RestartTarget {
+    pub uid: InstanceUid,
+    pub state: RestartState,
+    /// `None` unless the agent reports the result.
+    pub command_id: Option<CommandId>,
+}
+
+/// What an agent reported about a command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestartReport {
+    pub command_id: CommandId,
+    pub state: RestartState,
+    pub error: Option<String>,
+}
+
 /// One agent of a restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestartRow {
@@ -25,13 +47,16 @@ pub struct RestartRow {
     /// `host.name`.
     pub host: Option<String>,
     pub state: String,
+    pub reports_result: bool,
+    /// The error that the agent reported.
+    pub error: Option<String>,
 }
 
 impl Store {
     /// Records a restart with each agent's initial state and current start time, and returns its ID. Durable.
     pub async fn begin_restart(
         &self,
-        agents: Vec<(InstanceUid, &'static str)>,
+        agents: Vec<RestartTarget>,
         deadline: RunningTime,
         entry: AuditEntry,
     ) -> Result<i64, StoreError> {
@@ -44,14 +69,31 @@ impl Store {
                 (id - MAX_HISTORY, entry.at.0),
             )?;
             let mut insert = conn.prepare_cached(
-                "INSERT INTO restart_agent (restart_id, uid, state, started_before) VALUES (?1, ?2, ?3, ?4)",
+                "INSERT INTO restart_agent (restart_id, uid, state, started_before, command_id)
+                 VALUES (?1, ?2, ?3, ?4, ?5)",
             )?;
-            for (uid, state) in &agents {
+            for RestartTarget { uid, state, command_id } in &agents {
                 let started = observe(conn, uid.as_bytes(), entry.at)?.started;
-                insert.submit((id, uid.as_bytes(), state, signed(started)))?;
+                insert.submit((id, uid.as_bytes(), state.as_str(), signed(started), command_id))?;
             }
             audit::record(db, &entry.with_object(format!("restart/{id}")))?;
             Ok(id)
+        })
+        .await
+    }
+
+    /// Records what agents reported, in order. A reported result is final, and replaces a timeout. Durable.
+    pub async fn report_restarts(&self, reports: Vec<RestartReport>) -> Result<(), StoreError> {
+        self.write(Durability::Durable, reports.len(), move |db| {
+            let mut update = db.conn.prepare_cached(
+                "UPDATE restart_agent SET state = ?2, error = ?3 WHERE command_id = ?1 AND state IN (?4, ?5, ?6)",
+            )?;
+            for RestartReport { command_id, state, error } in &reports {
+                // Progress does not reopen a restart that has timed out.
+                let replaced = if *state == RestartState::Executing { *state } else { RestartState::TimedOut };
+                update.submit((command_id, state.as_str(), error, OPEN[0], OPEN[1], replaced.as_str()))?;
+            }
+            Ok(())
         })
         .await
     }
@@ -60,20 +102,23 @@ impl Store {
     pub async fn settle_restarts(&self, now: RunningTime) -> Result<usize, StoreError> {
         let observed = self.read_snapshot(move |reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT r.id, a.uid, r.requested_at, a.started_before, r.deadline <= ?1
-                 FROM restart_agent a JOIN restart r ON r.id = a.restart_id WHERE a.state = ?2",
+                "SELECT r.id, a.uid, r.requested_at, a.started_before, r.deadline <= ?1, a.command_id IS NOT NULL
+                 FROM restart_agent a JOIN restart r ON r.id = a.restart_id WHERE a.state IN (?2, ?3)",
             )?;
-            let (mut rows, mut settled, mut pending) = (statement.query((now.0, REQUESTED))?, Vec::new(), 0);
+            let mut rows = statement.query((now.0, OPEN[0], OPEN[1]))?;
+            let mut settled = Vec::new();
+            let mut pending = 0;
             while let Some(row) = rows.next_row()? {
                 let uid: [u8; 16] = row.get(1)?;
                 let observation = observe(&reader.conn, &uid, RunningTime(row.get(2)?))?;
                 let observation = Observation {
                     started_before: unsigned(row.get(3)?),
                     overdue: row.get(4)?,
+                    reports_result: row.get(5)?,
                     ..observation
                 };
                 match observation.outcome() {
-                    Some(state) => settled.push((row.get::<_, i64>(0)?, uid, state)),
+                    Some(state) => settled.push((row.get::<_, i64>(0)?, uid, state, OPEN[0], OPEN[1])),
                     None => pending += 1,
                 }
             }
@@ -84,7 +129,8 @@ impl Store {
             return Ok(pending);
         }
         self.write(Durability::WriteBehind, settled.len(), move |db| {
-            let sql = "UPDATE restart_agent SET state = ?3 WHERE restart_id = ?1 AND uid = ?2";
+            // A result may have been reported since the snapshot.
+            let sql = "UPDATE restart_agent SET state = ?3 WHERE restart_id = ?1 AND uid = ?2 AND state IN (?4, ?5)";
             for outcome in &settled {
                 db.conn.prepare_cached(sql)?.submit(*outcome)?;
             }
@@ -97,12 +143,13 @@ impl Store {
     pub async fn restart(&self, id: i64) -> Result<Vec<RestartRow>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT r.uid, nullif(a.name, ''), nullif(a.host, ''), r.state FROM restart_agent r
+                "SELECT r.uid, nullif(a.name, ''), nullif(a.host, ''), r.state, r.command_id IS NOT NULL, r.error
+                 FROM restart_agent r
                  LEFT JOIN agent a ON a.uid = r.uid WHERE r.restart_id = ?1 ORDER BY a.name NULLS FIRST, r.uid",
             )?;
             let rows = statement.query_and_then([id], |row| {
                 let uid = value::uid(&row.get::<_, [u8; 16]>(0)?)?;
-                Ok(RestartRow { uid, name: row.get(1)?, host: row.get(2)?, state: row.get(3)? })
+                Ok(RestartRow { uid, name: row.get(1)?, host: row.get(2)?, state: row.get(3)?, reports_result: row.get(4)?, error: row.get(5)? })
             })?;
             rows.collect()
         })

@@ -10,7 +10,7 @@ mod drafts;
 mod impact;
 mod overrides;
 mod pipelines;
-mod policy;
+pub(crate) mod policy;
 mod rendered;
 mod revisions;
 mod rollouts;

@@ -2,11 +2,13 @@
 
 mod agent_conditions;
 mod agents;
+mod attestation;
 mod cluster;
 mod configs;
 mod connections;
 mod context;
 mod custom_messages;
+mod editable;
 mod enrolment;
 pub mod holds;
 mod names;
@@ -24,6 +26,8 @@ pub use agent_conditions::watch_agents;
 pub use configs::strategy::{check_config_name, check_rollout};
 pub use configs::watch_rollouts;
 pub use context::Context;
+pub use editable::editable;
+pub use fleet_core::attestation::problem as attestation_problem;
 pub use fleet_core::runtime::{OPAMP_PATH, Runtime, Serving, Settings};
 pub use samples::exchange::peer_router;
 pub use samples::expire_samples;
@@ -35,6 +39,7 @@ pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(server_base::routes!(throughput::show))
         .merge(agents::router())
+        .merge(attestation::router())
         .merge(cluster::router())
         .merge(configs::router())
         .merge(connections::routes::router())

@@ -2,7 +2,7 @@
 
 mod download;
 pub(crate) mod routes;
-mod signing;
+pub(crate) mod signing;
 
 use fleet_model::assignment::slot::PACKAGE_PREFIX;
 use fleet_plan::catalogue::{ANY_PLATFORM, Catalogue};

@@ -158,7 +158,7 @@ fn display_name(agent: &Affected) -> String {
     agent.host.as_ref().or(agent.name.as_ref()).cloned().unwrap_or_else(|| agent.uid.to_string())
 }
 
-fn add(list: &mut ImpactList, agent: &Affected, detail: &str, limit: u32) {
+pub(crate) fn add(list: &mut ImpactList, agent: &Affected, detail: &str, limit: u32) {
     list.total += 1;
     if list.items.len() < limit as usize {
         let item = ImpactItem {

@@ -6,8 +6,10 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use fleet_api::commands::{AgentRestart, NewAgentRestart, RestartedAgent};
+use fleet_core::restarts::{self, BeginError};
 use fleet_model::remote_config::DRAIN_CAPABILITY;
-use fleet_model::restart::REQUESTED;
+use fleet_model::restart::OPEN;
+use fleet_model::states::RestartState;
 use fleet_store::RestartRow;
 use model::Role;
 use opamp_proto::wire::{CustomCapabilities, Message as _};
@@ -56,7 +58,11 @@ async fn create(
     if !new.lose_queues {
         require_no_loss(&context, &uids).await?;
     }
-    let id = fleet_core::restarts::begin(&context.server, uids, Duration::from_secs(seconds), entry).await?;
+    let id = match restarts::begin(&context.server, uids, Duration::from_secs(seconds), entry).await {
+        Ok(id) => id,
+        Err(BeginError::Store(error)) => return Err(error.into()),
+        Err(error) => return Err(ApiError::internal(&error)),
+    };
     Ok((StatusCode::CREATED, show(State(context), caller, PathParam(id.to_string())).await?))
 }
 
@@ -102,12 +108,28 @@ async fn show(
     if rows.is_empty() {
         return Err(ApiError::not_found(format!("restart {id} not found")));
     }
-    let done = rows.iter().all(|row| row.state != REQUESTED);
-    let agent = |RestartRow { uid, name, host, state }| RestartedAgent {
-        instance_uid: uid.to_string(),
-        name,
-        host,
-        state,
+    let done = rows.iter().all(|row| !OPEN.contains(&row.state.as_str()));
+    Ok(Json(AgentRestart { id, done, agents: rows.into_iter().map(restarted_agent).collect() }))
+}
+
+fn restarted_agent(row: RestartRow) -> RestartedAgent {
+    let RestartRow { uid, name, host, state, reports_result, error } = row;
+    let evidence = match (reports_result, RestartState::of(&state)) {
+        (true, Some(RestartState::TimedOut)) => {
+            Some("the agent has not reported a result yet; the command may be lost, and is not sent again")
+        }
+        (true, _) => None,
+        (false, Some(RestartState::Requested)) => Some("this agent reports no result"),
+        (false, Some(RestartState::Restarted)) => {
+            Some("this agent reports no result, but its start time changed")
+        }
+        (false, Some(RestartState::Reconnected)) => {
+            Some("this agent reports no result, so it may not have restarted")
+        }
+        (false, Some(RestartState::Unhealthy)) => Some("this agent reports no result, and is unhealthy"),
+        (false, Some(RestartState::TimedOut)) => Some("this agent reports no result, and no new start time"),
+        (false, _) => None,
     };
-    Ok(Json(AgentRestart { id, done, agents: rows.into_iter().map(agent).collect() }))
+    let detail = error.or(evidence.map(str::to_owned));
+    RestartedAgent { instance_uid: uid.to_string(), name, host, state, reports_result, detail }
 }

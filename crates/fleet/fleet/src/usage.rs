@@ -91,9 +91,10 @@ async fn show(
     let ledger = context.usage.read().await.ok_or_else(not_loaded)?;
     let notes = check_keys(&context, &ledger, &selector)?;
     query.groups = visible_groups(&ledger, &caller, &selector);
+    let plan = context.configs.plan();
     let respond = move || {
         let table = ledger.table(&query, &frames, &earlier, now);
-        json::usage(&ledger, &query, &frames.period, table, notes)
+        json::usage((&*ledger, &*plan), &query, &frames.period, table, notes)
     };
     server_base::tasks::blocking(respond).await.map(Json).map_err(|error| ApiError::internal(&error))
 }
@@ -166,10 +167,13 @@ async fn of_assignment(
     caller: Caller,
     PathParam(id): PathParam,
 ) -> Result<Json<AssignmentUsage>, ApiError> {
-    let assignment = crate::configs::find(&context.configs.plan(), &id)?.clone();
+    let plan = context.configs.plan();
+    let assignment = crate::configs::find(&plan, &id)?;
     let ledger = context.usage.read().await.ok_or_else(not_loaded)?;
     let groups = visible_groups(&ledger, &caller, &Selector::default());
     let last = ledger.marks().rfind(|mark| mark.rollout.assignment == assignment.id);
     let last = last.filter(|mark| Some(mark.rollout.revision) == assignment.goal());
-    Ok(Json(AssignmentUsage { rollout: last.and_then(|mark| json::rollout(&ledger, mark, &groups)) }))
+    Ok(Json(AssignmentUsage {
+        rollout: last.and_then(|mark| json::rollout((&*ledger, &*plan), mark, &groups)),
+    }))
 }

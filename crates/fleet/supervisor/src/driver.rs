@@ -7,6 +7,7 @@ mod custom;
 mod drain;
 mod launcher;
 mod oom;
+mod restarts;
 mod sampling;
 mod standby;
 mod startup;
@@ -34,7 +35,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::machine::{Action, Input, Machine, Slot, Transition};
-use crate::plan::{Desired, Plan};
+use crate::plan::{Desired, LaunchPlan};
 use crate::settings::{Mode, Settings};
 use crate::storage::{Storage, Takeover};
 use crate::uplink::{Change, Job};
@@ -49,8 +50,8 @@ struct Driver {
     /// Jobs from the client's hooks.
     offers: mpsc::UnboundedReceiver<Job>,
     queue: VecDeque<Job>,
-    current: Arc<Plan>,
-    trial: Option<Trial>,
+    current: Arc<LaunchPlan>,
+    trial: Option<ConfigTrial>,
     validation: JoinSet<Result<Box<Prepared>, String>>,
     run: Option<agent::Run>,
     telemetry: Option<telemetry::Telemetry>,
@@ -63,6 +64,7 @@ struct Driver {
     /// The last reported health, without the status of a deferred restart.
     health: wire::ComponentHealth,
     drain: drain::Drain,
+    restarts: restarts::Restarts,
     oom: oom::OomWatch,
     sampling: sampling::Sampling,
     comparing: comparing::Comparing,
@@ -75,9 +77,9 @@ struct Driver {
     metrics: Option<watch::Receiver<Bytes>>,
 }
 
-struct Trial {
+struct ConfigTrial {
     job: Job,
-    plan: Arc<Plan>,
+    plan: Arc<LaunchPlan>,
     prepared: Prepared,
     /// The agent's output belongs to this trial.
     validated: bool,
@@ -234,10 +236,8 @@ impl Driver {
                 config: Some(offer.config),
                 config_hash: offer.hash,
             }),
-            Notification::Event(Event::RestartRequested) => match self.force_restart() {
-                true => return,
-                false => Change::Restart,
-            },
+            Notification::Restart { id } => return self.request_restart(id),
+            Notification::RestartResumed { id } => return self.resume_restart(id),
             Notification::Event(Event::InstanceUidChanged { new, .. }) => {
                 self.report_description();
                 Change::InstanceUid(new)
@@ -303,6 +303,7 @@ impl Driver {
                 }
                 self.perform(action);
             }
+            self.complete_restarts();
             self.publish_tap_state();
             if self.machine.is_busy() || self.drain.is_waiting() {
                 return true;
@@ -348,7 +349,7 @@ impl Driver {
         }
         // The effective configuration is not reported while it has a tap.
         desired.tap.take_if(|_| !matches!(job.change, Change::Tap(_)));
-        match Plan::render(settings, desired, self.launcher.port()) {
+        match LaunchPlan::render(settings, desired, self.launcher.port()) {
             Ok(mut plan) => {
                 let transition = self.transition(&job.change, &plan);
                 if transition == Transition::None && matches!(job.change, Change::Remote(_)) {
@@ -361,8 +362,12 @@ impl Driver {
                     plan.counts.clone_from(&self.current.counts);
                 }
                 tracing::info!(?transition, "trying a change");
-                self.trial =
-                    Some(Trial { job, plan: Arc::new(plan), prepared: Prepared::default(), validated: true });
+                self.trial = Some(ConfigTrial {
+                    job,
+                    plan: Arc::new(plan),
+                    prepared: Prepared::default(),
+                    validated: true,
+                });
                 self.feed(Input::Propose(transition));
             }
             Err(reason) => {
@@ -374,7 +379,7 @@ impl Driver {
         }
     }
 
-    fn transition(&self, change: &Change, plan: &Plan) -> Transition {
+    fn transition(&self, change: &Change, plan: &LaunchPlan) -> Transition {
         let can_reload = self.launcher.settings.agent.reload.is_some() && !matches!(change, Change::Restart);
         // The tap of a comparison is in no plan.
         if matches!(change, Change::Tap(_)) && self.is_tap_removal_due() {
@@ -391,7 +396,7 @@ impl Driver {
         self.finish(job, result);
     }
 
-    fn plan(&self, slot: Slot) -> Arc<Plan> {
+    fn plan(&self, slot: Slot) -> Arc<LaunchPlan> {
         self.trial
             .as_ref()
             .filter(|_| slot == Slot::Candidate)
@@ -403,6 +408,7 @@ impl Driver {
         match action {
             Action::Validate => self.validate(),
             Action::Start(slot) => {
+                self.note_start(slot);
                 if let Err(reason) = self.start_agent(self.plan(slot)) {
                     self.feed(Input::Exited(reason));
                 }
@@ -436,7 +442,10 @@ impl Driver {
                 }
             }
             Action::ReportDown(reason) => self.report_down(&reason),
-            Action::ReportIdle => self.report_idle(),
+            Action::ReportIdle => {
+                self.fail_restarts_as_idle();
+                self.report_idle();
+            }
             Action::Exit => {}
         }
     }
@@ -462,7 +471,7 @@ impl Driver {
     }
 
     fn accept(&mut self) {
-        let Some(Trial { job, plan, prepared, .. }) = self.trial.take() else { return };
+        let Some(ConfigTrial { job, plan, prepared, .. }) = self.trial.take() else { return };
         if let Some(Identity { description, components }) = prepared.identity.filter(|_| plan.files.is_none())
         {
             self.description = description;

@@ -2,10 +2,13 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+
+use atomic_write_file::AtomicWriteFile;
+use atomic_write_file::unix::OpenOptionsExt as _;
 
 use crate::settings::{Settings, Sources};
 use crate::storage::{LAST_CONNECTION, SUBDIRECTORY};
@@ -189,11 +192,15 @@ storage:
                 fs::create_dir_all(directory)?;
                 fs::set_permissions(directory, fs::Permissions::from_mode(0o755))?;
             }
-            let mut file = tempfile::NamedTempFile::new_in(directory)?;
+            let mut file = AtomicWriteFile::options()
+                .preserve_mode(false)
+                .preserve_owner(false)
+                .mode(0o600)
+                .open(&path)?;
             file.write_all(text.as_bytes())?;
-            chown(file.path(), None, group)?;
-            file.as_file().set_permissions(fs::Permissions::from_mode(mode))?;
-            file.persist(&path)?.sync_all()
+            fchown(file.as_file(), None, group)?;
+            file.set_permissions(fs::Permissions::from_mode(mode))?;
+            file.commit()
         };
         write().map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         Ok(format!("Wrote {}", path.display()))

@@ -155,6 +155,11 @@ impl Machine {
         self.trial.is_some() || self.shutting_down
     }
 
+    /// Whether the process has been healthy for a whole window since its start, and still is.
+    pub(crate) const fn is_running(&self) -> bool {
+        matches!(&self.process, Process::Up(Run { proven: true, health: Ok(_), .. }))
+    }
+
     pub(crate) fn poll_action(&mut self) -> Option<Action> {
         self.actions.pop_front()
     }

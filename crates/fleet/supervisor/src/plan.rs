@@ -55,7 +55,7 @@ impl Desired {
 /// Contents by relative file name.
 pub(crate) type Files = BTreeMap<String, Bytes>;
 
-pub(crate) struct Plan {
+pub(crate) struct LaunchPlan {
     pub(crate) desired: Desired,
     /// `None` if there is nothing to run.
     pub(crate) files: Option<Files>,
@@ -64,7 +64,7 @@ pub(crate) struct Plan {
     pub(crate) counts: OnceLock<Destination>,
 }
 
-impl Plan {
+impl LaunchPlan {
     /// Applies the allow lists and renders the files. `port` is the supervisor's local OpAMP port.
     pub(crate) fn render(settings: &Settings, desired: Desired, port: u16) -> Result<Self, String> {
         let files = match &settings.mode {

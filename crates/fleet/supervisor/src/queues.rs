@@ -2,6 +2,10 @@
 //!
 //! A Collector that shuts down drops the requests that wait for a retry, and tries each other queued request once. A
 //! restart is therefore safe only while its exporters deliver, and only a new export can show that they still do.
+//!
+//! An exporter has a backlog if more is pending than its recent minimum, or if requests pile up behind its consumers.
+//! After an interval in which it sent nothing, the backlog lasts until the queue is empty, or until it is near its earlier
+//! level and the longest retry delay has passed. Of a queue with `batch`, only the requests in flight count.
 
 #[cfg(test)]
 mod tests;
@@ -124,7 +128,7 @@ impl History {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum DrainVerdict {
     Restart,
     /// The next export decides.
     Wait,
@@ -176,13 +180,13 @@ impl Queues {
     }
 
     /// Judges a restart into `next` that has been ready since `since`.
-    pub(crate) fn verdict(&self, now: Moment, since: Moment, next: &Exporters) -> Verdict {
+    pub(crate) fn verdict(&self, now: Moment, since: Moment, next: &Exporters) -> DrainVerdict {
         if self.exporters.remote().all(|id| self.exporters.hands_over(next, id)) {
-            return Verdict::Restart;
+            return DrainVerdict::Restart;
         }
         let give_up = (self.updated + self.interval + EXPORT_MARGIN).min(since + MAX_EXPORT_WAIT);
         if self.updated <= since && now < give_up {
-            return Verdict::Wait;
+            return DrainVerdict::Wait;
         }
         // Waiting for an exporter that does not work at all would keep out the change that repairs it.
         let is_repaired = |id: &str, history: &History| {
@@ -197,11 +201,11 @@ impl Queues {
             })
             .collect();
         if backlogs.is_empty() {
-            Verdict::Restart
+            DrainVerdict::Restart
         } else if now - since >= REPORT_AFTER || backlogs.iter().any(|(_, it)| it.last_stall.is_some()) {
-            Verdict::Blocked(backlogs.iter().map(|((id, _), _)| id.to_string()).collect())
+            DrainVerdict::Blocked(backlogs.iter().map(|((id, _), _)| id.to_string()).collect())
         } else {
-            Verdict::Wait
+            DrainVerdict::Wait
         }
     }
 }

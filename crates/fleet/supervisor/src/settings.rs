@@ -1,6 +1,7 @@
-//! supervisor.yaml: the upstream supervisor's format, plus `allow` and the keys of generic mode.
+//! supervisor.yaml: the upstream supervisor's format, plus `allow`, `attestation` and the keys of generic mode.
 
 mod agent;
+mod attestation;
 mod reader;
 mod server;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use agent::base_name;
+pub(crate) use attestation::Attestation;
 use bytes::Bytes;
 use fleet_model::remote_config::{
     COMPARE_CAPABILITY, DRAIN_CAPABILITY, METRICS_CAPABILITY, OUTPUT_CAPABILITY, USAGE_CAPABILITY,
@@ -59,6 +61,7 @@ pub struct Settings {
     /// Warnings for the log, such as ignored keys.
     pub warnings: Vec<String>,
     pub(crate) server: Server,
+    pub(crate) attestation: Attestation,
     pub(crate) capabilities: AgentCapabilities,
     pub(crate) agent: Agent,
     pub(crate) mode: Mode,
@@ -193,6 +196,7 @@ impl Settings {
             "agent",
             "storage",
             "allow",
+            "attestation",
             "telemetry",
             "healthcheck",
             "extensions",
@@ -212,6 +216,7 @@ impl Settings {
             debug_logs: logs.get("level").text()?.is_some_and(|level| level.eq_ignore_ascii_case("debug")),
             json_logs: logs.get("encoding").text()?.as_deref() == Some("json"),
             server,
+            attestation: attestation::parse(&root.get("attestation"))?,
             capabilities: capabilities(&root.get("capabilities"), &agent)?,
             policy: policy(&allow, &mode)?,
             allowed_hosts: allow.get("hosts").optional_list()?,
@@ -259,9 +264,15 @@ impl Settings {
     /// A summary for `--check`, as labels and values. It contains no credentials.
     pub fn summary(&self) -> Vec<(&'static str, String)> {
         let mode = if matches!(self.mode, Mode::Collector(_)) { "collector" } else { "generic" };
+        let attestation = match self.attestation {
+            Attestation::Off => "off",
+            Attestation::Anchor(_) => "required",
+            Attestation::TrustOnFirstUse => "required, with trust on first use",
+        };
         vec![
             ("Mode", mode.to_owned()),
             ("Server", self.server.endpoint.to_string()),
+            ("Attestation", attestation.to_owned()),
             ("Executable", self.agent.executable.display().to_string()),
             ("Storage", self.storage.display().to_string()),
             ("Capabilities", self.capabilities.names().collect::<Vec<_>>().join(", ")),

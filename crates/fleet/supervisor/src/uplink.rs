@@ -12,7 +12,7 @@ use opamp_proto::InstanceUid;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, PackageType};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::settings::{Mode, Settings};
+use crate::settings::{Attestation, Mode, Settings};
 
 pub(crate) enum Change {
     Remote(wire::AgentRemoteConfig),
@@ -166,6 +166,14 @@ pub(crate) fn builder(
     if capabilities.has(Bit::AcceptsOpAmpConnectionSettings) {
         builder = builder.accept_connection_settings();
     }
+    if capabilities.has(Bit::AcceptsRestartCommand) {
+        builder = builder.report_command_status();
+    }
+    builder = match &settings.attestation {
+        Attestation::Off => builder,
+        Attestation::Anchor(anchor) => builder.require_attestation(anchor.clone()),
+        Attestation::TrustOnFirstUse => builder.trust_on_first_use(),
+    };
     if server.request_certificate {
         builder = builder.request_certificate();
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use outbound::proxy::Proxy;
@@ -75,21 +75,18 @@ impl std::fmt::Display for Endpoint {
 }
 
 /// An HTTP/1.1 connection.
-pub(crate) struct Connection<B = Full<Bytes>> {
-    sender: SendRequest<B>,
+pub(crate) struct Connection {
+    sender: SendRequest<Full<Bytes>>,
     driver: JoinHandle<()>,
 }
 
-impl<B> Drop for Connection<B> {
+impl Drop for Connection {
     fn drop(&mut self) {
         self.driver.abort();
     }
 }
 
-impl<B> Connection<B>
-where
-    B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + Unpin + 'static,
-{
+impl Connection {
     /// Connects. The error is a human-readable message.
     pub(crate) async fn open(endpoint: &Endpoint, tls: &Arc<ClientConfig>) -> Result<Self, String> {
         let tcp = match Proxy::from_env(&endpoint.host, endpoint.port)? {
@@ -117,7 +114,7 @@ where
     pub(crate) async fn send(
         &mut self,
         endpoint: &Endpoint,
-        request: Request<B>,
+        request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, String> {
         self.sender.ready().await.map_err(|error| describe_http_error(endpoint, &error))?;
         self.sender.send_request(request).await.map_err(|error| describe_http_error(endpoint, &error))

@@ -1,11 +1,14 @@
 //! Joins this machine as a host (JOIN-2) with one HTTPS request to a server whose CA is pinned (JOIN-10). The keys are
 //! persisted first, so that the request can be retried if the response is lost (JOIN-8).
 
+mod handover;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use host_proto::Secret;
+use host_proto::join::handover::HandoverReport;
 use host_proto::join::{JOIN_PATH, JoinError, JoinRequest, JoinResponse, TrustAnchor};
 use host_proto::message::Facts;
 use http::{Request, Response, StatusCode, header};
@@ -13,8 +16,11 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use rustls::ClientConfig;
 
+use self::handover::Previous;
+use crate::cache::CacheError;
 use crate::dial::{Connection, Endpoint};
 use crate::identity::{Identity, IdentityError, Joined, WireFormat};
+use crate::leave::{self, LeaveError};
 use crate::options::Options;
 use crate::socket::problem;
 use crate::trust::{self, TrustError};
@@ -47,6 +53,25 @@ pub enum JoinFailure {
     /// The machine has already joined.
     #[error("this machine already joined as host {name}; run `muster agent leave` first")]
     AlreadyJoined { name: String },
+    /// The machine runs projects for the server that it has joined, which leaving would take down.
+    #[error("this machine already joined as host {name}, and serves {}; nothing was changed", projects.join(", "))]
+    RunsProjects { name: String, projects: Vec<String> },
+    #[error("this machine has no state of a previous server to take over; join it without --take-over")]
+    NothingToTakeOver,
+    #[error("the control plane cannot take over a host; nothing was changed on this machine")]
+    CannotTakeOver,
+    #[error(transparent)]
+    Cache(#[from] CacheError),
+    /// The records or the server's backups cannot be read.
+    #[error("cannot read what this host keeps for its server in {}", path.display())]
+    Kept {
+        path: std::path::PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
+    /// What the machine had as its previous host cannot be stopped or removed.
+    #[error(transparent)]
+    Leave(#[from] LeaveError),
     /// Its identity cannot be read or written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -85,21 +110,73 @@ pub enum JoinFailure {
 /// # Errors
 /// See `JoinFailure`.
 pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
-    let agent = &options.agent;
-    let mut identity = match Identity::read(&agent.identity)? {
-        Some(Identity { joined: Some(joined), .. }) => {
-            return Err(JoinFailure::AlreadyJoined { name: joined.name });
+    Ok(join_with(options, Consent::Join).await?.joined)
+}
+
+/// What root has allowed a server to do with this machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Consent {
+    /// Make it a host.
+    Join,
+    /// Also take it from its previous server, with its containers and their secrets.
+    TakeOver,
+}
+
+/// A successful join.
+#[derive(Debug, Clone)]
+pub struct Admitted {
+    pub joined: Joined,
+    /// Set if the server has taken over its containers.
+    pub takeover: Option<HandoverReport>,
+}
+
+/// The identity to join with, and what the machine brings along.
+async fn prepare(agent: &Options, consent: Consent) -> Result<(Identity, Option<Previous>), JoinFailure> {
+    let current = Identity::read(&agent.identity)?;
+    if let Some(identity) = &current
+        && let Some(joined) = &identity.joined
+    {
+        let name = joined.name.clone();
+        let Some(previous) = Previous::read(agent, identity, false)? else {
+            return Err(JoinFailure::AlreadyJoined { name });
+        };
+        if consent == Consent::TakeOver {
+            return Ok((identity.clone(), Some(previous)));
         }
-        Some(existing) => existing,
-        None => Identity::generate()?,
-    };
+        let projects = previous.projects();
+        if projects.is_empty() {
+            return Err(JoinFailure::AlreadyJoined { name });
+        }
+        return Err(JoinFailure::RunsProjects { name, projects });
+    }
+    if let Some(left) = Identity::read(&agent.left_identity())?
+        && let Some(previous) = Previous::read(agent, &left, true)?
+        && leave::has_containers(agent, &previous.joined.host_id).await
+    {
+        return Ok((left, Some(previous)));
+    }
+    if consent == Consent::TakeOver {
+        return Err(JoinFailure::NothingToTakeOver);
+    }
+    let identity = current.map_or_else(Identity::generate, Ok)?;
+    // Persist the keys first, so that they survive a crash during the request.
+    identity.write(&agent.identity)?;
+    Ok((identity, None))
+}
+
+/// Like [`join`]. A takeover stops the agent, and leaves the containers and netd running.
+///
+/// # Errors
+/// See `JoinFailure`. The machine then keeps the identity that it had.
+pub async fn join_with(options: &JoinOptions, consent: Consent) -> Result<Admitted, JoinFailure> {
+    let agent = &options.agent;
     let machine_id = agent
         .read_machine_id()
         .map_err(|source| JoinFailure::MachineId { path: agent.machine_id.clone(), source })?;
     let tls = trust::client_config(&options.trust)?;
     let endpoint = Endpoint::new(&options.server).map_err(JoinFailure::Unreachable)?.with_path(JOIN_PATH);
-    // Persist the keys first, so that they survive a crash during the request.
-    identity.write(&agent.identity)?;
+    let (mut identity, previous) = prepare(agent, consent).await?;
+    let previous_name = previous.as_ref().map(|previous| previous.joined.name.clone());
     let request = JoinRequest {
         join_token: options.token.clone(),
         machine_id,
@@ -107,7 +184,8 @@ pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
         wg_public_key: identity.wg_public_key(),
         wg_endpoints: Vec::new(),
         facts: machine_facts(agent).await,
-        requested_name: options.name.clone(),
+        requested_name: options.name.clone().or(previous_name),
+        previous: previous.as_ref().and_then(Previous::as_host),
     };
     let result = tokio::time::timeout(JOIN_TIMEOUT, negotiate(&endpoint, &tls, &request, options)).await;
     let (mut joined_response, format) = result.map_err(|_| {
@@ -119,11 +197,43 @@ pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
     if joined_response.trust_anchors.is_empty() {
         joined_response.trust_anchors.clone_from(&options.trust);
     }
+    let mut takeover = None;
+    match previous {
+        Some(previous) if previous.joined.host_id == joined_response.host_id => {
+            // Without consent it has replaced itself on the server that it left, which has its projects.
+            takeover = Some(match consent {
+                Consent::TakeOver => previous.send(agent, &endpoint, &tls, &joined_response).await?,
+                Consent::Join => HandoverReport::default(),
+            });
+        }
+        Some(previous) if !previous.has_left => return Err(JoinFailure::CannotTakeOver),
+        Some(_) | None => leave::forget_left(agent)?,
+    }
+    let has_new_address = identity.joined.as_ref().is_some_and(|old| old.mesh.ip != joined_response.mesh.ip);
     identity.join(joined_response);
     identity.joined = identity.joined.take().map(|joined| Joined { format, ..joined });
     identity.write(&agent.identity)?;
+    if takeover.is_some() {
+        retire_previous(agent, &identity).await?;
+    }
+    // netd reads its mesh address only at its start.
+    if has_new_address {
+        leave::stop_netd(agent).await;
+    }
     let not_joined = || IdentityError::NotJoined { path: agent.identity.clone() };
-    identity.joined.ok_or_else(|| JoinFailure::Identity(not_joined()))
+    Ok(Admitted { joined: identity.joined.ok_or_else(not_joined)?, takeover })
+}
+
+/// Stops the agent of the previous server, so that the next one reads the new identity.
+async fn retire_previous(agent: &Options, identity: &Identity) -> Result<(), JoinFailure> {
+    leave::stop_agent(agent).await?;
+    let token = |identity: &Identity| identity.joined.as_ref().map(|joined| joined.host_token.clone());
+    // If its server was not lost, it may have written its own identity back.
+    if Identity::read(&agent.identity)?.as_ref().and_then(token) != token(identity) {
+        identity.write(&agent.identity)?;
+    }
+    let _ = std::fs::remove_file(agent.left_identity());
+    Ok(())
 }
 
 /// Sends the request in Muster's format, and again in the published one if the server does not understand it.
@@ -136,8 +246,8 @@ async fn negotiate(
     if options.format != Some(WireFormat::Published) {
         let body =
             serde_json::to_vec(request).map_err(|error| JoinFailure::Unreachable(error.to_string()))?;
-        let (_connection, response) = post(endpoint, tls, body).await?;
-        if options.format.is_some() || !is_misunderstood(&response) {
+        let (_connection, response) = post(endpoint, tls, None, body).await?;
+        if options.format.is_some() || request.previous.is_some() || !is_misunderstood(&response) {
             // The parser's message could quote the token.
             let locate = |error: serde_json::Error| {
                 format!("invalid join response at line {}, column {}", error.line(), error.column())
@@ -148,7 +258,7 @@ async fn negotiate(
     }
     let data_dir = options.agent.data_dir.display().to_string();
     let body = published_wire::join::write_request(request, env!("CARGO_PKG_VERSION"), &data_dir);
-    let (_connection, response) = post(endpoint, tls, body.into_bytes()).await?;
+    let (_connection, response) = post(endpoint, tls, None, body.into_bytes()).await?;
     let read = |bytes: &[u8]| {
         published_wire::join::read_response(bytes, request, &endpoint.authority())
             .map_err(|reason| format!("invalid join response: {reason}"))
@@ -168,10 +278,15 @@ fn is_misunderstood(response: &Response<Incoming>) -> bool {
 async fn post(
     endpoint: &Endpoint,
     tls: &Arc<ClientConfig>,
+    token: Option<&Secret>,
     body: Vec<u8>,
 ) -> Result<(Connection, Response<Incoming>), JoinFailure> {
     let mut connection = Connection::open(endpoint, tls).await.map_err(JoinFailure::Unreachable)?;
-    let request = Request::post(endpoint.target())
+    let mut request = Request::post(endpoint.target());
+    if let Some(token) = token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
+    }
+    let request = request
         .header(header::HOST, endpoint.authority())
         .header(header::USER_AGENT, crate::user_agent())
         .header(header::CONTENT_TYPE, "application/json")
@@ -182,10 +297,10 @@ async fn post(
     Ok((connection, response))
 }
 
-async fn read_response(
+async fn read_response<T>(
     response: Response<Incoming>,
-    read: impl FnOnce(&[u8]) -> Result<JoinResponse, String>,
-) -> Result<JoinResponse, JoinFailure> {
+    read: impl FnOnce(&[u8]) -> Result<T, String>,
+) -> Result<T, JoinFailure> {
     let status = response.status();
     if !matches!(status, StatusCode::OK | StatusCode::CREATED) {
         let problem = problem(response).await;

@@ -11,14 +11,14 @@ use host_drivers::docker::{Engine, EngineOptions, FileDirs, ObserveRequest, Obse
 use host_drivers::files::unmount_tmpfs;
 use host_drivers::netd;
 use host_drivers::nft::{Iptables, Nft, Program};
-use host_proto::DesiredState;
 use host_proto::id::HostId;
+use host_proto::{DesiredState, Secret};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use reconcile::{Action, StepError};
 
 use crate::cache::Cache;
-use crate::identity::{Identity, IdentityError};
+use crate::identity::{Identity, IdentityError, Joined};
 use crate::link::chain;
 use crate::options::Options;
 use crate::status::status;
@@ -79,7 +79,8 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<LeaveSu
     stop_agent(options).await?;
     let mut summary = LeaveSummary::default();
     // Without containers, the remaining infrastructure is not needed.
-    if remove_containers || !has_containers(options, &joined.host_id).await {
+    let keeps_containers = !remove_containers && has_containers(options, &joined.host_id).await;
+    if !keeps_containers {
         summary = remove_managed(options, &joined.host_id).await?;
         // DNS, ports and firewall rules only served the removed containers.
         units::remove(&[netd, boot]).await?;
@@ -93,19 +94,51 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<LeaveSu
         }
     }
     remove_dir(&options.log_archive())?;
-    remove_dir(&options.markers())?;
-    remove_dir(&options.records())?;
     // The permissions were for this control plane, not for the next one.
     for path in [options.host_access_file(), options.upgrade_keys_file(), options.upgrade_record()] {
-        if path.exists() {
-            std::fs::remove_file(&path).map_err(|source| LeaveError::File { path, source })?;
-        }
+        remove_file(&path)?;
     }
-    let cache = Cache::new(options.cache(), joined.host_id, identity.cache_key());
-    cache.remove().map_err(|source| LeaveError::File { path: options.cache(), source })?;
+    if keeps_containers {
+        // The next server takes the containers over. Without their state, it would cut them off.
+        let mut left = identity;
+        left.joined = Some(Joined {
+            host_token: Secret::default(),
+            previous_token: None,
+            session_secret: None,
+            ..joined
+        });
+        left.write(&options.left_identity())?;
+    } else {
+        remove_state(options)?;
+    }
     std::fs::remove_file(&options.identity)
         .map_err(|source| LeaveError::File { path: options.identity.clone(), source })?;
     Ok(summary)
+}
+
+/// Removes what a host that has left keeps for a takeover, if it has.
+pub(crate) fn forget_left(options: &Options) -> Result<(), LeaveError> {
+    if !options.left_identity().exists() {
+        return Ok(());
+    }
+    remove_state(options)?;
+    remove_file(&options.left_identity())
+}
+
+fn remove_state(options: &Options) -> Result<(), LeaveError> {
+    remove_dir(&options.markers())?;
+    remove_dir(&options.records())?;
+    remove_file(&options.cache())?;
+    remove_file(&options.cache().with_extension("cache.bad"))
+}
+
+fn remove_file(path: &Path) -> Result<(), LeaveError> {
+    match std::fs::remove_file(path) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            Err(LeaveError::File { path: path.to_owned(), source })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Stops the agent and netd, and removes their units, the networking and the runtime state, also after a `leave`. The
@@ -124,6 +157,7 @@ pub async fn uninstall(options: &Options, remove_containers: bool) -> Result<(),
         let cache = Cache::new(options.cache(), joined.host_id, identity.cache_key());
         cache.remove().map_err(|source| LeaveError::File { path: options.cache(), source })?;
     }
+    forget_left(options)?;
     units::remove(&[netd, boot]).await?;
     teardown_net(options).await;
     let secrets = options.secrets();
@@ -159,7 +193,7 @@ pub async fn stop_net_if_idle(options: &Options) -> Result<bool, LeaveError> {
 }
 
 /// Whether managed containers exist. Returns `true` if that is unknown.
-async fn has_containers(options: &Options, host: &HostId) -> bool {
+pub(crate) async fn has_containers(options: &Options, host: &HostId) -> bool {
     count(options, host).await != Some(0)
 }
 
@@ -204,12 +238,12 @@ fn failed(object: &str) -> impl FnOnce(StepError) -> LeaveError {
     move |error| LeaveError::Engine { object, error }
 }
 
-async fn stop_agent(options: &Options) -> Result<(), LeaveError> {
+pub(crate) async fn stop_agent(options: &Options) -> Result<(), LeaveError> {
     let Some(running) = status(options)?.running else { return Ok(()) };
     if terminate(running.pid).await { Ok(()) } else { Err(LeaveError::StillRunning { pid: running.pid }) }
 }
 
-async fn stop_netd(options: &Options) {
+pub(crate) async fn stop_netd(options: &Options) {
     if let Ok(status) = netd::Client::new(options.netd_socket()).status().await
         && !terminate(status.pid).await
     {

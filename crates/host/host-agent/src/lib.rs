@@ -45,7 +45,7 @@ mod worker;
 
 pub use boot::{BootReport, boot, serve_net};
 pub use identity::{Identity, IdentityError, Joined, WireFormat};
-pub use join::{JoinFailure, JoinOptions, join};
+pub use join::{Admitted, Consent, JoinFailure, JoinOptions, join, join_with};
 pub use leave::{LeaveError, LeaveSummary, leave, stop_net_if_idle};
 pub use options::{Options, Setting};
 pub use run::{RunError, run};

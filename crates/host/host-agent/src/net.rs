@@ -179,6 +179,7 @@ impl Net {
         Ok(refused.into_iter().map(result).chain(blocked).collect())
     }
 
+    /// An outdated netd listens on port 53, and serves until the end of a trial.
     fn update_dns_port(&mut self, status: &netd::Status) {
         self.dns_port = if status.service_addresses { netd::DNS_PORT } else { 53 };
     }
@@ -239,10 +240,9 @@ impl Net {
             Err(error) => return Err(chain(&error)),
         };
         self.update_dns_port(&status);
-        // A netd without mesh support ignores unknown settings, so stop it. Its unit, or the next pass, starts this
-        // binary.
-        if status.mesh.is_none()
-            && (config.mesh.is_some() || config.ingress.is_some())
+        // Its unit, or the next pass, starts the installed binary. During a trial, that is still the old one.
+        if is_outdated(&status)
+            && !crate::upgrade::is_on_trial()
             && !std::mem::replace(&mut self.replaced_netd, true)
             && let Ok(pid @ 2..) = i32::try_from(status.pid)
             && kill(Pid::from_raw(pid), Signal::SIGTERM).is_ok()
@@ -298,6 +298,12 @@ impl Net {
     }
 }
 
+/// An upgrade leaves netd running, because a restart interrupts traffic, but only while it is of the previous release.
+fn is_outdated(netd: &netd::Status) -> bool {
+    // Several builds call themselves 0.2.0. Those that report no routes are older than that release.
+    model::release::is_outdated(&netd.version) || netd.ingress.routes.is_none()
+}
+
 fn failed(section: Section, id: &str, name: &str, error: &str) -> ItemResult {
     ItemResult {
         section,
@@ -307,5 +313,21 @@ fn failed(section: Section, id: &str, name: &str, error: &str) -> ItemResult {
         error: Some(error.to_owned()),
         attempts: 0,
         retry_in_ms: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_netd_from_before_the_previous_release_is_restarted() {
+        let mut status = netd::Status { version: "0.2.0".to_owned(), ..netd::Status::default() };
+        assert!(is_outdated(&status));
+        status.ingress.routes = Some(BTreeSet::new());
+        status.version = model::release::CURRENT.to_owned();
+        assert!(!is_outdated(&status));
+        status.version = "0.1.0".to_owned();
+        assert!(is_outdated(&status));
     }
 }

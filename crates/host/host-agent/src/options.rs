@@ -98,6 +98,11 @@ impl Options {
         self.identity.with_extension("host-access")
     }
 
+    /// The identity of a host that has left its server and kept its containers, without its tokens.
+    pub fn left_identity(&self) -> PathBuf {
+        self.identity.with_extension("left")
+    }
+
     /// The public keys that may sign an upgrade.
     pub fn upgrade_keys_file(&self) -> PathBuf {
         self.identity.with_extension("upgrade-keys")

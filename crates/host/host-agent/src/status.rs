@@ -1,5 +1,7 @@
 //! The running agent's status, kept in a tmpfs file that `muster agent status` reads.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -115,10 +117,13 @@ impl StatusFile {
     }
 }
 
+/// Does not sync: the status matters only while this process runs.
 fn write(path: &Path, running: &AgentRuntimeStatus) -> std::io::Result<()> {
-    let temp_path = path.with_extension("new");
-    std::fs::write(&temp_path, serde_json::to_vec(running)?)?;
-    std::fs::rename(temp_path, path)
+    let directory = path.parent().unwrap_or(path);
+    let file = tempfile::Builder::new().permissions(Permissions::from_mode(0o666)).tempfile_in(directory)?;
+    std::fs::write(&file, serde_json::to_vec(running)?)?;
+    file.persist(path)?;
+    Ok(())
 }
 
 /// Returns the status of the host on this machine.

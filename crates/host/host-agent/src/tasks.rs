@@ -8,7 +8,7 @@ mod log;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
@@ -16,7 +16,7 @@ use host_drivers::docker::Engine;
 use host_proto::id::TaskId;
 use host_proto::task::{JobKind, Outcome, Status, TaskLog, TaskResult};
 use host_proto::{ToAgent, ToServer};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, SetOnce, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -100,7 +100,7 @@ impl Task {
 #[derive(Default)]
 struct Entry {
     cancel: CancellationToken,
-    outcome: Arc<OnceLock<Outcome>>,
+    outcome: Arc<SetOnce<Outcome>>,
     runner: Option<AbortOnDropHandle<()>>,
     sender: Option<AbortOnDropHandle<()>>,
 }
@@ -183,7 +183,7 @@ fn open(
     })
 }
 
-async fn run(task: Task, request: ToAgent, builds: Arc<Semaphore>, done: Arc<OnceLock<Outcome>>) {
+async fn run(task: Task, request: ToAgent, builds: Arc<Semaphore>, done: Arc<SetOnce<Outcome>>) {
     let unknown = || Outcome::failed("this agent does not know the job's kind; upgrade it");
     let outcome = match request {
         ToAgent::Build(build) => build::run(&task, &build, &builds).await,
@@ -217,7 +217,7 @@ async fn send(
     (id, is_build): (TaskId, bool),
     directory: PathBuf,
     mut offset: u64,
-    done: Arc<OnceLock<Outcome>>,
+    done: Arc<SetOnce<Outcome>>,
 ) {
     loop {
         // Read first: once it is set, the log is complete.
@@ -236,7 +236,11 @@ async fn send(
                     ToServer::JobResult(result)
                 });
             }
-            (None, None) => {}
+            (None, None) => {
+                // The result does not wait for the next look at the log.
+                let _ = tokio::time::timeout(LOG_INTERVAL, done.wait()).await;
+                continue;
+            }
         }
         tokio::time::sleep(LOG_INTERVAL).await;
     }

@@ -48,6 +48,24 @@ pub fn has_systemd() -> bool {
 /// # Errors
 /// See [`UnitError`].
 pub async fn install(program: &Path, options: &Options) -> Result<(), UnitError> {
+    enable(program, options).await?;
+    let [boot, netd, agent] = UNITS;
+    // Restart, so that a second join with another binary takes effect.
+    systemctl(&["restart", boot, netd, agent]).await
+}
+
+/// Like [`install`], but a netd that runs goes on serving. The agent replaces it if it is outdated.
+///
+/// # Errors
+/// See [`UnitError`].
+pub async fn install_beside_containers(program: &Path, options: &Options) -> Result<(), UnitError> {
+    enable(program, options).await?;
+    let [_, netd, agent] = UNITS;
+    systemctl(&["start", netd]).await?;
+    systemctl(&["restart", agent]).await
+}
+
+async fn enable(program: &Path, options: &Options) -> Result<(), UnitError> {
     for name in UNITS {
         let path = path_of(name);
         std::fs::write(&path, render_unit(name, program, options))
@@ -56,9 +74,7 @@ pub async fn install(program: &Path, options: &Options) -> Result<(), UnitError>
     save_proxy().map_err(|source| UnitError::File { path: PROXY_FILE.into(), source })?;
     systemctl(&["daemon-reload"]).await?;
     let [boot, netd, agent] = UNITS;
-    systemctl(&["enable", "--quiet", boot, netd, agent]).await?;
-    // Restart, so that a second join with another binary takes effect.
-    systemctl(&["restart", boot, netd, agent]).await
+    systemctl(&["enable", "--quiet", boot, netd, agent]).await
 }
 
 /// Stops, disables and removes these units, skipping any that are not installed.
@@ -81,14 +97,13 @@ pub async fn remove(units: &[&str]) -> Result<(), UnitError> {
 }
 
 fn save_proxy() -> io::Result<()> {
-    // A temporary file has mode 0600.
-    let mut file = tempfile::NamedTempFile::new_in(UNIT_DIR)?;
+    let mut text = Vec::new();
     for name in outbound::proxy::VARIABLES.as_flattened() {
         if let Ok(value) = std::env::var(name) {
-            writeln!(file, "{name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))?;
+            writeln!(text, "{name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))?;
         }
     }
-    file.persist(PROXY_FILE)?.sync_all()
+    crate::atomic::replace(Path::new(PROXY_FILE), &[&text])
 }
 
 fn path_of(name: &str) -> PathBuf {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::options::Options;
-pub(crate) use trial::{Startup, restart, resume_upgrade};
+pub(crate) use trial::{Startup, is_on_trial, restart, resume_upgrade};
 
 /// The last upgrade, as it is stored.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -26,6 +26,7 @@ pub(crate) async fn answer(deps: LogsDeps, reply_to: Option<String>, check: Volu
     }
     if let Some((engine, name)) = engine.zip(check.volume) {
         checked.in_use = engine.is_volume_in_use(&name).await.ok();
+        checked.is_served = engine.is_volume_served(&name).await.ok();
         match engine.volume_directory(&name).await {
             Ok(_) if !check.measure => {}
             Ok((root, _)) => checked.bytes = tokio::task::spawn_blocking(|| disk_usage(root)).await.ok(),
@@ -36,7 +37,7 @@ pub(crate) async fn answer(deps: LogsDeps, reply_to: Option<String>, check: Volu
 }
 
 /// Sums the allocated blocks below a directory, until the timeout. Hard links share their file's size.
-fn disk_usage(root: PathBuf) -> u64 {
+pub(crate) fn disk_usage(root: PathBuf) -> u64 {
     let (mut directories, mut total, started) = (vec![root], 0, Instant::now());
     while let Some(directory) = directories.pop() {
         let entries = directory.read_dir().into_iter().flatten().flatten();

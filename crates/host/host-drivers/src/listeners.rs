@@ -3,8 +3,6 @@
 //! To print a table, the kernel walks the connection buckets of the whole machine, which takes milliseconds. Its counts
 //! of sockets cost next to nothing, so they decide whether a table is read.
 
-mod proc_net;
-
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -12,9 +10,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use host_proto::probe::{is_own_listener, open_ports};
+use procfs_core::net::{TcpNetEntries, TcpState};
+use procfs_core::{ExplicitSystemInfo, FromBufReadSI as _};
 
-use self::proc_net::{parse_count, parse_listener};
 use crate::docker::exec::is_in_container;
+
+/// Of this, socket tables need only the byte order.
+const SYSTEM: ExplicitSystemInfo = ExplicitSystemInfo {
+    boot_time_secs: 0,
+    ticks_per_second: 0,
+    page_size: 0,
+    is_little_endian: cfg!(target_endian = "little"),
+};
 
 /// The TCP sockets of a network namespace, listening or connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +38,7 @@ impl SocketCounts {
     fn read(directory: &str) -> Option<Self> {
         let count = |file: &str, prefix: &str| {
             let text = std::fs::read_to_string(format!("{directory}/{file}")).ok()?;
-            parse_count(&text, prefix)
+            text.lines().find_map(|line| line.strip_prefix(prefix)?.split(' ').next()?.parse().ok())
         };
         // A kernel without IPv6 lacks the second file.
         Some(Self {
@@ -85,17 +92,43 @@ fn read_tables(directory: &str) -> BTreeSet<SocketAddr> {
     listeners
 }
 
+fn parse_listener(row: &str) -> Option<SocketAddr> {
+    // The parser skips the first line, as a table's header.
+    let entry = TcpNetEntries::from_buf_read(format!("\n{row}").as_bytes(), &SYSTEM).ok()?.0.pop()?;
+    let address = entry.local_address;
+    (entry.state == TcpState::Listen).then(|| SocketAddr::new(address.ip().to_canonical(), address.port()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn row(local: &str, state: &str) -> String {
+        format!(
+            "   0: {local} 00000000:0000 {state} 00000000:00000000 00:00000000 00000000     0        0 1234 1"
+        )
+    }
+
+    #[test]
+    fn listening_rows_are_parsed_and_connections_are_not() {
+        for (local, expected) in [
+            ("0100007F:0BB8", "127.0.0.1:3000"),
+            ("00000000:0050", "0.0.0.0:80"),
+            ("00000000000000000000000001000000:0050", "[::1]:80"),
+            ("0000000000000000FFFF00000100007F:0050", "127.0.0.1:80"),
+        ] {
+            assert_eq!(parse_listener(&row(local, "0A")).unwrap().to_string(), expected);
+            assert_eq!(parse_listener(&row(local, "01")), None);
+        }
+    }
 
     #[test]
     fn a_table_is_read_unless_the_kernel_counts_no_socket_in_it() {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
         let found = || read_tables(directory.path().to_str().unwrap()).len();
-        write("tcp", "sl\n 0: 00000000:0050 00000000:0000 0A\n");
-        write("tcp6", "sl\n 0: 00000000000000000000000000000000:0051 0:0000 0A\n");
+        write("tcp", &format!("sl\n{}\n", row("00000000:0050", "0A")));
+        write("tcp6", &format!("sl\n{}\n", row("00000000000000000000000000000000:0051", "0A")));
         assert_eq!(found(), 2);
         write(
             "sockstat",

@@ -1,15 +1,14 @@
 //! Prepares a plain PostgreSQL dump for `psql` on a new server. It adapts a few statements, and sends the rows of large
 //! tables through pipes that the server reads itself. Memory use is that of the longest statement.
 
-mod statements;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, Read, Write};
 
+use dumps::postgres::statements::{Piece, adapted, created_table, first_name, read_piece};
 use memchr::memmem;
-use statements::{Piece, adapted, created_table, first_name, read_piece};
 
 /// A table with fewer bytes of rows goes through `psql`, because a pipe costs a round trip.
 const PIPE_THRESHOLD: usize = 256 << 10;

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_util::future::BoxFuture;
 use host_proto::DesiredState;
 use host_proto::id::VolumeId;
+pub use merge::cached_blob;
 use reconcile::uploads::CompletedSync;
 use reconcile::{StepError, StepErrorKind};
 

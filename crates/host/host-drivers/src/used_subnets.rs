@@ -4,12 +4,14 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;
-use std::net::Ipv4Addr;
 
 use host_proto::limits::MAX_USED_SUBNETS;
 use host_proto::message::{SubnetUser, UsedSubnet};
+use ipnet::Ipv4Net;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
+use procfs_core::FromBufRead as _;
+use procfs_core::net::RouteEntries;
 use reconcile::firewall::BRIDGE_PREFIX;
 
 /// The kernel's routes.
@@ -23,7 +25,7 @@ const MAX_NAME_BYTES: usize = 64;
 pub(crate) fn all(networks: Vec<(String, String)>) -> Vec<UsedSubnet> {
     let networks = networks
         .into_iter()
-        .filter_map(|(block, name)| used_subnet(SubnetUser::Network, parse_cidr(&block)?, &name));
+        .filter_map(|(block, name)| used_subnet(SubnetUser::Network, block.parse().ok()?, &name));
     dedup_and_truncate(networks.chain(host_subnets()))
 }
 
@@ -43,45 +45,44 @@ fn host_subnets() -> impl Iterator<Item = UsedSubnet> {
 
 fn interfaces() -> Vec<UsedSubnet> {
     let Ok(found) = getifaddrs() else { return Vec::new() };
-    let v4 = |address: &SockaddrStorage| address.as_sockaddr_in().map(|at| u32::from(at.ip()));
+    let v4 = |address: &SockaddrStorage| address.as_sockaddr_in().map(|at| at.ip());
     found
         .filter_map(|interface| {
             let (address, mask) = (v4(interface.address.as_ref()?)?, v4(interface.netmask.as_ref()?)?);
-            used_subnet(SubnetUser::Interface, (address, mask), &interface.interface_name)
+            used_subnet(
+                SubnetUser::Interface,
+                Ipv4Net::with_netmask(address, mask).ok()?,
+                &interface.interface_name,
+            )
         })
         .collect()
 }
 
-/// Parses the kernel's route table, whose numbers are hexadecimal in host byte order.
+/// Parses each row alone, because the last one may be cut off.
 fn parse_routes(table: &str) -> Vec<UsedSubnet> {
-    let number = |text: &str| u32::from_str_radix(text, 16).ok().map(u32::from_be);
-    let parse_line = |line: &str| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let (name, base, mask) = (fields.first()?, number(fields.get(1)?)?, number(fields.get(7)?)?);
-        let is_mesh = fields.get(6)?.parse() == Ok(crate::mesh::BLACKHOLE_METRIC);
-        used_subnet(SubnetUser::Route, (base, mask), name).filter(|_| !is_mesh)
+    let parse_row = |row: &str| {
+        // The parser skips the first line, as a table's header.
+        let route = RouteEntries::from_buf_read(format!("\n{row}").as_bytes()).ok()?.0.pop()?;
+        if route.metrics == crate::mesh::BLACKHOLE_METRIC {
+            return None;
+        }
+        used_subnet(
+            SubnetUser::Route,
+            Ipv4Net::with_netmask(route.destination, route.mask).ok()?,
+            &route.iface,
+        )
     };
-    table.lines().skip(1).filter_map(parse_line).collect()
+    table.lines().skip(1).filter_map(parse_row).collect()
 }
 
 /// Builds a report entry. The default route, loopback and managed bridges are skipped.
-fn used_subnet(by: SubnetUser, (address, mask): (u32, u32), name: &str) -> Option<UsedSubnet> {
-    let prefix = mask.leading_ones();
-    let is_mask = mask.count_ones() == prefix;
-    let base = Ipv4Addr::from(address & mask);
+fn used_subnet(by: SubnetUser, block: Ipv4Net, name: &str) -> Option<UsedSubnet> {
     let is_managed = by != SubnetUser::Network && name.starts_with(BRIDGE_PREFIX);
-    if prefix == 0 || !is_mask || base.is_loopback() || is_managed {
+    if block.prefix_len() == 0 || block.network().is_loopback() || is_managed {
         return None;
     }
-    let end = (0..=name.len().min(MAX_NAME_BYTES)).rev().find(|at| name.is_char_boundary(*at)).unwrap_or(0);
-    Some(UsedSubnet { by, block: format!("{base}/{prefix}"), name: name[..end].to_owned() })
-}
-
-fn parse_cidr(block: &str) -> Option<(u32, u32)> {
-    let (base, prefix) = block.split_once('/')?;
-    let (base, prefix): (Ipv4Addr, u32) = (base.parse().ok()?, prefix.parse().ok()?);
-    let mask = u32::MAX.checked_shl(32_u32.checked_sub(prefix)?).unwrap_or(0);
-    Some((base.into(), mask))
+    let name = name[..name.floor_char_boundary(MAX_NAME_BYTES)].to_owned();
+    Some(UsedSubnet { by, block: block.trunc().to_string(), name })
 }
 
 /// Deduplicates blocks, preferring networks over interfaces over routes, and truncates to the protocol limit in a
@@ -115,22 +116,22 @@ mod tests {
     fn duplicate_block_is_reported_once_with_the_highest_priority() {
         let networks =
             [("10.208.3.0/24", "corp"), ("fd00::/64", "six"), ("172.17.0.1/16", "bridge"), ("x", "y")];
-        let networks = networks.map(|(block, name)| (parse_cidr(block), name));
+        let networks = networks.map(|(block, name)| (block.parse().ok(), name));
         let networks =
             networks.into_iter().filter_map(|(block, name)| used_subnet(SubnetUser::Network, block?, name));
-        let bridge = used_subnet(SubnetUser::Interface, parse_cidr("172.17.0.1/16").unwrap(), "docker0");
-        let route = used_subnet(SubnetUser::Route, parse_cidr("172.17.0.0/16").unwrap(), "docker0");
+        let bridge = used_subnet(SubnetUser::Interface, "172.17.0.1/16".parse().unwrap(), "docker0");
+        let route = used_subnet(SubnetUser::Route, "172.17.0.0/16".parse().unwrap(), "docker0");
         let reported = dedup_and_truncate(route.into_iter().chain(bridge).chain(networks));
         assert_eq!(texts(&reported), ["Network 10.208.3.0/24 corp", "Network 172.17.0.0/16 bridge"]);
     }
 
     #[test]
     fn report_is_truncated_with_networks_first() {
-        let routes =
-            (0..2_000_u32).filter_map(|it| used_subnet(SubnetUser::Route, (it << 12, 0xFFFF_F000), "eth0"));
+        let routes = (0..2_000_u32).filter_map(|it| {
+            used_subnet(SubnetUser::Route, Ipv4Net::new_assert((it << 12).into(), 20), "eth0")
+        });
         let network =
-            used_subnet(SubnetUser::Network, parse_cidr("192.168.0.0/20").unwrap(), &"n".repeat(100))
-                .unwrap();
+            used_subnet(SubnetUser::Network, "192.168.0.0/20".parse().unwrap(), &"n".repeat(100)).unwrap();
         let reported = dedup_and_truncate(routes.chain([network.clone()]));
         assert_eq!(
             (reported.len(), &reported[0], reported[0].name.len()),

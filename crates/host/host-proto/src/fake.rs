@@ -32,15 +32,16 @@ pub fn join_request(identity: Identity, facts: Facts, token: &str) -> JoinReques
         wg_endpoints: Vec::new(),
         facts,
         requested_name: None,
+        previous: None,
     }
 }
 
-/// The hello of a host that runs nothing and has no optional features.
+/// The hello of a host of this release that runs nothing and has no optional features.
 pub fn hello(identity: Identity, facts: Facts) -> Hello {
     Hello {
         protocol: ProtocolVersion::CURRENT,
         features: Vec::new(),
-        agent: AgentBuild { version: "0.0.0-sim".to_owned(), ..AgentBuild::default() },
+        agent: AgentBuild { version: env!("CARGO_PKG_VERSION").to_owned(), ..AgentBuild::default() },
         identity,
         // It has no clock, so the server measures no skew.
         time_at: String::new(),

@@ -1,5 +1,7 @@
 //! Host enrolment: one HTTPS request (JOIN-2) and its response (JOIN-4).
 
+pub mod handover;
+
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -41,6 +43,9 @@ pub struct JoinRequest {
     /// Defaults to the hostname.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_name: Option<String>,
+    /// Set by a machine that runs containers for another server, and is going to hand them over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<handover::PreviousHost>,
 }
 
 /// Response to a successful join.

@@ -7,7 +7,9 @@
 //! `version` hold logic shared by both state machines: `server` for the control plane and `agent` for the host.
 
 pub mod agent;
+pub mod ansi;
 pub mod canary;
+pub mod cidr;
 pub mod delta;
 pub mod desired;
 pub mod encoded;

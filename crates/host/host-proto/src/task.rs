@@ -6,6 +6,7 @@
 pub mod backup;
 pub mod masking;
 mod quoting;
+pub mod repository;
 pub mod schema;
 pub mod sync;
 
@@ -222,7 +223,7 @@ pub struct Outcome {
     /// Why it did not succeed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// Set for a failure that the server treats specially. Older agents omit it.
+    /// Set for a failure that the server treats specially.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<FailureCause>,
     /// `sha256:…` of what it produced: an image manifest or an archive.
@@ -240,6 +241,12 @@ pub struct Outcome {
     /// Whether a live backup has copied a database other than SQLite, which may not restore.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_open_database: bool,
+    /// The space that a backup's data needs when it is restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_bytes: Option<u64>,
+    /// What a backup has written to its repository.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<Box<repository::SnapshotSummary>>,
 }
 
 impl Outcome {
@@ -260,14 +267,7 @@ impl Outcome {
 
     /// Whether a backup failed because its volume has no files.
     pub fn is_empty_volume(&self) -> bool {
-        if self.status != Status::Failed {
-            return false;
-        }
-        match self.cause {
-            Some(cause) => cause == FailureCause::EmptyVolume,
-            // Older agents send only the text. All of it must match: other errors quote paths and Docker's messages.
-            None => self.error.as_deref() == Some(backup::EMPTY_VOLUME_ERROR),
-        }
+        self.status == Status::Failed && self.cause == Some(FailureCause::EmptyVolume)
     }
 }
 
@@ -327,6 +327,7 @@ impl Trim for TaskResult {
     fn trim(&mut self) {
         self.outcome.error.iter_mut().for_each(|it| sanitize_line(it, MAX_TEXT_CHARS));
         self.outcome.digest.iter_mut().for_each(|it| sanitize_line(it, MAX_NAME_CHARS));
+        self.outcome.snapshot.iter_mut().for_each(|it| sanitize_line(&mut it.id, MAX_NAME_CHARS));
     }
 }
 
@@ -354,10 +355,10 @@ mod tests {
     }
 
     #[test]
-    fn only_its_cause_or_an_older_agents_exact_error_means_an_empty_volume() {
+    fn only_its_cause_means_an_empty_volume() {
         for (json, is_empty) in [
             (r#"{"status":"failed","cause":"empty_volume","error":"no files"}"#, true),
-            (r#"{"status":"failed","error":"cannot archive the volume: it is empty"}"#, true),
+            (r#"{"status":"failed","error":"cannot archive the volume: it is empty"}"#, false),
             (r#"{"status":"failed","error":"cannot archive the volume: log: it is empty"}"#, false),
             (
                 r#"{"status":"failed","cause":"later","error":"cannot archive the volume: it is empty"}"#,

@@ -88,5 +88,5 @@ pub fn is_signature(text: &str) -> bool {
 /// The minisign public keys in a text, in base64. Other lines, such as the comment in `minisign.pub`, are ignored.
 pub fn public_keys(text: &str) -> impl Iterator<Item = String> {
     let is_key = |line: &&str| minisign_verify::PublicKey::from_base64(line).is_ok();
-    text.trim_start_matches('\u{feff}').lines().map(str::trim).filter(is_key).map(str::to_owned)
+    text.lines().map(str::trim).filter(is_key).map(str::to_owned)
 }

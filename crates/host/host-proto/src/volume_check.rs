@@ -36,6 +36,9 @@ pub struct VolumeChecked {
     pub bytes: Option<u64>,
     /// Whether a running container mounts the volume; absent while the engine does not respond.
     pub in_use: Option<bool>,
+    /// Whether a container with a network mounts it, even a stopped one. One that loads a dump has no network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub is_served: Option<bool>,
     /// Why the volume cannot be read.
     pub error: Option<String>,
     /// The IDs of the noted backups, the oldest first; absent if they cannot be read.

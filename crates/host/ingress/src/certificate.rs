@@ -1,7 +1,6 @@
 //! Loads and validates PEM certificate chains. The server uses the proxy's loader, so what it accepts can be served.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use pem::{EncodeConfig, LineEnding, Pem};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -140,10 +139,11 @@ fn bounded(pem: &str) -> Result<&[u8], String> {
     if pem.len() > MAX_PEM {
         return Err(format!("the PEM data is larger than {} KiB", MAX_PEM / 1024));
     }
+    // Stored keys and those of the published wire format are as they were pasted.
     Ok(pem.trim_start_matches('\u{feff}').as_bytes())
 }
 
 fn to_pem(der: &CertificateDer<'_>) -> String {
-    let lines: Vec<_> = der.chunks(48).map(|chunk| STANDARD.encode(chunk)).collect();
-    format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new("CERTIFICATE", der.to_vec()), config)
 }

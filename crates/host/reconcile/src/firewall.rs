@@ -4,7 +4,6 @@
 //! The table runs just before the engine's own rules, and a packet must pass both: the engine can still drop what is
 //! accepted here (R49), but cannot accept what is rejected here.
 
-mod cidr;
 mod explicit;
 mod mesh;
 mod ports;
@@ -12,7 +11,7 @@ mod refusal;
 mod ruleset;
 mod services;
 
-pub use cidr::{Cidr, InvalidCidr, Subnet};
+pub use host_proto::cidr::{InvalidCidr, Subnet};
 use host_proto::desired::{DesiredState, Egress, Network};
 pub use ports::{PortState, PublishedPort};
 use refusal::Refusal;

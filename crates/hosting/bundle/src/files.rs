@@ -13,7 +13,6 @@ use compose::app::{ENV_FILE_STAND_IN, GENERATED_FILE, OVERRIDE_FILE, Workload};
 use compose::{Input, Lookup, ReferenceKind, SecretSource, SourceFile, dotenv};
 use host_proto::task::is_remote;
 use hosting_api::services::{Deploy, TextFile};
-use model::text::InvalidText;
 
 use crate::uploads::Owner;
 use crate::{Error, Kind, Options, Origin, build_context};
@@ -200,7 +199,7 @@ fn nothing_to_deploy(origin: &Origin, start: &Path) -> Error {
     let missing = |place: &str| format!("no {} found in {place}, and no Dockerfile", DEFAULT_FILE_NAMES[0]);
     let language = LANGUAGE_FILES.iter().find(|(name, _)| origin.has_file(&start.join(name)));
     let advice = language.map(|(_, language)| {
-        format!("a {language} app needs a Dockerfile; `docker init` writes one, and \"Deploy from Git\" in the manual has an example")
+        format!("a {language} app needs a Dockerfile; \"Generated services\" in the manual has an example")
     });
     if let Origin::Checkout(_) = origin {
         let advice = advice.unwrap_or_else(|| "commit one, or set the source's --path or --file".to_owned());
@@ -247,20 +246,8 @@ fn read_limited(source: impl Read, label: &str, limit: u64) -> Result<Vec<u8>, E
     Ok(bytes)
 }
 
-/// Decodes UTF-8 or UTF-16. Comment lines may be in a legacy encoding.
 pub(crate) fn decode(bytes: &[u8], label: &str) -> Result<String, Error> {
-    let invalid =
-        |cause: String| Error::new(Kind::Content, format!("{label}:{cause}; save the file as UTF-8"));
-    let is_invalid =
-        |line: &[u8]| str::from_utf8(line).is_err() && !line.trim_ascii_start().starts_with(b"#");
-    match model::text::decode(bytes) {
-        Ok(text) => Ok(text),
-        Err(InvalidText::Utf16) => Err(invalid(" invalid UTF-16".to_owned())),
-        Err(InvalidText::Utf8 { .. }) => match bytes.split(|byte| *byte == b'\n').position(is_invalid) {
-            Some(index) => Err(invalid(format!("{}: invalid UTF-8", index + 1))),
-            None => Ok(String::from_utf8_lossy(bytes).into_owned()),
-        },
-    }
+    model::text::decode(bytes).map_err(|error| Error::new(Kind::Content, format!("{label} is {error}")))
 }
 
 fn read_error(label: &str, error: &std::io::Error) -> Error {
@@ -541,5 +528,16 @@ impl ProjectReader<'_> {
             ReferenceKind::Config => drop(deploy.config_files.insert(key, STANDARD.encode(bytes))),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_comment_in_a_legacy_encoding_is_refused_with_its_file_and_line() {
+        let error = decode(b"A=1\n# caf\xe9\n", ".env").unwrap_err();
+        assert_eq!(error.message, ".env is not valid UTF-8 (line 2); save it as UTF-8");
     }
 }

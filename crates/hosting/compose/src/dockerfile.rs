@@ -212,6 +212,7 @@ fn expand(word: &str, env: &dyn Lookup) -> String {
 
 /// The instructions, each on one line, without comments and the bodies of here-documents.
 fn instructions(text: &str) -> Vec<String> {
+    // BuildKit skips a byte order mark, and a request may have one.
     let text = text.trim_start_matches('\u{feff}');
     let directives = text.lines().map_while(|line| line.trim().strip_prefix('#')?.split_once('='));
     let mut escapes = directives.filter(|(name, _)| name.trim().eq_ignore_ascii_case("escape"));

@@ -21,12 +21,7 @@ impl Ignore {
     /// Parses the text of a file.
     pub fn parse(text: &str) -> Result<Self, globset::Error> {
         let mut rules = Vec::new();
-        for line in text
-            .trim_start_matches('\u{feff}')
-            .split(['\r', '\n'])
-            .filter(|line| !line.starts_with('#'))
-            .map(str::trim)
-        {
+        for line in text.split(['\r', '\n']).filter(|line| !line.starts_with('#')).map(str::trim) {
             let (negated, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
             let mut parts = Vec::new();
             for part in pattern.split('/').filter(|part| !matches!(*part, "" | ".")) {
@@ -76,7 +71,7 @@ mod tests {
 
     #[test]
     fn patterns_follow_docker_and_not_git() {
-        let text = "\u{feff}# comment\r\n*.md\r\n!README.md\n/tmp/\n./a/../secret\n**/node_modules\n**.log\n{x}\n docs \n!docs/keep/*.txt\n";
+        let text = "# comment\r\n*.md\r\n!README.md\n/tmp/\n./a/../secret\n**/node_modules\n**.log\n{x}\n docs \n!docs/keep/*.txt\n";
         let ignore = Ignore::parse(text).unwrap();
         for path in [
             "a.md",

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 pub(super) use hosting_model::service::DEFAULT_NETWORK as DEFAULT;
 use hosting_model::service::{Attachment, ContainerSpec, ExtraHost, HostAddress, NetworkSpec};
+use ipnet::Ipv4Net;
 
 use super::problem::Problems;
 use super::service::{Draft, Use, UseKind, check_name, unsupported};
@@ -156,13 +157,13 @@ fn pool(cursor: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
     if subnet.is_empty() || subnet.contains(':') || spec.subnet.is_some() {
         return problems.warn(cursor, "ignored: only the first IPv4 subnet of a network is used");
     }
-    let Some((base, prefix)) = cidr(&subnet) else {
+    let Some(block) = cidr(&subnet) else {
         return problems.error(
             cursor,
             format!("invalid subnet {}; write one like 172.20.0.0/24, from /8 to /30", quoted(&subnet)),
         );
     };
-    spec.subnet = Some(format!("{}/{prefix}", Ipv4Addr::from(base)));
+    spec.subnet = Some(block.to_string());
     for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             "subnet" => {}
@@ -170,20 +171,19 @@ fn pool(cursor: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
             _ => unsupported(&value, &key, keys::IPAM, &["subnet", "gateway"], problems),
         }
     }
-    if spec.gateway.is_some_and(|gateway| !is_host_of(gateway, base, prefix)) {
+    if spec.gateway.is_some_and(|gateway| !is_host_of(gateway, block)) {
         problems.error(cursor, format!("the gateway is outside the subnet; choose an address in {subnet}"));
     }
 }
 
-/// The network address and prefix length of a subnet.
-fn cidr(text: &str) -> Option<(u32, u32)> {
-    let (address, prefix) = text.split_once('/')?;
-    let prefix: u32 = prefix.parse().ok().filter(|prefix| (8..=30).contains(prefix))?;
-    Some((address.parse::<Ipv4Addr>().ok()?.to_bits() & !(u32::MAX >> prefix), prefix))
+/// A subnet of a usable size, without host bits.
+fn cidr(text: &str) -> Option<Ipv4Net> {
+    let block: Ipv4Net = text.parse().ok()?;
+    (8..=30).contains(&block.prefix_len()).then(|| block.trunc())
 }
 
-fn is_host_of(address: Ipv4Addr, base: u32, prefix: u32) -> bool {
-    (1..u32::MAX >> prefix).contains(&(address.to_bits() ^ base))
+fn is_host_of(address: Ipv4Addr, block: Ipv4Net) -> bool {
+    block.network() < address && address < block.broadcast()
 }
 
 /// Returns the reason a static address is invalid on a network, if any.
@@ -192,9 +192,9 @@ pub(super) fn address_problem(address: Ipv4Addr, network: &NetworkSpec) -> Optio
         return (!network.external)
             .then(|| format!("a fixed address needs a subnet; set networks.{}.ipam.config", network.name));
     };
-    let (base, prefix) = cidr(subnet)?;
-    let is_free =
-        is_host_of(address, base, prefix) && address != network.gateway.unwrap_or(Ipv4Addr::from(base + 1));
+    let block = cidr(subnet)?;
+    let gateway = network.gateway.or_else(|| block.hosts().next());
+    let is_free = is_host_of(address, block) && Some(address) != gateway;
     (!is_free)
         .then(|| format!("{address} is not available; choose an address in {subnet} other than the gateway"))
 }

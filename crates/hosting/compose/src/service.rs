@@ -240,6 +240,7 @@ fn finish(
         backup: super::backup::read(cursor, problems),
         image_updates: crate::muster::image_updates(cursor, problems).unwrap_or_default(),
         preview_password: None,
+        inherited_hashes: Default::default(),
         rehearse: Default::default(),
     };
     spec.domains = super::domains::read(cursor, &spec, problems);

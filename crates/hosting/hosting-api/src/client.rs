@@ -1,6 +1,7 @@
 //! Typed calls to the hosting routes.
 
 mod availability;
+pub mod backup_data;
 mod builds;
 pub mod hosting;
 mod ingress;

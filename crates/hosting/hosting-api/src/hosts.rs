@@ -86,6 +86,9 @@ pub struct Host {
     /// When it was last seen, RFC 3339.
     #[schema(required)]
     pub last_seen: Option<String>,
+    /// Whether the caller may change or drain it. A scope may not while the host runs a project outside it.
+    #[serde(default)]
+    pub may_change: bool,
     /// Incremented on each operator change; the host's `ETag`.
     pub version: u64,
 }
@@ -188,6 +191,9 @@ pub struct NewJoinToken {
     /// The host that a rebuilt machine replaces. Its name and workloads are kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_host: Option<String>,
+    /// Whether the machine may bring the projects of a lost server. Requires the admin role.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub take_over: bool,
 }
 
 /// Response of `POST /join-tokens`.

@@ -8,7 +8,8 @@ use utoipa::ToSchema;
 
 pub use self::dns::{DnsProvider, DnsProviderState, NewDnsProvider};
 pub use self::rules::{
-    BasicAuthUser, DomainRules, DomainRulesChange, DomainRulesList, ForwardAuth, NewDomainWithRules,
+    BasicAuthUser, DomainAccess, DomainRules, DomainRulesChange, DomainRulesList, ForwardAuth,
+    NewDomainWithRules,
 };
 use crate::states;
 

@@ -2,6 +2,7 @@
 
 pub mod adoption;
 pub mod availability;
+pub mod backup_data;
 pub mod builds;
 pub mod client;
 pub mod hosts;
@@ -9,6 +10,7 @@ pub mod ingress;
 pub mod jobs;
 pub mod mesh;
 pub mod moves;
+pub mod project_backups;
 pub mod registry;
 pub mod rehearsals;
 pub mod services;

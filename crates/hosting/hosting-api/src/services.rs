@@ -49,6 +49,9 @@ pub struct Deploy {
     /// Contents of the files that `configs:` names, by path, in base64.
     #[serde(default)]
     pub config_files: BTreeMap<String, String>,
+    /// Contents of the `external` secrets that are not set yet, by name, in base64. The deployment sets them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub new_secrets: BTreeMap<String, String>,
     /// Deployment message.
     #[serde(default)]
     pub message: String,
@@ -221,6 +224,10 @@ pub struct Deployment {
     /// After a failure: which rollback fits.
     #[serde(default)]
     pub next_step: Option<String>,
+    /// Only in `GET /deployments/{id}`: the text of its plan, without the warnings about files. Absent if an earlier
+    /// version started it, or if the caller has a scope and someone else did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Vec<String>>,
 }
 
 /// A backup from before a deployment that may migrate data.
@@ -272,6 +279,10 @@ pub struct DeployedService {
     /// After a failure: how the new release differs from the previous one. Variables are named without their values.
     #[serde(default)]
     pub changes: Vec<String>,
+    /// Only in `GET /deployments/{id}`: what the deployment changes, in the words of its plan. Absent if an earlier
+    /// version started it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Vec<String>>,
 }
 
 /// Response of `GET /deployments`.
@@ -299,6 +310,9 @@ pub struct Project {
     /// Set while it holds production's data without being production.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<kinds::ProjectLock>,
+    /// Whether it is in the trash. It is listed until its hosts have removed its containers and set its volumes aside.
+    #[serde(default)]
+    pub in_trash: bool,
     /// Its services.
     pub services: Vec<Service>,
     /// The conditions of its services, the worst first. A type that is true for all of them is listed once.
@@ -506,8 +520,12 @@ pub struct Secret {
     pub version: u32,
     /// Length of the content in bytes.
     pub size_bytes: u64,
-    /// Services whose current release has it.
+    /// Services that mount any version of it, or are being deployed with it.
     pub used_by: Vec<String>,
+    /// Those of them that keep an earlier version until their next deployment.
+    #[serde(default)]
+    #[schema(required)]
+    pub outdated_in: Vec<String>,
     /// Who set it.
     pub created_by: String,
     /// RFC 3339.

@@ -65,6 +65,9 @@ pub struct HostVolume {
     /// When a restore or a restore test of it last succeeded, RFC 3339.
     #[serde(default)]
     pub last_restored_at: Option<String>,
+    /// Whether that was a restore test, which left the volume as it was.
+    #[serde(default)]
+    pub last_restore_was_test: bool,
     /// Whether it exists, has one writer and is backed up, the worst first.
     #[serde(default)]
     pub conditions: Vec<Condition>,
@@ -197,9 +200,18 @@ pub struct Backup {
     pub target: String,
     /// The file's `s3://` URL, or its path on the server. Empty for a user with a scope.
     pub location: String,
-    /// Size of the encrypted file.
+    /// What it has newly stored: the encrypted file, and the data that it added to its repository.
     #[schema(required)]
     pub size_bytes: Option<u64>,
+    /// The total size of its data once restored, if known.
+    #[serde(default)]
+    pub data_bytes: Option<u64>,
+    /// The path of its restic repository below the target. Absent for a dump or a tar archive.
+    #[serde(default)]
+    pub repository: Option<String>,
+    /// The ID of its snapshot in that repository.
+    #[serde(default)]
+    pub snapshot: Option<String>,
     /// SHA-256 of the encrypted file, in hexadecimal.
     #[schema(required)]
     pub sha256: Option<String>,
@@ -403,6 +415,10 @@ pub struct BackupSchedule {
 pub struct NewRestore {
     /// Backup IDs, one per volume. The services switch to all of the new volumes at once.
     pub backups: Vec<String>,
+    /// Restore all the data of this project, to `at` or to its latest point. The server chooses the backups, and
+    /// refuses if `backups` names others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub all_of: Option<String>,
     /// The host to restore on. Default: the volume's host if it is online, else any eligible host.
     pub host: Option<String>,
     /// The project to restore into. Default: the one that was backed up.
@@ -418,6 +434,9 @@ pub struct NewRestore {
     /// Restore the volumes of `backups` to this time, RFC 3339, from whichever of their continuous backups covers it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
+    /// Require only the space of the backups themselves, and not what their data occupied.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_space: bool,
     /// Check the request and return the plan, and change nothing.
     pub dry_run: bool,
 }
@@ -447,7 +466,7 @@ pub struct Restore {
     pub id: String,
     /// The project.
     pub project: String,
-    /// The backups' IDs.
+    /// The backups' IDs; none for an undo.
     pub backups: Vec<String>,
     /// The volumes' names, in the same order.
     pub volumes: Vec<String>,
@@ -458,6 +477,21 @@ pub struct Restore {
     /// `planned` (dry run), `copying`, `starting`, `loading` (a dump), `succeeded` or `failed`.
     #[schema(value_type = states::RestoreState)]
     pub state: String,
+    /// How much of its backups has been read, while it reads them.
+    #[serde(default)]
+    pub progress: Option<RestoreProgress>,
+    /// The host that it waits for, because that may have switched before the server's database lost history.
+    #[serde(default)]
+    pub awaited_host: Option<String>,
+    /// Whether someone has cancelled it. It then ends as `failed`.
+    #[serde(default)]
+    pub cancelled: bool,
+    /// The restore that it undoes.
+    #[serde(default)]
+    pub undoes: Option<String>,
+    /// Whether it has ended with other data in use, and has not been undone.
+    #[serde(default)]
+    pub undoable: bool,
     /// Why it failed.
     #[schema(required)]
     pub error: Option<String>,
@@ -468,6 +502,18 @@ pub struct Restore {
     /// When it ended, RFC 3339.
     #[schema(required)]
     pub finished_at: Option<String>,
+}
+
+/// How far a restore has read its backups.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoreProgress {
+    /// What the hosts have read.
+    pub done_bytes: u64,
+    /// The size of the backups. A dump counts with its compressed size.
+    pub total_bytes: u64,
+    /// For how long the target has not answered, if that is more than a few seconds.
+    #[schema(required)]
+    pub stalled_seconds: Option<u64>,
 }
 
 /// Response of `GET /backup-targets`.

@@ -1,6 +1,8 @@
 //! Arguments of the hosting commands.
 
 pub mod apps;
+pub(crate) mod backup_data;
+pub mod backups;
 pub mod builds;
 pub mod daily;
 pub mod deploy;

@@ -3,7 +3,6 @@
 //! change of backends only replaces its project.
 
 mod answering;
-mod canary;
 pub mod certificates;
 pub mod conflicts;
 pub mod dns01;
@@ -21,11 +20,9 @@ use std::time::Duration;
 use host_proto::desired::Acme;
 use host_proto::id::{CertificateId, HostId, ProjectId};
 use host_proto::message::{CertFailed, CertIssued, IngressStatus};
-use hosting_model::hosting::{Phase, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::{IngressRows, IngressWrite};
-use model::{RunningTime, WallTime};
-use scheduler::Step;
+use model::WallTime;
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
 use server_base::{clock, error_chain, lock};
@@ -257,33 +254,5 @@ impl Ingress {
         let reports = lock(&self.reports);
         let is_old = |id| snapshot.is_reachable(id) && reports.get(id).is_some_and(|it| !feature(it));
         snapshot.hosts.iter().filter(|it| is_old(&it.id)).map(|it| it.name.clone()).collect()
-    }
-
-    /// Delays stopping any replica that a reachable ingress host still routes to. A host that has not reported may use
-    /// any replica.
-    pub(crate) async fn hold_stops(
-        &self,
-        step: &mut Step,
-        project: &ProjectSnapshot,
-        now: RunningTime,
-    ) -> Result<(), StoreError> {
-        if !project.replicas.iter().any(|it| it.phase == Phase::Draining) {
-            return Ok(());
-        }
-        let snapshot = self.snapshot().await?;
-        let routes = snapshot.routes_of(&project.project.id);
-        let reports = lock(&self.reports);
-        let used_by = |replica: &Replica| {
-            let routed = || routes.iter().any(|it| it.service_id == replica.service_id);
-            let uses =
-                |host: &HostId| reports.get(host).map_or_else(routed, |it| it.backends.contains(&replica.id));
-            snapshot
-                .hosts
-                .iter()
-                .find(|it| snapshot.is_reachable(&it.id) && uses(&it.id))
-                .map(|it| it.name.clone())
-        };
-        scheduler::ingress::hold_stops(step, project, now, used_by);
-        Ok(())
     }
 }

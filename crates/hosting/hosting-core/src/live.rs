@@ -75,7 +75,7 @@ pub struct Entry {
     /// The last machine that was refused as a clone of this host.
     pub refused_clone: Option<(IpAddr, Instant)>,
     pub state: HostTracker,
-    /// The features in the hello of this connection, once its reports are stored.
+    /// The usable features in the hello of this connection, once its reports are stored.
     pub(crate) features: Option<Vec<String>>,
 }
 
@@ -562,10 +562,7 @@ pub(crate) fn local_subnets(facts: &Facts) -> Vec<Subnet> {
     let addresses = facts.private_ips.iter().chain(&facts.public_ips);
     addresses
         .filter_map(|ip| match ip {
-            IpAddr::V4(ip) => {
-                let [a, b, c, _] = ip.octets();
-                Some(Subnet { base: [a, b, c, 0].into(), prefix: 24 })
-            }
+            IpAddr::V4(ip) => Some(Subnet::containing(*ip, 24)),
             IpAddr::V6(_) => None,
         })
         .collect()

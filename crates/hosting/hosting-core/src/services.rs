@@ -15,6 +15,7 @@ pub mod kinds;
 pub mod logs;
 mod masking;
 pub mod rehearsal;
+mod reindex;
 mod reports;
 mod schemas;
 pub mod secret_values;
@@ -166,6 +167,11 @@ impl Services {
         });
         services.refresh_topology(None).await?;
         Ok(services)
+    }
+
+    /// The epoch of the hosts that have none of their own.
+    pub fn epoch(&self) -> &str {
+        &self.epoch
     }
 
     /// Returns a host's current epoch (R31).

@@ -25,6 +25,7 @@ use server_base::blobs::files::FileBlobs;
 pub use trash::on_server as trash_on_server;
 use utoipa_axum::router::OpenApiRouter;
 pub use volumes::DIRECTORY as VOLUME_BACKUPS;
+pub use volumes::editable::editable;
 
 /// The data routes of `/api/v1`.
 pub fn api() -> OpenApiRouter<Context> {
@@ -92,6 +93,8 @@ impl Runtime {
         base.supervise("recovery", &context, recovery::run);
         base.supervise("trash", &context, trash::run);
         base.supervise("volume backups", &context, volumes::run);
+        base.supervise("file restores", &context, volumes::files::restore::run);
+        base.supervise("imported dumps", &context, volumes::imports::run);
         base.supervise("rewound hosts", &context, volumes::rewinds::run);
         base.supervise("continuous backups", &context, volumes::continuous::run);
         base.supervise("restore tests", &context, restore_tests::run);

@@ -3,7 +3,7 @@
 //! machine is replaced.
 //!
 //! Reading order: `file`, `bucket`, `snapshot`, `sender`, `daily`, `succession`, `choice`, `rebuild`,
-//! `handover`, `hosts`, `lost_volumes`, `backups`, `routes`.
+//! `handover`, `hosts`, `lost_volumes`, `backups`, `takeover`, `routes`.
 
 mod backups;
 mod bucket;
@@ -18,6 +18,7 @@ mod routes;
 mod sender;
 mod snapshot;
 mod succession;
+mod takeover;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -25,7 +26,6 @@ use std::sync::Mutex;
 
 pub use bucket::Location;
 pub use choice::{NotChosen, Wanted};
-pub(crate) use daily::endpoint;
 pub use file::{MAX_FILE_BYTES, RecoveryFile};
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, Subject};
@@ -64,6 +64,9 @@ pub(crate) struct Recovery {
     refused_by_hosts: Mutex<Option<String>>,
     /// What a recovery in progress waits for.
     obstacles: Mutex<Vec<Subject>>,
+    /// Held while a takeover reads or changes what hosts have handed over.
+    importing: tokio::sync::Mutex<()>,
+    handed_over: tokio::sync::Notify,
 }
 
 impl Recovery {
@@ -75,8 +78,15 @@ impl Recovery {
             daily_asked: tokio::sync::Notify::new(),
             refused_by_hosts: Mutex::default(),
             obstacles: Mutex::default(),
+            importing: tokio::sync::Mutex::new(()),
+            handed_over: tokio::sync::Notify::new(),
         }
     }
+}
+
+/// The routes that host agents call.
+pub(crate) fn endpoint() -> axum::Router<Context> {
+    daily::endpoint().merge(takeover::endpoint())
 }
 
 pub(crate) async fn run(context: Context) {
@@ -94,6 +104,7 @@ pub(crate) async fn run(context: Context) {
             Trigger::Notified(&context.backups.offsite_changed)
         ),
         workflow::run(daily::Daily::new(&context), store, Trigger::Notified(&context.recovery.daily_asked)),
+        workflow::run(takeover::Takeover(&context), store, Trigger::Notified(&context.recovery.handed_over)),
     );
 }
 
@@ -120,6 +131,7 @@ pub async fn preparation(context: &Context) -> Result<Preparation, StoreError> {
 
 pub(crate) async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
     let mut subjects = lock(&context.recovery.obstacles).clone();
+    subjects.extend(takeover::subjects(&context).await?);
     if context.history.is_drill() {
         return Ok(subjects);
     }

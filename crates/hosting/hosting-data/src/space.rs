@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use host_proto::id::{DataSetId, HostId};
 use host_proto::task::sync::FEATURE;
 use host_proto::volume_check::{VolumeCheck, VolumeChecked};
@@ -30,7 +31,12 @@ pub(crate) async fn measure(context: &Context, host: &HostId, volume: String) ->
 
 /// Asks a host whether a container uses a volume, by its name in the engine.
 pub(crate) async fn is_in_use(context: &Context, host: &HostId, volume: String) -> Option<bool> {
-    ask(context, host, VolumeCheck { volume: Some(volume), ..free_space_check() }).await?.in_use
+    usage(context, host, volume).await?.in_use
+}
+
+/// Asks a host which kinds of container use a volume, by its name in the engine.
+pub(crate) async fn usage(context: &Context, host: &HostId, volume: String) -> Option<VolumeChecked> {
+    ask(context, host, VolumeCheck { volume: Some(volume), ..free_space_check() }).await
 }
 
 /// Asks a host for the backups that it has noted under a data set.
@@ -90,19 +96,47 @@ pub(crate) async fn volume_bytes(
 
 /// Refuses if a host is known to lack the room for this much data in new volumes.
 pub(crate) async fn require(context: &Context, host: &HostId, bytes: u64) -> Result<(), ApiError> {
-    let host = context.store.host(host.as_str()).await?.ok_or(StoreError::Missing("host"))?;
-    let answer = ask(context, &host.id, free_space_check()).await.and_then(|checked| checked.free_bytes);
-    let Some(free) = answer.or_else(|| reported_free_bytes(context, &host)) else { return Ok(()) };
-    let needed = bytes.saturating_add(bytes / 20).saturating_add(HEADROOM);
-    if free >= needed {
-        return Ok(());
+    Room::on(context, host).await?.shortage(bytes).map_or(Ok(()), |text| Err(ApiError::conflict(text)))
+}
+
+/// The free space for a host's volumes, if it is known.
+pub(crate) struct Room {
+    host: String,
+    free: Option<u64>,
+}
+
+fn with_headroom(bytes: u64) -> ByteSize {
+    ByteSize(bytes.saturating_add(bytes / 20).saturating_add(HEADROOM))
+}
+
+impl Room {
+    pub(crate) async fn on(context: &Context, host: &HostId) -> Result<Self, StoreError> {
+        let host = context.store.host(host.as_str()).await?.ok_or(StoreError::Missing("host"))?;
+        let answer = ask(context, &host.id, free_space_check()).await.and_then(|checked| checked.free_bytes);
+        let free = answer.or_else(|| reported_free_bytes(context, &host));
+        Ok(Self { host: host.name, free })
     }
-    Err(ApiError::conflict(format!(
-        "not enough space on {}: {} is needed and {} is free; see muster trash for what can be purged",
-        host.name,
-        format_bytes(needed),
-        format_bytes(free)
-    )))
+
+    /// Says so if this much data is known not to fit.
+    pub(crate) fn shortage(&self, bytes: u64) -> Option<String> {
+        let needed = with_headroom(bytes);
+        let free = ByteSize(self.free?);
+        (free < needed).then(|| {
+            format!(
+                "not enough space on {}: {needed:.2} is needed and {free:.2} is free; see muster trash for what can be purged",
+                self.host
+            )
+        })
+    }
+
+    /// A plan's line about this much data.
+    pub(crate) fn describe(&self, bytes: u64) -> String {
+        let needs = format!("= it needs {:.2} of space on {}", with_headroom(bytes), self.host);
+        match self.free {
+            Some(free) => format!("{needs}, which has {:.2} free", ByteSize(free)),
+            None => format!("{needs}, whose free space is unknown"),
+        }
+    }
 }
 
 fn reported_free_bytes(context: &Context, host: &Host) -> Option<u64> {
@@ -110,13 +144,4 @@ fn reported_free_bytes(context: &Context, host: &Host) -> Option<u64> {
     let root = Path::new(&host.facts.docker.as_ref()?.root_dir);
     let holding = disks.iter().filter(|disk| root.starts_with(&disk.mount));
     holding.max_by_key(|disk| disk.mount.len()).map(|disk| disk.free_bytes)
-}
-
-/// Rounds up to a tenth of a gibibyte, or to a mebibyte.
-pub(crate) fn format_bytes(bytes: u64) -> String {
-    if bytes < 10 << 30 {
-        return format!("{} MiB", bytes.div_ceil(1 << 20));
-    }
-    let tenths = bytes.saturating_mul(10).div_ceil(1 << 30);
-    format!("{}.{} GiB", tenths / 10, tenths % 10)
 }

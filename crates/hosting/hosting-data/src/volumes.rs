@@ -1,9 +1,11 @@
-//! Volume backups and restores. A host streams a volume to the server, which encrypts it into a local file, uploads
-//! that to the target and reads it back. A restore fills new volumes and then switches services to them.
+//! Volume backups and restores. A host adds files to a restic repository, and streams a dump to the server, which
+//! encrypts it. The server uploads either to the target and reads it back. A restore fills new volumes and then switches
+//! services to them.
 //!
-//! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`restore`], [`schedule`], [`retention`],
-//! [`declared`], [`policy`], [`manifest`], [`scan`], [`tested`], [`conditions`], [`continuous`].
+//! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`repository`], [`restore`], [`points`],
+//! [`schedule`], [`retention`], [`declared`], [`policy`], [`manifest`], [`scan`], [`tested`], [`conditions`], [`continuous`].
 //! [`installation`], [`lines`], [`rewinds`] and [`writers`] keep the backups of different histories apart.
+//! [`files`] gives out parts of a backup, and [`imports`] takes dumps in.
 //! [`refusal`] and [`backup_failure`] name what can go wrong.
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
@@ -13,18 +15,24 @@ mod backup_failure;
 mod conditions;
 pub(crate) mod continuous;
 pub(crate) mod declared;
+pub(crate) mod editable;
+pub(crate) mod files;
+pub(crate) mod imports;
 pub(crate) mod installation;
 pub(crate) mod lines;
 pub(crate) mod manifest;
 mod parts;
+mod pipe;
+mod points;
 mod policy;
 mod ranges;
 pub(crate) mod records;
-mod refusal;
+pub(crate) mod refusal;
+pub(crate) mod repository;
 pub(crate) mod restore;
 mod retention;
 pub(crate) mod rewinds;
-mod room;
+pub(crate) mod room;
 mod routes;
 pub(crate) mod scan;
 mod schedule;
@@ -66,6 +74,8 @@ pub(crate) use crate::notify::notify_changed;
 
 /// Directory of volume backups, relative to the blob store.
 pub const DIRECTORY: &str = "volume-backups";
+/// The directories of a target that have too many objects to be listed with the backups.
+pub(crate) const UNLISTED: &[&str] = &[continuous::folder::ROOT, repository::ROOT];
 /// The name of the sealed age identity.
 const IDENTITY_SECRET: &str = "backup/age-identity";
 /// The name of the sealed identities of other servers, one on each line.
@@ -84,7 +94,7 @@ const MAX_CONCURRENT_TRANSFERS: usize = 4;
 /// The backup state of one server process.
 #[derive(Debug)]
 pub(crate) struct Backups {
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Held while a change is validated against other records and written.
     pub(crate) changes: Mutex<()>,
     /// Notified when the off-site target changes, or should get the server's backup now.
@@ -94,7 +104,13 @@ pub(crate) struct Backups {
     creating_key: Mutex<()>,
     beginning_installation: Mutex<()>,
     uploads: parts::Uploads,
+    files: files::Files,
+    imports: imports::Imports,
+    repositories: repository::Repositories,
     log_locks: continuous::Locks,
+    pub(crate) restores: restore::Restores,
+    /// Held while the backups of whole projects are read, advanced and written.
+    project_runs: Mutex<()>,
 }
 
 impl Backups {
@@ -110,12 +126,17 @@ impl Backups {
             creating_key: Mutex::new(()),
             beginning_installation: Mutex::new(()),
             uploads: parts::Uploads::default(),
+            files: files::Files::default(),
+            imports: imports::Imports::default(),
+            repositories: repository::Repositories::default(),
             log_locks: continuous::Locks::default(),
+            restores: restore::Restores::default(),
+            project_runs: Mutex::new(()),
         }
     }
 }
 
-/// Starts scheduled backups, advances backups and restores, and scans the targets.
+/// Starts scheduled backups, advances backups and restores, scans the targets and prunes repositories.
 pub(crate) async fn run(context: Context) {
     // Every server backup must have the key, or it could not read the volume backups that are taken after it.
     if let Err(error) = identity(&context).await {
@@ -129,7 +150,7 @@ pub(crate) async fn run(context: Context) {
         transfers: BTreeMap::new(),
         mirrored: declared::Mirrored::new(),
     };
-    tokio::join!(context.run_workflow(workflow), scan::run(&context));
+    tokio::join!(context.run_workflow(workflow), scan::run(&context), repository::prune::run(&context));
 }
 
 /// Begins a restored server's installation, and gives the backups of earlier releases the data set that their volume has.
@@ -175,18 +196,22 @@ impl Workflow for BackupsAndRestores<'_> {
             .any(|restore| restore.is_loaded && clock::now().since(restore.since) < USUAL_START_TIME);
         for backup in backups {
             match backup.state {
+                BackupState::Running if backup::has_reported_snapshot(self.context, &backup).await? => {
+                    self.accept_snapshot(runner, backup);
+                }
                 BackupState::Running => backup::await_host(self.context, &backup).await?,
                 _ => self.ensure_transfer(runner, backup),
             }
         }
         for restore in restores {
-            restore::advance(self.context, restore).await?;
+            restore::advance(self.context, &restore.id).await?;
         }
+        let has_project_run = points::runs::advance(self.context).await?;
         schedule::start_due(self.context).await?;
         if is_starting {
             return Ok(Wake::Exactly(START_POLL_INTERVAL));
         }
-        if is_busy {
+        if is_busy || has_project_run {
             return Ok(Wake::After(BUSY_POLL_INTERVAL));
         }
         Ok(Wake::after_if(has_schedules(self.context).await?, SCHEDULE_INTERVAL))
@@ -194,6 +219,17 @@ impl Workflow for BackupsAndRestores<'_> {
 }
 
 impl BackupsAndRestores<'_> {
+    /// Checks a snapshot outside the step, because that takes time. A deployment may wait for it, so no limit applies.
+    fn accept_snapshot(&mut self, runner: &mut Runner, backup: BackupRecord) {
+        if runner.is_running(&backup.id) {
+            return;
+        }
+        let may_transfer = runner.running_count() < MAX_CONCURRENT_TRANSFERS;
+        let id = backup.id.clone();
+        self.transfers.insert(id.clone(), backup.state);
+        runner.spawn(&id, Box::pin(backup::accept_snapshot(self.context.clone(), backup, may_transfer)));
+    }
+
     /// Starts the transfer that a backup's state requires.
     fn ensure_transfer(&mut self, runner: &mut Runner, backup: BackupRecord) {
         self.transfers.retain(|id, _| runner.is_running(id));

@@ -4,6 +4,8 @@
 mod app;
 mod clickhouse;
 mod detect;
+mod further_mount;
+pub mod import;
 mod libc;
 mod mariadb;
 mod mongodb;
@@ -22,10 +24,11 @@ mod version;
 
 pub use app::AppDatabase;
 pub use detect::{embeds_database, holds_database, is_auxiliary, is_client, is_database};
+pub use further_mount::FurtherMount;
 use host_proto::task::masking::DumpFormat;
 pub use libc::{LibcChange, is_libc_unknown, may_change_libc};
 use profile::Profile;
-pub use server::{Database, data_target, mount_at};
+pub use server::{Database, REINDEX_FAILED, data_target, mount_at};
 pub use version::{FormatChange, MovedVolume, Series, format_change, is_version_unknown};
 
 /// The action of a script that loads a dump from standard input.

@@ -1,6 +1,8 @@
 //! Makes dump and restore commands fail when any part of them does, and recognises a dump without content. The server
 //! does both, so they apply with a host agent of any version.
 
+use model::shell::quote;
+
 /// Words that begin a compound command, which `report_stages` cannot rewrite.
 const RESERVED_WORDS: [&str; 7] = ["!", "case", "for", "if", "until", "while", "{"];
 const UNCHECKED: &str = "echo 'a failure in this pipeline would go unnoticed, because /bin/sh has no pipefail option \
@@ -26,11 +28,6 @@ pub fn with_pipefail(command: &str) -> String {
 /// Whether a command is one of Muster's own for a [`crate::database::Engine`].
 pub fn is_script(command: &str) -> bool {
     command.contains("\ninitialising() {\n")
-}
-
-/// Quotes a word for the shell.
-pub fn quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Rewrites each pipeline of a list of simple commands. Returns `None` for other syntax that has a pipeline.

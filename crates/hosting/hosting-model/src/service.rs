@@ -102,6 +102,9 @@ pub struct ServiceSpec {
     /// The hash of a preview's password, in releases from before its project had a lock. New ones have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview_password: Option<String>,
+    /// In a release that was derived from its containers: the hashes that they run with, by those that it gives them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited_hashes: BTreeMap<String, String>,
 }
 
 /// The user of [`ServiceSpec::preview_password`].

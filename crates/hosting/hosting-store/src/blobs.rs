@@ -1,12 +1,24 @@
 //! Host access to the blob store.
 
-use host_proto::id::HostId;
+use host_proto::id::{HostId, ProjectId};
 use store::StoreError;
 use store::blobs::Chunk;
+use store::writer::Durability;
 
 use crate::Store;
 
 impl Store {
+    /// Gives a project's releases the uploads that were missing when they were imported, and have been sent since.
+    pub async fn link_uploads(&self, project: ProjectId) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            let Some(snapshot) = crate::projects::load_without_secrets(db.conn, project.as_str())? else {
+                return Ok(());
+            };
+            snapshot.releases.values().try_for_each(|release| crate::sent::keep_uploads(db.conn, release))
+        })
+        .await
+    }
+
     /// Returns a blob if a replica or a task on this host needs it.
     pub async fn content_for_host(
         &self,

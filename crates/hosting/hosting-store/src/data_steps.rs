@@ -23,6 +23,10 @@ impl Store {
 pub(super) fn put(db: &Db<'_>, id: DeploymentId, data: &DataSteps) -> Result<(), StoreError> {
     let row = (id.0, json::encode(data, "data steps")?);
     db.conn.execute("UPDATE deployment SET data = ?2 WHERE id = ?1", row)?;
+    if !data.is_pending() {
+        db.conn
+            .execute("UPDATE deployment SET stage = 'updating' WHERE id = ?1 AND stage = 'data'", [id.0])?;
+    }
     Ok(())
 }
 

@@ -1,12 +1,15 @@
 //! Starts a deployment: writes the project, its services, their new releases and the deployment items in one
 //! transaction. It supersedes any deployment in progress.
 
+use std::collections::BTreeMap;
+
 use host_proto::id::{ProjectId, ServiceId};
 use hosting_model::hosting::{
-    DataSteps, Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Project, Release,
-    Service,
+    DataSteps, Deployment, DeploymentFailure, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome,
+    Project, Release, Service,
 };
 use model::RunningTime;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
@@ -19,6 +22,15 @@ use store::writer::{Db, Durability};
 use super::json;
 use super::project_sources::{self, NewSource};
 use crate::Store;
+
+/// What a deployment's plan said. It is stored unsealed, so it has no values of variables or secrets.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct PlanRecord {
+    /// The changes of each service, by name.
+    pub services: BTreeMap<String, Vec<String>>,
+    /// The whole plan, line by line.
+    pub text: Vec<String>,
+}
 
 /// A deployment to start.
 #[derive(Debug, Clone)]
@@ -38,6 +50,7 @@ pub struct NewDeployment {
     /// The release change of each service.
     pub items: Vec<DeploymentItem>,
     pub data: DataSteps,
+    pub plan: Option<PlanRecord>,
     pub created_by: String,
     pub message: String,
     pub created_at: RunningTime,
@@ -54,6 +67,15 @@ impl Store {
         self.write(Durability::Durable, 4, move |db| begin(db, &vault, &new, &entry)).await
     }
 
+    /// `None` for a deployment from before schema 65.
+    pub async fn deployment_plan(&self, id: DeploymentId) -> Result<Option<PlanRecord>, StoreError> {
+        self.read(move |reader| {
+            let sql = "SELECT plan FROM deployment WHERE id = ?1 AND plan IS NOT NULL";
+            json::first(&mut reader.conn.prepare_cached(sql)?, [id.0], |row| json::read(row, 0, "plan"))
+        })
+        .await
+    }
+
     /// Rolls back a running deployment and records `entry`. Durable.
     pub async fn abort_deployment(
         &self,
@@ -63,8 +85,9 @@ impl Store {
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let changed = db.conn.execute(
-                "UPDATE deployment SET state = ?2, reason = ?3, aborted = 1 WHERE id = ?1 AND state = 'running'",
-                (id.0, DeploymentState::RollingBack.as_str(), &reason),
+                "UPDATE deployment SET state = 'rolling back', stage = 'rolling back', failure = ?2, aborted = 1
+                 WHERE id = ?1 AND state = 'running'",
+                (id.0, json::encode(&DeploymentFailure::of_project(&reason), "deployment failure")?),
             )?;
             if changed > 0 {
                 audit::record(db, &entry)?;
@@ -121,26 +144,17 @@ fn begin(
         insert_release(db, vault, release)?;
     }
     db.conn.execute(
-        "UPDATE deployment SET state = ?2, finished_at = ?3
+        "UPDATE deployment SET state = ?2, stage = 'ended', finished_at = ?3
          WHERE project_id = ?1 AND state IN ('running', 'rolling back')",
         (new.project.id.as_str(), DeploymentState::Superseded.as_str(), new.created_at.0),
     )?;
-    let id: i64 = db
-        .conn
-        .prepare_cached(
-            "INSERT INTO deployment (project_id, state, created_by, message, created_at) VALUES (?1, ?2, ?3, ?4, ?5)
-             RETURNING id",
-        )?
-        .query_row(
-            (
-                new.project.id.as_str(),
-                DeploymentState::Running.as_str(),
-                &new.created_by,
-                &new.message,
-                new.created_at.0,
-            ),
-            |row| row.get(0),
-        )?;
+    let stage = DeploymentState::Running.first_stage(&new.data);
+    let sql = "INSERT INTO deployment (project_id, state, stage, created_by, message, created_at, plan)
+               VALUES (?1, 'running', ?2, ?3, ?4, ?5, ?6) RETURNING id";
+    let plan = new.plan.as_ref().map(|plan| json::encode(plan, "plan")).transpose()?;
+    let row =
+        (new.project.id.as_str(), stage.as_str(), &new.created_by, &new.message, new.created_at.0, plan);
+    let id: i64 = db.conn.prepare_cached(sql)?.query_row(row, |row| row.get(0))?;
     for (position, item) in new.items.iter().enumerate() {
         insert_item(db, id, position, item)?;
     }
@@ -160,20 +174,7 @@ fn begin(
         details[key] = detail.clone();
     }
     audit::record(db, &entry.with(None, Some(details)))?;
-    Ok(Deployment {
-        id: DeploymentId(id),
-        project_id: new.project.id.clone(),
-        state: DeploymentState::Running,
-        reason: None,
-        items: new.items.clone(),
-        created_by: new.created_by.clone(),
-        message: new.message.clone(),
-        created_at: new.created_at,
-        finished_at: None,
-        aborted: false,
-        watch: Default::default(),
-        data: new.data.clone(),
-    })
+    super::transitions::load(db, DeploymentId(id))
 }
 
 fn put_project(db: &Db<'_>, new: &NewDeployment) -> Result<(), StoreError> {
@@ -202,7 +203,8 @@ fn put_project(db: &Db<'_>, new: &NewDeployment) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn insert_release(db: &Db<'_>, vault: &Vault, release: &Release) -> Result<(), StoreError> {
+/// A release that only stops or keeps containers may name uploads that were lost with an earlier server.
+pub(crate) fn insert_release(db: &Db<'_>, vault: &Vault, release: &Release) -> Result<(), StoreError> {
     let files: Vec<(&str, &str, &str)> =
         release.files.iter().map(|((kind, name), id)| (kind.as_str(), name.as_str(), id.as_str())).collect();
     let number = next_number(db, &release.service_id)?;
@@ -226,11 +228,7 @@ fn insert_release(db: &Db<'_>, vault: &Vault, release: &Release) -> Result<(), S
             key_id,
             ciphertext,
         ))?;
-    let sql = "INSERT INTO release_blob (release_id, sha256) VALUES ($1, $2) ON CONFLICT DO NOTHING";
-    for chunk in release.spec.container.uploads.values().flat_map(|upload| &upload.chunks) {
-        db.conn.prepare_cached(sql)?.execute((release.id.as_str(), chunk))?;
-    }
-    Ok(())
+    super::sent::keep_uploads(db.conn, release)
 }
 
 fn next_number(db: &Db<'_>, service: &ServiceId) -> Result<i64, StoreError> {

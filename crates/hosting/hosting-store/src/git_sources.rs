@@ -1,12 +1,13 @@
-//! Git repositories that the server follows. Their settings and status are documents that `control-plane` defines.
+//! Git repositories that the server follows. Their settings, attempts and previews are documents that `git-sources` defines.
 
-use hosting_model::states::SourceState;
+use std::collections::BTreeMap;
+
 use model::Scope;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::secrets::SealedSecret;
-use store::sql::OptionalExtension as _;
+use store::sql::{Connection, OptionalExtension as _};
 use store::writer::Durability;
 
 use crate::Store;
@@ -17,8 +18,12 @@ pub struct GitSourceRow {
     pub name: String,
     /// Settings from an admin.
     pub settings: String,
-    /// The result of the last sync.
+    /// What belongs to no single attempt.
     pub status: String,
+    /// Oldest first.
+    pub attempts: Vec<String>,
+    /// Set if it deploys a preview.
+    pub preview: Option<String>,
     /// What it may deploy; `None` is unrestricted.
     pub scope: Option<Scope>,
     /// Its credentials.
@@ -27,7 +32,7 @@ pub struct GitSourceRow {
     pub version: i64,
 }
 
-/// What a source's status says about a commit that does not run.
+/// What a source's attempt says about a commit that does not run.
 pub struct PendingCommitRow {
     pub source: String,
     pub commit: Option<String>,
@@ -45,13 +50,13 @@ impl Store {
     /// The newest commit of a project's source, if it is still to be deployed.
     pub async fn pending_commit(&self, project: &str) -> Result<Option<PendingCommitRow>, StoreError> {
         let Some(row) = self.row_of(project).await? else { return Ok(None) };
-        let status: serde_json::Value = serde_json::from_str(&row.status).unwrap_or_default();
-        let state = status["state"].as_str().and_then(SourceState::of).unwrap_or(SourceState::Syncing);
-        if !matches!(state, SourceState::Syncing | SourceState::Waiting | SourceState::Failed) {
+        let attempt =
+            row.attempts.last().and_then(|text| serde_json::from_str::<serde_json::Value>(text).ok());
+        let [stage, commit, subject, deployment] = ["stage", "commit", "subject", "deployment"]
+            .map(|key| attempt.as_ref()?[key].as_str().map(str::to_owned));
+        if matches!(stage.as_deref(), Some("deploying" | "synced" | "superseded")) {
             return Ok(None);
         }
-        let [commit, subject, deployment] =
-            ["commit", "subject", "deployment"].map(|key| status[key].as_str().map(str::to_owned));
         Ok(Some(PendingCommitRow { source: row.name, commit, subject, deployment }))
     }
 
@@ -105,15 +110,26 @@ impl Store {
 
     /// The source with this name, or all sources by name.
     pub async fn git_sources(&self, name: Option<String>) -> Result<Vec<GitSourceRow>, StoreError> {
-        self.read(move |reader| {
+        self.read_snapshot(move |reader| {
             let mut select = reader.conn.prepare_cached(
-                "SELECT name, settings, status, key_id, ciphertext, version, scope FROM git_source
-                 WHERE name = ?1 OR ?1 IS NULL ORDER BY name",
+                "SELECT source, document FROM source_attempt WHERE source = ?1 OR ?1 IS NULL ORDER BY number",
+            )?;
+            let mut attempts = BTreeMap::<String, Vec<String>>::new();
+            for row in select.query_map([name.clone()], |row| Ok((row.get(0)?, row.get(1)?)))? {
+                let (source, document): (String, String) = row?;
+                attempts.entry(source).or_default().push(document);
+            }
+            let mut select = reader.conn.prepare_cached(
+                "SELECT name, settings, status, key_id, ciphertext, version, scope, document FROM git_source
+                 LEFT JOIN preview ON source = name WHERE name = ?1 OR ?1 IS NULL ORDER BY name",
             )?;
             let rows = select.query_and_then([name], |row| {
+                let name: String = row.get(0)?;
                 let scope = row.get::<_, Option<String>>(6)?.map(|text| serde_json::from_str(&text));
                 Ok(GitSourceRow {
-                    name: row.get(0)?,
+                    attempts: attempts.remove(&name).unwrap_or_default(),
+                    preview: row.get(7)?,
+                    name,
                     settings: row.get(1)?,
                     status: row.get(2)?,
                     scope: scope.transpose().map_err(|_| StoreError::Corrupt("scope"))?,
@@ -129,7 +145,7 @@ impl Store {
     /// Creates or replaces a source and records `entry`. Durable.
     pub async fn put_git_source(&self, row: GitSourceRow, entry: AuditEntry) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let GitSourceRow { name, settings, status, scope, sealed, version } = &row;
+            let GitSourceRow { name, settings, status, attempts, preview, scope, sealed, version } = &row;
             let scope = scope.as_ref().map(|scope| serde_json::json!(scope).to_string());
             db.conn.execute(
                 "INSERT INTO git_source (name, settings, status, key_id, ciphertext, version, scope)
@@ -138,31 +154,41 @@ impl Store {
                  version = excluded.version, scope = excluded.scope",
                 (name, settings, status, &sealed.key_id, &sealed.ciphertext, *version, scope),
             )?;
+            replace_attempts(db.conn, name, attempts)?;
+            if let Some(document) = preview {
+                let sql = "INSERT INTO preview (source, document) VALUES (?1, ?2)
+                           ON CONFLICT (source) DO UPDATE SET document = excluded.document";
+                db.conn.execute(sql, (name, document))?;
+            }
             audit::record(db, &entry)
         })
         .await
     }
 
-    /// Stores settings that do not concern the source's syncs, and keeps its version. Durable.
-    pub async fn set_git_source_settings(&self, name: String, settings: String) -> Result<(), StoreError> {
+    /// Changes what is known about a preview. Durable.
+    pub async fn set_preview(&self, name: String, document: String) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            db.conn.execute("UPDATE git_source SET settings = ?2 WHERE name = ?1", (&name, &settings))?;
+            db.conn.execute("UPDATE preview SET document = ?2 WHERE source = ?1", (&name, &document))?;
             Ok(())
         })
         .await
     }
 
-    /// Stores a source's status, unless the source was replaced or removed since `version`. Durable.
-    pub async fn set_git_source_status(
+    /// Stores a source's status and attempts, unless the source was replaced or removed since `version`. Durable.
+    pub async fn set_source_attempts(
         &self,
         (name, version): (String, i64),
         status: String,
+        attempts: Vec<String>,
         entry: Option<AuditEntry>,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "UPDATE git_source SET status = ?3 WHERE name = ?1 AND version = ?2";
-            let changed = db.conn.execute(sql, (&name, version, &status))?;
-            entry.iter().filter(|_| changed > 0).try_for_each(|entry| audit::record(db, entry))
+            if db.conn.execute(sql, (&name, version, &status))? == 0 {
+                return Ok(());
+            }
+            replace_attempts(db.conn, &name, &attempts)?;
+            entry.iter().try_for_each(|entry| audit::record(db, entry))
         })
         .await
     }
@@ -178,4 +204,13 @@ impl Store {
         })
         .await
     }
+}
+
+fn replace_attempts(conn: &Connection, source: &str, attempts: &[String]) -> Result<(), StoreError> {
+    conn.execute("DELETE FROM source_attempt WHERE source = ?1", [source])?;
+    for (number, document) in (0_i64..).zip(attempts) {
+        let sql = "INSERT INTO source_attempt (source, number, document) VALUES (?1, ?2, ?3)";
+        conn.execute(sql, (source, number, document))?;
+    }
+    Ok(())
 }

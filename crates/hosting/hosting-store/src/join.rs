@@ -1,10 +1,13 @@
 //! Join tokens, and the transaction that creates a host or rejects the join.
 
+pub mod takeover;
+
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use host_proto::id::HostId;
 use host_proto::join::JoinError;
+use host_proto::join::handover::PreviousHost;
 use host_proto::message::Facts;
 use host_proto::server::join::{JoinCandidate, JoinDecision, Machine, TokenRecord, decide};
 use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Subnet};
@@ -17,6 +20,7 @@ use store::sql::{Connection, Row};
 use store::value::{hash, millis, optional_millis};
 use store::writer::{Db, Durability};
 
+use self::takeover::Claim;
 use super::{hosts, json};
 use crate::Store;
 
@@ -53,6 +57,10 @@ pub struct JoinAttempt {
     pub requested_name: String,
     /// The ID to assign if it is a new host.
     pub new_id: HostId,
+    /// What it was to a lost server, whose containers it runs.
+    pub previous: Option<PreviousHost>,
+    /// Whether its token was made for a takeover.
+    pub may_take_over: bool,
     /// SHA-256 of the host token to issue.
     pub host_token: TokenHash,
     /// The subnet for mesh addresses.
@@ -74,6 +82,8 @@ pub enum JoinOutcome {
     Expired,
     /// The token, machine ID or key already belongs to this host (JOIN-7).
     Duplicate(HostId),
+    /// The machine brings containers, and its token does not allow that.
+    NeedsTakeoverToken,
     /// The mesh subnet is exhausted.
     Full,
 }
@@ -140,25 +150,45 @@ fn try_join(db: &mut Db<'_>, attempt: &JoinAttempt, entry: &AuditEntry) -> Resul
     let found = json::first(&mut db.conn.prepare_cached(&sql)?, [attempt.token.0], token)?;
     let Some(token) = found else { return Ok(JoinOutcome::Invalid) };
     let used_by = used_by(db.conn, &token)?;
-    let record = TokenRecord {
+    let mut record = TokenRecord {
         // The token of a removed host cannot be reused.
         revoked: token.revoked_at.is_some() || token.used.is_some() && used_by.is_none(),
         expired: store::clock::calendar(db.conn)?.to_wall(attempt.now) >= token.expires_at,
         for_host: token.for_host.clone(),
         used_by,
     };
-    let others = same_machine_or_key(db.conn, attempt)?;
+    let mut others = same_machine_or_key(db.conn, attempt)?;
+    let claim = match &attempt.previous {
+        Some(previous) => takeover::claim(db.conn, attempt, &previous.host_id)?,
+        None => Claim::Free,
+    };
+    let awaited = if let Claim::Awaited(host) = &claim { Some(host.as_ref()) } else { None };
+    if let Some(awaited) = awaited {
+        others.retain(|other| other.host != awaited.id);
+        record.for_host.take_if(|id| *id == awaited.id);
+    }
     let candidate = JoinCandidate {
         machine_id: &attempt.machine_id,
         wg_public_key: &attempt.wg_public_key,
         instance_id: &attempt.instance_id,
     };
-    let (host, is_retry) = match decide(&record, candidate, &others) {
-        JoinDecision::Create => match new_host(db.conn, attempt, &token)? {
-            Some(host) => {
-                hosts::insert(db.conn, &host)?;
-                (host, false)
+    let decision = decide(&record, candidate, &others);
+    if let Some(previous) = &attempt.previous {
+        // Its containers have its ID in a label, so it cannot become another host.
+        match &decision {
+            JoinDecision::Create if !attempt.may_take_over => return Ok(JoinOutcome::NeedsTakeoverToken),
+            JoinDecision::Create if matches!(claim, Claim::Taken) => {
+                return Ok(JoinOutcome::Duplicate(previous.host_id.clone()));
             }
+            JoinDecision::Rejoin(id) if *id != previous.host_id && previous.left_epoch.is_none() => {
+                return Ok(JoinOutcome::Duplicate(id.clone()));
+            }
+            _ => {}
+        }
+    }
+    let (host, is_retry) = match decision {
+        JoinDecision::Create => match create_host(db.conn, attempt, &token, awaited)? {
+            Some(host) => (host, false),
             None => return Ok(JoinOutcome::Full),
         },
         JoinDecision::Rejoin(id) => (replace_machine(db, attempt, &id)?, false),
@@ -221,6 +251,21 @@ fn replace_machine(db: &mut Db<'_>, attempt: &JoinAttempt, id: &HostId) -> Resul
     db.conn.execute("DELETE FROM host_token WHERE host_id = ?1", [id.as_str()])?;
     crate::recovery::hold_new_machine(db.conn, &mut host, attempt.now)?;
     Ok(host)
+}
+
+/// `None` if the mesh has no address for it.
+fn create_host(
+    conn: &Connection,
+    attempt: &JoinAttempt,
+    token: &JoinToken,
+    awaited: Option<&Host>,
+) -> Result<Option<Host>, StoreError> {
+    if let Some(previous) = &attempt.previous {
+        return takeover::begin(conn, attempt, previous, token, awaited);
+    }
+    let Some(host) = new_host(conn, attempt, token)? else { return Ok(None) };
+    hosts::insert(conn, &host)?;
+    Ok(Some(host))
 }
 
 fn new_host(conn: &Connection, attempt: &JoinAttempt, token: &JoinToken) -> Result<Option<Host>, StoreError> {

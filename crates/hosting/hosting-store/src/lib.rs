@@ -47,7 +47,7 @@ pub mod usage_marks;
 
 pub use consent::Consent;
 pub use counts::HostSummary;
-pub use deploy::NewDeployment;
+pub use deploy::{NewDeployment, PlanRecord};
 pub use files::NewFile;
 pub use host_logs::LogBudget;
 pub use hosts::{HostChange, HostRemovalOutcome, RemovalGuard};

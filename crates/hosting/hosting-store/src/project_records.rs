@@ -1,6 +1,7 @@
 //! A project's record, as hosts keep it: what it takes to manage the project as it runs, without its history.
 
 mod tables;
+pub mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

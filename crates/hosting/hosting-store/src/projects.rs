@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
 use hosting_model::hosting::{
-    Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, JobContainer,
-    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service, VolumeDocument,
-    VolumePlacement, Watch,
+    Deployment, DeploymentFailure, DeploymentId, DeploymentItem, DeploymentStage, DeploymentState, FileKind,
+    ItemOutcome, JobContainer, NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
+    VolumeDocument, VolumePlacement, Watch,
 };
 use hosting_model::service::{NetworkSpec, ServiceSpec, SharedResources};
 use model::RunningTime;
@@ -290,7 +290,7 @@ pub(super) const PROJECT: &str =
     has_unlocked_data FROM project LEFT JOIN project_kind ON project_id = id";
 const RELEASE: &str =
     "id, service_id, number, spec, files, container_hash, author, message, created_at, key_id, ciphertext";
-const DEPLOYMENT: &str = "id, project_id, state, reason, created_by, message, created_at, finished_at, watch_until, excused, data, aborted, baselines";
+const DEPLOYMENT: &str = "id, project_id, state, reason, created_by, message, created_at, finished_at, watch_until, excused, data, aborted, baselines, stage, failure";
 const REPLICA: &str =
     "id, service_id, release_id, host_id, number, phase, phase_since, addresses, created_at, report,
     reported_since, history";
@@ -502,17 +502,25 @@ pub(super) fn volume(row: &Row<'_>) -> Result<VolumePlacement, StoreError> {
 
 fn deployment(row: &Row<'_>) -> Result<Deployment, StoreError> {
     let state: String = row.get(2)?;
+    let stage: String = row.get(13)?;
+    let aborted = row.get::<_, i64>(11)? != 0;
+    let mut failure: Option<DeploymentFailure> = json::read_optional(row, 14, "deployment failure")?;
+    // A row from before schema 63 has only text. An abort names the jobs when its rollback ends.
+    if let Some(reason) = row.get::<_, Option<String>>(3)? {
+        failure.get_or_insert_with(|| DeploymentFailure::of_project(&reason)).names_jobs = !aborted;
+    }
     Ok(Deployment {
         id: DeploymentId(row.get(0)?),
         project_id: json::parsed(row, 1, "project id")?,
         state: DeploymentState::of(&state).ok_or(StoreError::Corrupt("deployment state"))?,
-        reason: row.get(3)?,
+        stage: DeploymentStage::of(&stage).ok_or(StoreError::Corrupt("deployment stage"))?,
+        failure,
         items: Vec::new(),
         created_by: row.get(4)?,
         message: row.get(5)?,
         created_at: millis(row, 6)?,
         finished_at: optional_millis(row, 7)?,
-        aborted: row.get::<_, i64>(11)? != 0,
+        aborted,
         watch: Watch {
             until: optional_millis(row, 8)?,
             baselines: json::read_optional(row, 12, "domain baselines")?.unwrap_or_default(),

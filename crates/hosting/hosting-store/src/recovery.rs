@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host_proto::id::HostId;
+use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::Host;
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,22 @@ pub struct RecoveryProgress {
     pub restoring: BTreeSet<HostId>,
     /// When each of those was checked.
     pub checked_at: BTreeMap<HostId, RunningTime>,
+    /// The hosts that come from a lost server, and are sent no state yet.
+    pub taking_over: BTreeMap<HostId, TakeoverStage>,
+    /// The projects that a takeover has derived from their containers.
+    pub rebuilt: BTreeSet<ProjectId>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TakeoverStage {
+    Joined,
+    /// The server has its last state and its records.
+    HandedOver,
+    /// The database has all of its containers.
+    Imported,
+    /// The database lacks some, so the host stays held.
+    PartlyImported,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -149,7 +165,7 @@ pub(crate) fn load(conn: &Connection) -> Result<RecoveryProgress, StoreError> {
     Ok(progress.unwrap_or_default())
 }
 
-fn save(conn: &Connection, progress: &RecoveryProgress) -> Result<(), StoreError> {
+pub(crate) fn save(conn: &Connection, progress: &RecoveryProgress) -> Result<(), StoreError> {
     conn.execute(
         "INSERT INTO setting (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = excluded.value",
         (SETTING, json::encode(progress, SETTING)?),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use host_proto::desired::Domain;
 use host_proto::id::{FileId, HostId, ProjectId, ServiceId};
-use hosting_model::hosting::{Effect, FileKind, ProjectSnapshot, Release};
+use hosting_model::hosting::{DeploymentFailure, Effect, FileKind, ProjectSnapshot, Release};
 use model::RunningTime;
 use store::error::StoreError;
 use store::secrets::SealedSecret;
@@ -226,9 +226,9 @@ fn revert_services(conn: &Connection, sent: &ProjectSnapshot) -> Result<(), Stor
         crate::kinds::put(conn, &project.id, &project.classification)?;
     }
     conn.execute(
-        "UPDATE deployment SET state = 'rolling back', reason = 'its hold was discarded'
+        "UPDATE deployment SET state = 'rolling back', stage = 'rolling back', failure = ?2
          WHERE project_id = ?1 AND state = 'running'",
-        [id],
+        (id, json::encode(&DeploymentFailure::of_project("its hold was discarded"), "deployment failure")?),
     )?;
     for service in &sent.services {
         let current = service.current.as_ref().map(|release| release.as_str());

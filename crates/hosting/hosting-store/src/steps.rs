@@ -7,8 +7,8 @@ use host_proto::desired::Domain;
 use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use host_proto::report::ReplicaReport;
 use hosting_model::hosting::{
-    DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, Replica, ReplicaHistory,
-    VolumeDocument, VolumePlacement, Watch,
+    DeploymentFailure, DeploymentId, DeploymentStage, DeploymentState, Effect, ItemOutcome, NetworkPlacement,
+    Phase, Replica, ReplicaHistory, VolumeDocument, VolumePlacement, Watch,
 };
 use model::RunningTime;
 use store::audit::{AuditEntry, record};
@@ -47,8 +47,10 @@ pub enum ProjectWrite {
     Item(DeploymentId, ServiceId, ItemOutcome),
     /// Updates a service's canary stages.
     Canary(DeploymentId, ServiceId, Vec<hosting_model::service::canary::Stage>),
-    /// Sets a deployment's state and reason.
-    Deployment(DeploymentId, DeploymentState, Option<String>),
+    /// Sets a deployment's state and failure. It enters the first stage of that state.
+    Deployment(DeploymentId, DeploymentState, Option<DeploymentFailure>),
+    /// Moves a deployment to another stage of its state.
+    Stage(DeploymentId, DeploymentStage),
     /// Updates a deployment's data steps.
     Data(DeploymentId, Box<hosting_model::hosting::DataSteps>),
     /// Makes a release current before its deployment is done, so that a rollback keeps it.
@@ -261,8 +263,11 @@ pub(super) fn apply(
             let sql = "UPDATE deployment_item SET canary = ?3 WHERE deployment_id = ?1 AND service_id = ?2";
             db.conn.execute(sql, (deployment.0, service.as_str(), json::encode(stages, "canary")?))?;
         }
-        ProjectWrite::Deployment(id, state, reason) => {
-            super::transitions::advance(db, *id, *state, reason.as_deref(), now)?
+        ProjectWrite::Deployment(id, state, failure) => {
+            super::transitions::advance(db, *id, *state, failure.as_ref(), now)?
+        }
+        ProjectWrite::Stage(id, stage) => {
+            db.conn.execute("UPDATE deployment SET stage = ?2 WHERE id = ?1", (id.0, stage.as_str()))?;
         }
         ProjectWrite::Data(id, data) => super::data_steps::put(db, *id, data)?,
         ProjectWrite::SetCurrent(id, release) => super::data_steps::set_current(db, id, release.as_ref())?,

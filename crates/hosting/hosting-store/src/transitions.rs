@@ -1,13 +1,12 @@
 //! Moves a deployment between states, together with its services' current releases, its watch and its events.
 
 use host_proto::id::ServiceId;
-use hosting_model::hosting::{Deployment, DeploymentId, DeploymentState, WATCH_PERIOD};
+use hosting_model::hosting::{Deployment, DeploymentFailure, DeploymentId, DeploymentState, WATCH_PERIOD};
 use hosting_model::service::canary::{Stage, StageState};
 use model::RunningTime;
 use model::alert::event::Event;
 use store::error::StoreError;
 use store::outbox::enqueue_event;
-use store::sql::Row;
 use store::writer::Db;
 
 use super::{json, removed_services};
@@ -16,27 +15,19 @@ pub(super) fn advance(
     db: &Db<'_>,
     id: DeploymentId,
     state: DeploymentState,
-    reason: Option<&str>,
+    failure: Option<&DeploymentFailure>,
     now: RunningTime,
 ) -> Result<(), StoreError> {
     use DeploymentState::{Done, Failed, RollingBack, Running};
-    let sql = "SELECT d.state, d.reason, d.finished_at, p.name FROM deployment d
-               JOIN project p ON p.id = d.project_id WHERE d.id = ?1";
-    let row = |row: &Row<'_>| {
-        let state =
-            DeploymentState::of(&row.get::<_, String>(0)?).ok_or(StoreError::Corrupt("deployment state"))?;
-        Ok((state, row.get::<_, Option<String>>(1)?, row.get::<_, Option<i64>>(2)?, row.get::<_, String>(3)?))
-    };
-    let found = json::first(&mut db.conn.prepare_cached(sql)?, [id.0], row)?;
-    let (before, old_reason, finished_at, project) = found.ok_or(StoreError::Missing("deployment"))?;
-    let reason = reason.or(old_reason.as_deref().filter(|_| state != Done));
+    let deployment = load(db, id)?;
+    let before = deployment.state;
     if matches!(before, Running | Done) && matches!(state, RollingBack | Failed) {
-        let reason = reason.unwrap_or_default();
-        enqueue_event(
-            db,
-            &Event::deployment_failed(&id.0.to_string(), &project, reason, state == RollingBack),
-            now,
-        )?;
+        let sql = "SELECT name FROM project WHERE id = ?1";
+        let project: String = db.conn.query_row(sql, [deployment.project_id.as_str()], |row| row.get(0))?;
+        let (reason, cause) = failure.map(|it| (it.headline(), it.summary())).unwrap_or_default();
+        let event =
+            Event::deployment_failed(&id.0.to_string(), &project, &reason, &cause, state == RollingBack);
+        enqueue_event(db, &event, now)?;
     }
     let mut watch_until = (state == Failed).then_some(i64::MAX);
     match (before, state) {
@@ -44,31 +35,28 @@ pub(super) fn advance(
         (_, Done) => {
             watch_until = has_new_containers(db, id)?.then(|| now.after(WATCH_PERIOD).0);
             make_current(db, id, "to_release")?;
-            finish_removals(db, &load(db, id)?, now)?;
+            finish_removals(db, &deployment, now)?;
         }
         // It has reached its releases, and they stay.
         (Running, Failed) => {
             make_current(db, id, "to_release")?;
-            finish_removals(db, &load(db, id)?, now)?;
+            finish_removals(db, &deployment, now)?;
         }
         (Done, RollingBack) => {
             make_current(db, id, "from_release")?;
-            revert_renames(db, &load(db, id)?)?;
+            revert_renames(db, &deployment)?;
         }
-        (_, DeploymentState::RolledBack) => hide_unreturned(db, &load(db, id)?, now)?,
+        (_, DeploymentState::RolledBack) => hide_unreturned(db, &deployment, now)?,
         // An undo that fails after it has switched the data keeps its new services.
-        (RollingBack, Failed) => {
-            let deployment = load(db, id)?;
-            if deployment.data.undoes.is_some() {
-                finish_removals(db, &deployment, now)?;
-            }
-        }
+        (RollingBack, Failed) if deployment.data.undoes.is_some() => finish_removals(db, &deployment, now)?,
         _ => {}
     }
-    let finished_at = state.is_finished().then(|| finished_at.unwrap_or(now.0));
-    let sql =
-        "UPDATE deployment SET state = ?2, reason = ?3, finished_at = ?4, watch_until = ?5 WHERE id = ?1";
-    db.conn.prepare_cached(sql)?.execute((id.0, state.as_str(), reason, finished_at, watch_until))?;
+    let finished_at = state.is_finished().then(|| deployment.finished_at.unwrap_or(now).0);
+    let stage = state.first_stage(&deployment.data).as_str();
+    let failure = failure.map(|failure| json::encode(failure, "deployment failure")).transpose()?;
+    let sql = "UPDATE deployment SET state = ?2, stage = ?3, failure = ?4, reason = NULL, finished_at = ?5,
+               watch_until = ?6 WHERE id = ?1";
+    db.conn.prepare_cached(sql)?.execute((id.0, state.as_str(), stage, failure, finished_at, watch_until))?;
     if state.is_finished() { super::trash::drop_if_running(db.conn, id.0) } else { Ok(()) }
 }
 
@@ -91,7 +79,7 @@ fn make_current(db: &Db<'_>, id: DeploymentId, column: &str) -> Result<(), Store
     Ok(())
 }
 
-fn load(db: &Db<'_>, id: DeploymentId) -> Result<Deployment, StoreError> {
+pub(super) fn load(db: &Db<'_>, id: DeploymentId) -> Result<Deployment, StoreError> {
     super::projects::deployment_by_id(db.conn, id)?.ok_or(StoreError::Missing("deployment"))
 }
 

@@ -15,6 +15,7 @@ use scheduler::conditions::host::HostFacts;
 use scheduler::conditions::job::{self, RECENT_RUNS};
 use scheduler::conditions::replica::{BACKUP_LIMIT, Hosts};
 use scheduler::conditions::service::{self, ServiceFacts};
+use scheduler::reindex;
 use server_base::clock;
 use store::StoreError;
 
@@ -58,7 +59,17 @@ pub(crate) async fn judge_services(
         is_image_update_due: snapshot.deployment.is_some() || matches!(update, Ok(Some(_))),
         now,
     };
-    Ok(snapshot.services.iter().map(|it| service::conditions(&facts, it)).collect())
+    let servers = reindex::servers(snapshot);
+    let runs = if servers.is_empty() { Vec::new() } else { context.services.reindex_runs(snapshot).await? };
+    let mut judged = Vec::new();
+    for service in &snapshot.services {
+        let mut conditions = service::conditions(&facts, service);
+        let own =
+            servers.iter().map(|(replica, _)| *replica).filter(|replica| replica.service_id == service.id);
+        conditions.extend(reindex::failure(&service::subject(snapshot, service), own, &runs));
+        judged.push(conditions);
+    }
+    Ok(judged)
 }
 
 /// Returns the latest upgrade of agents, if it is recent.

@@ -76,7 +76,14 @@ pub async fn find_host(context: &Context, name: &str) -> Result<Host, ApiError> 
 
 /// Releasing a new machine before its lost volumes are marked would start their services empty.
 pub(crate) async fn require_checked_machine(context: &Context, host: &Host) -> Result<(), ApiError> {
-    if !context.store.recovery_progress().await?.unchecked.contains_key(&host.id) {
+    let progress = context.store.recovery_progress().await?;
+    if progress.taking_over.contains_key(&host.id) {
+        return Err(ApiError::conflict(format!(
+            "{} is being taken over, and is released once its projects are imported; see muster status",
+            host.name
+        )));
+    }
+    if !progress.unchecked.contains_key(&host.id) {
         return Ok(());
     }
     let has_reported = context.services.live.has_reported(&host.id);

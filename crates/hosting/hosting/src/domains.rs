@@ -1,8 +1,9 @@
 //! Routes for domains, ingress settings and certificates. No response contains a private key.
 
+mod access;
 pub(crate) mod dns_provider;
 mod port;
-mod rules;
+pub(crate) mod rules;
 mod settings;
 mod views;
 
@@ -44,6 +45,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(show, change))
         .routes(routes!(list_certificates, upload))
         .routes(routes!(remove_certificate))
+        .merge(access::router())
         .merge(rules::router())
         .merge(dns_provider::router())
 }
@@ -163,7 +165,9 @@ async fn check_hosts(
         refusals.push(IngressConflict::Unservable(reason));
     }
     for host in hosts {
-        if !host.facts.ingress && project.replicas_of(&service.id).any(|replica| replica.host_id == host.id) {
+        if host.has_outdated_agent()
+            && project.replicas_of(&service.id).any(|replica| replica.host_id == host.id)
+        {
             refusals.push(IngressConflict::OutdatedBackend { host: host.name });
         }
     }

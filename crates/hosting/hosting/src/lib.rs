@@ -7,6 +7,7 @@ mod builds;
 mod conditions;
 pub mod context;
 mod domains;
+pub mod editable;
 pub mod holds;
 mod hosts;
 mod image_updates;
@@ -36,12 +37,14 @@ use hosting_core::services::{Services, controller};
 use hosting_store::Store;
 pub use hosts::install::AgentBinaries;
 pub use hosts::routes::host_endpoint;
+pub use records::open_record;
 pub use registry::registry_endpoint;
 pub use scheduler::failover::Timers;
 use server_base::blobs::files::FileBlobs;
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
 use store::StoreError;
+pub use telemetry::check_app_telemetry;
 use utoipa_axum::router::OpenApiRouter;
 
 /// The hosting routes of `/api/v1`.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use host_proto::id::{HostId, ProjectId};
+pub use host_records::open_record;
 use host_records::{HostRecords, NEWEST_HOST};
 use hosting_model::hosting::{Phase, ProjectSnapshot, VolumePlacement};
 use hosting_model::lineage::Lineage;

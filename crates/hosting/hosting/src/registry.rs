@@ -25,13 +25,6 @@ use crate::Context;
 /// Grace period before an unreferenced image or layer is collected.
 const GRACE: Duration = Duration::from_hours(24);
 
-/// The registry's host and port.
-pub(crate) fn address(context: &Context) -> &str {
-    let url = &context.info.public_url;
-    let rest = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
-    rest.split('/').next().unwrap_or(rest)
-}
-
 /// Collects garbage every hour. The first run waits too, so that a restored server can be inspected first.
 pub(crate) async fn run(context: Context) {
     loop {

@@ -26,8 +26,8 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::context::Context;
 
-const SEALED_AS: &str = "app-telemetry";
-const OWN_SEALED_AS: &str = "app-telemetry-projects";
+pub(crate) const SEALED_AS: &str = "app-telemetry";
+pub(crate) const OWN_SEALED_AS: &str = "app-telemetry-projects";
 const IMAGE: &str = "otel/opentelemetry-collector-contrib:0.164.0";
 const EXECUTABLE: &str = "/otelcol-contrib";
 
@@ -48,9 +48,10 @@ impl Settings {
         Ok(Self { shared: open(context, SEALED_AS).await?, own })
     }
 
-    /// What a change for a project starts from.
-    fn base_for(&self, project: &str) -> SetAppTelemetry {
+    /// What a change starts from.
+    fn base_for(&self, project: Option<&str>) -> SetAppTelemetry {
         let shared = self.shared.clone().unwrap_or_default();
+        let Some(project) = project else { return shared };
         let without_credentials = SetAppTelemetry { headers: None, enrolment_token: None, ..shared };
         self.own.get(project).cloned().unwrap_or(without_credentials)
     }
@@ -116,12 +117,8 @@ async fn set(
     caller.require(Role::Admin)?;
     let project = change.project.take().as_deref().map(crate::services::project_name).transpose()?;
     let mut settings = Settings::load(&context).await?;
-    let old = match &project {
-        Some(project) => settings.base_for(project),
-        None => settings.shared.clone().unwrap_or_default(),
-    };
-    let new = apply_change(old.clone(), change)
-        .map_err(|(field, reason)| ApiError::unprocessable(Some(field.to_owned()), reason))?;
+    let old = settings.base_for(project.as_deref());
+    let new = apply_change(old.clone(), change).map_err(invalid)?;
     match &project {
         Some(project) => drop(settings.own.insert(project.clone(), new.clone())),
         None => settings.detach_teams(&context).await?,
@@ -134,6 +131,17 @@ async fn set(
     let entry = caller.entry("app-telemetry.set", object);
     context.store.record_action(entry.with(Some(json!(view(old))), Some(json!(view(new))))).await?;
     show(State(context), caller).await
+}
+
+/// Refuses what `PATCH /app-telemetry` would, and changes nothing.
+pub async fn check_app_telemetry(context: &Context, change: SetAppTelemetry) -> Result<(), ApiError> {
+    let project = change.project.as_deref().map(crate::services::project_name).transpose()?;
+    let old = Settings::load(context).await?.base_for(project.as_deref());
+    apply_change(old, change).map(drop).map_err(invalid)
+}
+
+fn invalid((field, reason): (&str, &str)) -> ApiError {
+    ApiError::unprocessable(Some(field.to_owned()), reason)
 }
 
 fn view(settings: SetAppTelemetry) -> AppTelemetry {

@@ -29,14 +29,6 @@ const BINARY_RETENTION: Duration = Duration::from_hours(24);
 const EXPIRY: Periodic =
     Periodic { name: "expiry", first_after: Duration::from_hours(1), min_interval: Duration::from_hours(1) };
 
-/// Returns the error message for a host whose agent lacks a feature.
-pub(crate) fn outdated_agent_message(host: &str, feature: &str) -> String {
-    format!(
-        "the agent on {host} is too old for {feature}; upgrade this host: replace its muster binary and run \
-         `systemctl restart muster-agent` there"
-    )
-}
-
 pub(crate) async fn run(context: Context) {
     context.run_workflow(Upgrades(&context)).await;
 }

@@ -97,6 +97,12 @@ pub fn restricts(access: &AccessRules) -> bool {
     !access.users.is_empty() || !access.allow.is_empty() || access.forward_auth.is_some()
 }
 
+/// The rules that a request for a domain's own path gets.
+pub fn at_domain(project: &str, domain: &Domain, rules: &[Rules]) -> AccessRules {
+    let all = effective_in_project(rules, &domain.name, project);
+    AccessRules { path: domain.path.clone(), ..at_path(&all, &domain.path).cloned().unwrap_or_default() }
+}
+
 /// Whether the ingress answers every request for a domain with a redirect, so that none reaches its service.
 pub fn only_redirects(project: &str, domain: &Domain, rules: &[Rules]) -> bool {
     let all = effective_in_project(rules, &domain.name, project);
@@ -158,8 +164,7 @@ pub fn guard_to_follow<'a>(
 /// The rules of one domain for the name and path of another, without redirects.
 pub fn rules_moved(project: &str, from: &Domain, to: &Domain, rules: &[Rules]) -> Vec<AccessRules> {
     let all = effective_in_project(rules, &from.name, project);
-    let at_root =
-        AccessRules { path: from.path.clone(), ..at_path(&all, &from.path).cloned().unwrap_or_default() };
+    let at_root = at_domain(project, from, rules);
     let below =
         all.into_iter().filter(|access| access.path != from.path && is_under(&access.path, &from.path));
     let mut moved: Vec<_> = std::iter::once(at_root).chain(below).collect();

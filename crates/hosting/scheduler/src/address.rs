@@ -11,15 +11,15 @@ pub const NETWORK_PREFIX: u8 = 24;
 
 /// Returns the next free subnet in a range, skipping Muster's subnets and those that the host uses otherwise.
 pub fn free_subnet(range: Subnet, used: &[Subnet], after: Option<Subnet>) -> Option<Subnet> {
-    let size = Subnet { base: range.base, prefix: NETWORK_PREFIX }.size();
+    let size = Subnet::containing(range.base(), NETWORK_PREFIX).size();
     let count = range.size().checked_div(size)?;
     let start = match after {
-        Some(last) if range.contains(last.base) => u64::from(last.first() - range.first()) / size + 1,
+        Some(last) if range.contains(last.base()) => u64::from(last.first() - range.first()) / size + 1,
         _ => 0,
     };
     for index in (start..count).chain(0..start.min(count)) {
         let Ok(base) = u32::try_from(u64::from(range.first()) + index * size) else { continue };
-        let subnet = Subnet { base: Ipv4Addr::from(base), prefix: NETWORK_PREFIX };
+        let subnet = Subnet::containing(base.into(), NETWORK_PREFIX);
         if !used.iter().any(|other| other.overlaps(subnet)) {
             return Some(subnet);
         }

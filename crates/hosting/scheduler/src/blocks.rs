@@ -222,7 +222,7 @@ impl HostSubnets {
     /// The next free subnet of a range, after the highest one that was allocated there.
     fn next_in(&self, range: Subnet, used: &[Subnet]) -> Option<Subnet> {
         let allocated = self.managed.iter().chain(&self.refused).chain(&self.fleet.allocated);
-        let highest = allocated.copied().filter(|subnet| range.contains(subnet.base)).max();
+        let highest = allocated.copied().filter(|subnet| range.contains(subnet.base())).max();
         free_subnet(range, used, highest)
     }
 
@@ -242,14 +242,15 @@ impl HostSubnets {
     /// Returns the strongest conflict with a subnet.
     fn find_overlap(&self, block: Subnet) -> Option<&OccupiedSubnet> {
         let overlapping = self.taken.iter().filter(|occupied| occupied.subnet.overlaps(block));
-        overlapping.min_by_key(|occupied| (occupied.by, occupied.subnet.prefix))
+        overlapping.min_by_key(|occupied| (occupied.by, occupied.subnet.prefix()))
     }
 
     /// Returns what a fixed subnet would overlap with.
     pub(crate) fn conflict(&self, subnet: Subnet) -> Option<SubnetOverlap> {
         if let Some(occupied) = self.find_overlap(subnet) {
             // A wider route, such as a VPN's 10.0.0.0/8, leaves room for a more specific one.
-            let is_wider_route = occupied.by == SubnetUser::Route && occupied.subnet.prefix < subnet.prefix;
+            let is_wider_route =
+                occupied.by == SubnetUser::Route && occupied.subnet.prefix() < subnet.prefix();
             if !is_wider_route {
                 return Some(SubnetOverlap::Occupied(occupied.clone()));
             }

@@ -3,6 +3,7 @@
 
 pub mod gate;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host_proto::canary::Comparison;
@@ -13,6 +14,7 @@ use model::RunningTime;
 use model::stages::Approval;
 
 use self::gate::{Failure, Finding};
+use crate::decide::{Finder, FoundFailure};
 use crate::step::{Change, Step, running_deployment};
 use crate::verdict::{Evidence, Verdict};
 
@@ -36,7 +38,7 @@ impl<'a> Canary<'a> {
     /// The running canary of a service.
     pub fn of(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
         let deployment = running_deployment(snapshot)?;
-        let item = deployment.items.iter().find(|item| item.service_id == *service)?;
+        let item = deployment.item(service)?;
         let index = item.canary.iter().position(|stage| !stage.state.is_finished())?;
         let release = snapshot.releases.get(item.to.as_ref()?)?;
         Some(Self {
@@ -156,7 +158,7 @@ impl<'a> Canary<'a> {
 }
 
 /// What the ingress hosts have reported about a stage.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct StageTraffic {
     /// Summed over the hosts.
     pub requests: Comparison,
@@ -164,19 +166,18 @@ pub struct StageTraffic {
     pub is_complete: bool,
 }
 
-/// Advances the canaries of a project. `traffic` looks up a stage by [`Canary::id`].
-pub fn advance(
+/// Advances the canaries of a project. `traffic` is by [`Canary::id`].
+pub(crate) fn advance(
     step: &mut Step,
     snapshot: &ProjectSnapshot,
     now: RunningTime,
-    traffic: impl Fn(&str) -> StageTraffic,
-) {
-    if step.changes.iter().any(|change| matches!(change, Change::Deployment { .. })) {
-        return;
-    }
+    traffic: &BTreeMap<String, StageTraffic>,
+) -> Result<(), FoundFailure> {
     for service in &snapshot.services {
         let Some(canary) = Canary::of(snapshot, &service.id) else { continue };
-        let StageTraffic { requests, is_complete } = traffic(&canary.id());
+        let Some(StageTraffic { requests, is_complete }) = traffic.get(&canary.id()).cloned() else {
+            continue;
+        };
         // On partial reports, a stage can fail on its errors but cannot end otherwise.
         if !is_complete && !matches!(gate::compare(canary.spec, &requests, false), Finding::Worse(_)) {
             step.pending_reasons
@@ -186,9 +187,10 @@ pub fn advance(
         let state = match canary.decide(&requests, now) {
             Ok(state) => state,
             Err(failure) => {
-                step.changes = vec![canary.change(StageState::Failed, requests, now)];
                 let cause = format!("{} failed: {failure}", canary.name());
-                return step.roll_back(&service.id, &canary.item.service_name, cause);
+                let mut found = FoundFailure::of(&service.id, cause, Finder::Updater);
+                found.records.push(canary.change(StageState::Failed, requests, now));
+                return Err(found);
             }
         };
         if let Some(description) = canary.pending_reason(state) {
@@ -198,6 +200,7 @@ pub fn advance(
             step.changes.push(canary.change(state, requests, now));
         }
     }
+    Ok(())
 }
 
 /// Summarizes the result of a finished canary.

@@ -9,18 +9,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use findings::{DataRefusal, DataWarning, ReloadObstacle};
-use host_proto::id::{HostId, ServiceId};
+use host_proto::id::{HostId, ReleaseId, ServiceId};
 use host_proto::report::ReplicaState;
-use hosting_model::hosting::{
-    DataStage, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica,
-};
+use hosting_model::hosting::{DataStage, Deployment, DeploymentItem, Phase, ProjectSnapshot, Replica};
 use model::RunningTime;
-use model::alert::event::ReasonNote;
 pub use plan::{DataInputs, DataPlan, VersionCorrection, plan, reload_of};
 pub use way_back::{EarlierBackup, QUICK};
 
 use crate::mobility::uses_volume;
-use crate::step::{Change, Step};
 use crate::verdict::{Evidence, Verdict};
 
 /// A wait for data has no deadline, and a step with a timer does not count as stalled.
@@ -102,12 +98,18 @@ fn is_created(replica: &Replica) -> bool {
     replica.is_pending() && replica.has_container() && replica.state() != ReplicaState::Failed
 }
 
-fn item_of<'a>(deployment: &'a Deployment, service: &ServiceId) -> Option<&'a DeploymentItem> {
-    deployment.items.iter().find(|item| item.service_id == *service)
+/// Whether a service's new container is created, but must not start on the old data. Its old replica stays until the switch.
+pub(crate) fn is_only_prepared(deployment: &Deployment, service: &ServiceId) -> bool {
+    deployment.data.stage == DataStage::Preparing
+        && deployment.item(service).is_some_and(|item| deployment.data.reloads(&item.service_name))
 }
 
-fn is_reloaded(deployment: &Deployment, service: &ServiceId) -> bool {
-    item_of(deployment, service).is_some_and(|item| deployment.data.reloads(&item.service_name))
+/// Whether an undo keeps a service stopped, because its code does not belong to the data that is loaded.
+pub(crate) fn stays_stopped(snapshot: &ProjectSnapshot, deployment: &Deployment, id: &ServiceId) -> bool {
+    let data = &deployment.data;
+    let Some(item) = deployment.item(id) else { return false };
+    let is_loading_undo = data.stage == DataStage::Loading && data.undoes.is_some();
+    is_loading_undo && !data.reloads(&item.service_name) && !is_needed_to_load(snapshot, deployment, item)
 }
 
 /// What a deployment's data steps are doing. Continues "waiting for".
@@ -147,14 +149,13 @@ fn may_run_target(deployment: &Deployment, item: &DeploymentItem) -> bool {
     }
 }
 
-/// The items of the deployment in progress that a rollback reverts.
-pub fn revertible_items(snapshot: &ProjectSnapshot) -> Vec<DeploymentItem> {
-    let Some(deployment) = &snapshot.deployment else { return Vec::new() };
+/// The items of a deployment that a rollback reverts.
+pub fn revertible_items(deployment: &Deployment) -> Vec<DeploymentItem> {
     deployment.items.iter().filter(|item| is_revertible(deployment, item)).cloned().collect()
 }
 
 /// A release stays with the data that it switched to. In an undo, that holds for every service.
-fn is_revertible(deployment: &Deployment, item: &DeploymentItem) -> bool {
+pub(crate) fn is_revertible(deployment: &Deployment, item: &DeploymentItem) -> bool {
     let data = &deployment.data;
     if data.stage != DataStage::Switched {
         return true;
@@ -162,68 +163,9 @@ fn is_revertible(deployment: &Deployment, item: &DeploymentItem) -> bool {
     data.undoes.is_none() && !data.reloads(&item.service_name)
 }
 
-/// Runs `decide` for a project, and withholds the changes that its deployment's data steps do not allow.
-pub(crate) fn restrain(
-    snapshot: &ProjectSnapshot,
-    now: RunningTime,
-    decide: impl Fn(&ProjectSnapshot) -> Step,
-) -> Step {
-    let Some(deployment) = &snapshot.deployment else { return decide(snapshot) };
-    let is_running = deployment.state == DeploymentState::Running;
-    match deployment.data.stage {
-        DataStage::Done => decide(snapshot),
-        DataStage::Switched if is_running => decide(snapshot),
-        DataStage::Switched => roll_back_rest(snapshot, deployment, decide),
-        _ if is_running => {
-            let mut step = decide(snapshot);
-            step.changes.retain(|change| is_allowed(snapshot, deployment, change));
-            if deployment.data.stage == DataStage::Preparing {
-                only_prepare_reloads(deployment, &mut step.changes);
-            }
-            step
-        }
-        // The previous releases must find their previous volumes.
-        _ => {
-            let mut step = Step { requeue_at: Some(now.after(POLL_INTERVAL)), ..Step::default() };
-            for item in &deployment.items {
-                step.pending_reasons.insert(item.service_id.clone(), "its volumes to be put back".to_owned());
-            }
-            step
-        }
-    }
-}
-
-/// The new container of a reloaded service is created, but must not start on the old data.
-fn only_prepare_reloads(deployment: &Deployment, changes: &mut [Change]) {
-    for change in changes {
-        if let Change::Add { service_id, phase, .. } = change
-            && is_reloaded(deployment, service_id)
-        {
-            *phase = Phase::Preparing;
-        }
-    }
-}
-
-/// Whether a change may happen while data steps are pending.
-fn is_allowed(snapshot: &ProjectSnapshot, deployment: &Deployment, change: &Change) -> bool {
-    let data = &deployment.data;
-    let is_preparing = data.stage == DataStage::Preparing;
-    let is_loading_undo = data.stage == DataStage::Loading && data.undoes.is_some();
-    match change {
-        Change::Deployment { state: DeploymentState::Done, .. }
-        | Change::Item { outcome: ItemOutcome::Done, .. } => false,
-        // A reloaded service keeps its old replica until the switch.
-        Change::Phase { replica_id, phase: Phase::Starting | Phase::Draining } if is_preparing => {
-            let Some(replica) = snapshot.replica(replica_id) else { return true };
-            !is_reloaded(deployment, &replica.service_id)
-        }
-        // An undo has stopped the other services, because their code does not belong to the data that is loaded.
-        Change::Add { service_id, .. } if is_loading_undo => {
-            let Some(item) = item_of(deployment, service_id) else { return true };
-            data.reloads(&item.service_name) || is_needed_to_load(snapshot, deployment, item)
-        }
-        _ => true,
-    }
+/// The release that an item has after a rollback.
+pub(crate) fn reverted_to<'a>(deployment: &Deployment, item: &'a DeploymentItem) -> Option<&'a ReleaseId> {
+    if is_revertible(deployment, item) { item.from.as_ref() } else { item.to.as_ref() }
 }
 
 /// Whether a service that loads data depends on this one.
@@ -238,29 +180,6 @@ pub(crate) fn is_needed_to_load(
     })
 }
 
-/// Rolls back the services that have not switched. The deployment then counts as failed, because the others stay.
-fn roll_back_rest(
-    snapshot: &ProjectSnapshot,
-    deployment: &Deployment,
-    decide: impl Fn(&ProjectSnapshot) -> Step,
-) -> Step {
-    let mut rest = deployment.clone();
-    let mut kept = Vec::new();
-    for item in rest.items.iter_mut().filter(|item| !is_revertible(deployment, item)) {
-        item.from.clone_from(&item.to);
-        kept.push(item.service_name.clone());
-    }
-    let mut step = decide(&ProjectSnapshot { deployment: Some(rest), ..snapshot.clone() });
-    for change in &mut step.changes {
-        if let Change::Deployment { state: state @ DeploymentState::RolledBack, reason } = change {
-            *state = DeploymentState::Failed;
-            let note = format!("the data has been switched: {}", kept.join(", "));
-            ReasonNote::NotRolledBack.append(reason.get_or_insert_default(), &note);
-        }
-    }
-    step
-}
-
 /// The replicas that stop when a deployment switches volumes: those of the reloaded services and, in an undo, those
 /// whose code is undone.
 pub fn stopped_by_switch<'a>(snapshot: &'a ProjectSnapshot, deployment: &Deployment) -> Vec<&'a Replica> {
@@ -268,7 +187,7 @@ pub fn stopped_by_switch<'a>(snapshot: &'a ProjectSnapshot, deployment: &Deploym
 }
 
 fn stops_at_switch(snapshot: &ProjectSnapshot, deployment: &Deployment, replica: &Replica) -> bool {
-    let Some(item) = item_of(deployment, &replica.service_id) else { return false };
+    let Some(item) = deployment.item(&replica.service_id) else { return false };
     if replica.phase == Phase::Removing {
         return false;
     }

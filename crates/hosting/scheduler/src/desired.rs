@@ -2,7 +2,7 @@
 //! except removal, and the ports and DNS names that route to working replicas.
 
 mod cache;
-mod isolation;
+pub(crate) mod isolation;
 pub mod lan;
 pub(crate) mod names;
 mod namespaces;

@@ -17,14 +17,13 @@ use hosting_model::service::ServiceSpec;
 use model::RunningTime;
 
 use crate::canary::Canary;
-use crate::step::{Change, Step, running_deployment};
+use crate::step::running_deployment;
 use crate::storage::current_release;
 
 /// The host label that selects ingress hosts.
-const LABEL: &str = "ingress";
+pub const LABEL: &str = "ingress";
 /// Timeout for ingress hosts to release a replica. A dead host is marked offline before it expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
-const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the ingress hosts, oldest first: those labelled `ingress=true` or, if there are none, all except those
 /// labelled `ingress=false`.
@@ -165,29 +164,9 @@ pub fn share_domain(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     one.domains.iter().any(|own| other.domains.iter().any(|theirs| theirs.key() == own.key()))
 }
 
-/// Keeps draining replicas running while `used_by` names an ingress host that routes to them.
-pub fn hold_stops(
-    step: &mut Step,
-    snapshot: &ProjectSnapshot,
-    now: RunningTime,
-    used_by: impl Fn(&Replica) -> Option<String>,
-) {
-    for replica in snapshot.replicas.iter().filter(|replica| replica.phase == Phase::Draining) {
-        let stop = Change::Phase { replica_id: replica.id.clone(), phase: Phase::Removing };
-        if !step.changes.contains(&stop) {
-            continue;
-        }
-        if now >= replica.phase_since.after(RELEASE_TIMEOUT) {
-            continue;
-        }
-        // The last replica of a service is not held, because its domain is down until a replacement runs.
-        if !snapshot.replicas.iter().any(|other| takes_requests_of(snapshot, other, replica)) {
-            continue;
-        }
-        let Some(host) = used_by(replica) else { continue };
-        step.changes.retain(|change| *change != stop);
-        let description = format!("the ingress on {host} to drain replica {}", replica.number);
-        step.pending_reasons.insert(replica.service_id.clone(), description);
-        step.requeue_by(now.after(RECHECK_INTERVAL));
-    }
+/// Whether a draining replica keeps running while an ingress host routes to it.
+pub(crate) fn awaits_release(snapshot: &ProjectSnapshot, replica: &Replica, now: RunningTime) -> bool {
+    // The last replica of a service does not, because its domain is down until a replacement runs.
+    now < replica.phase_since.after(RELEASE_TIMEOUT)
+        && snapshot.replicas.iter().any(|other| takes_requests_of(snapshot, other, replica))
 }

@@ -1,5 +1,5 @@
 //! Schedules a project's jobs: which pre-deploy jobs block a deployment, which cron jobs are due, and where and when
-//! each run starts. Like `crate::step`, it derives everything from the stored state each time.
+//! each run starts. Like `crate::decide`, it derives everything from the stored state each time.
 
 mod cron;
 mod pre_deploy;
@@ -10,15 +10,13 @@ use std::time::Duration;
 use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId, TaskId};
 use host_proto::task::{Outcome, Status};
 use hosting_model::hosting::{
-    DeploymentState, JobContainer, Phase, ProjectSnapshot, Release, Replica, Service, Task, TaskDetails,
-    TaskKind,
+    JobContainer, Phase, ProjectSnapshot, Release, Replica, Service, Task, TaskDetails, TaskKind,
 };
 use hosting_model::service::{JobSpec, Overlap, Scale};
 use model::{Calendar, RunningTime};
 
 pub(crate) use self::pre_deploy::is_required;
 use crate::host_view::{HostView, offline_host};
-use crate::step::{Change, Step, service_name};
 use crate::verdict::{Verdict, created};
 
 /// Delay before checking again for a host that may be reconnecting.
@@ -38,6 +36,8 @@ pub struct JobInputs<'a> {
     pub hosts: &'a [HostView],
     /// Whether the database has lost changes, so that a cron job may have run already, or been removed.
     pub is_frozen: bool,
+    /// Whether the deployment has not passed its rehearsal, so that only the jobs of the current releases go on.
+    pub awaits_rehearsal: bool,
     pub calendar: &'a Calendar,
     pub now: RunningTime,
 }
@@ -81,8 +81,6 @@ pub struct JobStep {
     pub held: BTreeMap<ServiceId, String>,
     /// The deployment rolls back.
     pub failed: Option<FailedJob>,
-    /// Why the deployment may not begin. It rolls back.
-    pub refusal: Option<String>,
     /// Latest time at which to reconcile again.
     pub requeue_at: Option<RunningTime>,
 }
@@ -171,7 +169,8 @@ impl<'a> JobInputs<'a> {
         }
         // It is not known yet on which copy of its data the service goes on.
         if crate::moves::stopped_at(self.snapshot, &service.name).is_some()
-            || crate::restore::awaited(self.snapshot, service).is_some()
+            || crate::restore::awaited(self.snapshot, service, self.snapshot.desired(service).release)
+                .is_some()
         {
             return;
         }
@@ -180,6 +179,7 @@ impl<'a> JobInputs<'a> {
 
     fn release_for(&self, run: &Task, service: &Service) -> Option<&'a Release> {
         match &run.details.release_id {
+            Some(id) if self.awaits_rehearsal => self.current(service).filter(|release| release.id == *id),
             Some(id) => self.snapshot.desired(service).release.filter(|release| release.id == *id),
             None => self.current(service),
         }
@@ -274,45 +274,4 @@ pub(crate) fn dependencies<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> BTr
         }
     }
     visited
-}
-
-/// [`crate::step`] for a project whose deployment waits for data steps or pre-deploy jobs, or fails with a job.
-pub fn gated_step(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: RunningTime) -> Step {
-    crate::data_steps::restrain(snapshot, now, |restrained| step_with_jobs(restrained, hosts, jobs, now))
-}
-
-fn step_with_jobs(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: RunningTime) -> Step {
-    let mut step = Step::default();
-    if let Some(reason) = jobs.refusal.clone() {
-        step.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason: Some(reason) });
-    } else if let Some(job) = &jobs.failed {
-        step.roll_back(&job.service_id, service_name(snapshot, &job.service_id), job.reason.clone());
-    } else {
-        step = step_unheld(snapshot, hosts, &jobs.held, now);
-    }
-    if let Some(at) = jobs.requeue_at {
-        step.requeue_by(at);
-    }
-    step
-}
-
-/// Steps a project as if its deployment did not include the `held` services.
-fn step_unheld(
-    snapshot: &ProjectSnapshot,
-    hosts: &[HostView],
-    held: &BTreeMap<ServiceId, String>,
-    now: RunningTime,
-) -> Step {
-    if held.is_empty() {
-        return crate::step(snapshot, hosts, now);
-    }
-    let mut snapshot = snapshot.clone();
-    if let Some(deployment) = &mut snapshot.deployment {
-        deployment.items.retain(|item| !held.contains_key(&item.service_id));
-    }
-    let mut step = crate::step(&snapshot, hosts, now);
-    // The held services are still to be deployed.
-    step.changes.retain(|change| !matches!(change, Change::Deployment { state: DeploymentState::Done, .. }));
-    step.pending_reasons.extend(held.clone());
-    step
 }

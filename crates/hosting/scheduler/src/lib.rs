@@ -2,10 +2,9 @@
 //! stores and sends these decisions. They depend only on stored state and on the hosts' latest reports.
 //!
 //! Reading order: `host_view` (inputs), `place` (host selection), `leftover` (existing data for new volumes), `spread`
-//! (spreading replicas), `verdict` (whether a release works), `step` (a project's next changes), `watch` (failures
-//! of ready replicas), `migration` (whether data allows a rollback),
-//! `address` (address allocation), `blocks` (subnet conflicts), `desired` (a host's desired state),
-//! `hash`.
+//! (spreading replicas), `verdict` (whether a release works), `decide` (a project's next changes), `step` (the
+//! updater), `watch` (failures of ready replicas), `migration` (whether data allows a rollback), `address` (address
+//! allocation), `blocks` (subnet conflicts), `desired` (a host's desired state), `hash`.
 
 pub mod access;
 pub mod address;
@@ -18,6 +17,7 @@ pub mod certificates;
 pub mod conditions;
 pub mod copy;
 pub mod data_steps;
+mod decide;
 pub mod describe;
 pub mod desired;
 pub mod evacuation;
@@ -37,7 +37,9 @@ pub mod place;
 pub mod platform;
 pub mod published;
 pub mod readiness;
+pub mod reindex;
 pub mod restore;
+pub mod running;
 pub mod size;
 pub mod spread;
 pub mod stable;
@@ -50,7 +52,8 @@ pub mod verdict;
 pub mod watch;
 
 pub use blocks::{HostSubnets, OccupiedSubnet};
+pub use decide::{Decision, Input, Observed, RehearsalGate, decide};
 pub use desired::{FileContent, HostInputs, desired_state};
 pub use host_view::{Drained, HostMemory, HostView, IsolatedNetworks, Presence, Routes};
 pub use place::{PlacementResult, Refusal, place};
-pub use step::{Change, Step, step, unconfirmed};
+pub use step::{Change, Step, unconfirmed};

@@ -154,7 +154,7 @@ impl Topology {
             let bridge = Bridge::of(segment);
             let subnet = bridge.subnet;
             let is_unique =
-                pool.contains(subnet.base) && !ambiguous.contains(&subnet) && !fixed.contains(&bridge);
+                pool.contains(subnet.base()) && !ambiguous.contains(&subnet) && !fixed.contains(&bridge);
             if !is_unique && !aliases.contains_key(&bridge) {
                 // If the pool is exhausted, the segment stays unrouted, which `lacks_alias` reports.
                 let Some(alias) = allocator.next() else { continue };

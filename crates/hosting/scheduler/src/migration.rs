@@ -5,18 +5,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use host_proto::id::ServiceId;
 use host_proto::task::schema::{UNREADABLE, changed_tables, databases};
 use hosting_model::hosting::{
-    DataStage, DataSteps, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Migration, Phase,
-    ProjectSnapshot, Reading, Release, Replica, SchemaCheck, SchemaSource,
+    DataStage, DataSteps, Deployment, DeploymentItem, DeploymentState, Migration, Phase, ProjectSnapshot,
+    Reading, Release, Replica, SchemaCheck, SchemaSource,
 };
 use hosting_model::service::Order;
 use model::RunningTime;
 
-use crate::step::{Change, running_deployment, runs_container_of};
+use crate::data_steps::is_revertible;
+use crate::step::{running_deployment, runs_container_of};
 use crate::verdict::{Evidence, Fault, FaultKind, Verdict};
-use crate::watch::rollback::{has_same_image, is_paused};
+use crate::watch::rollback::has_same_image;
 use crate::watch::stores_data;
 
 /// A finished reading wakes the controller, so this only bounds the wait.
@@ -34,9 +34,7 @@ fn releases<'a>(
 /// Whether a replica is a new image with a volume to itself. Stopping it could leave that volume half upgraded.
 pub fn may_be_upgrading(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
     let Some(deployment) = running_deployment(snapshot) else { return false };
-    let Some(item) = deployment.items.iter().find(|item| item.service_id == replica.service_id) else {
-        return false;
-    };
+    let Some(item) = deployment.item(&replica.service_id) else { return false };
     let [Some(from), Some(to)] = releases(snapshot, deployment, item) else { return false };
     // The data of a copy or a reload can be made again, and an earlier release has nothing to upgrade.
     let is_scratch = snapshot.project.is_copy() || deployment.data.reloads(&item.service_name);
@@ -59,26 +57,8 @@ fn is_unread(check: &SchemaCheck) -> bool {
     check.source != SchemaSource::Login && check.after.is_pending()
 }
 
-/// Withholds the rollback that follows a failure in `changes`. The watch decides about it, once it has seen the data.
-pub fn defer_rollback(snapshot: &ProjectSnapshot, changes: &mut Vec<Change>) {
-    let Some(deployment) = running_deployment(snapshot) else { return };
-    let is_deferred = match deployment.data.stage {
-        DataStage::Done => true,
-        // The services that have switched stay in any case.
-        DataStage::Switched => is_paused(snapshot, deployment),
-        // No new release has reached a client.
-        _ => false,
-    };
-    let is_failure = |change: &Change| matches!(change, Change::Item { outcome: ItemOutcome::Failed(_), .. });
-    let is_rollback =
-        |change: &Change| matches!(change, Change::Deployment { state: DeploymentState::RollingBack, .. });
-    if is_deferred && changes.iter().any(is_failure) && changes.iter().any(is_rollback) {
-        changes.retain(is_failure);
-    }
-}
-
 /// A service that is still upgrading its data. The failure of another one must not interrupt that.
-fn awaited_upgrade<'a>(
+pub(crate) fn awaited_upgrade<'a>(
     snapshot: &'a ProjectSnapshot,
     deployment: &Deployment,
     now: RunningTime,
@@ -91,17 +71,6 @@ fn awaited_upgrade<'a>(
             && matches!(Evidence::of(snapshot, now).replica(replica), Verdict::Unknown(_))
     };
     Some(&snapshot.service_of(snapshot.replicas.iter().find(is_upgrading)?)?.name)
-}
-
-/// What the services of a running deployment wait for, if it has failed and that is not decided yet.
-pub fn await_decision(snapshot: &ProjectSnapshot, now: RunningTime) -> Option<BTreeMap<ServiceId, String>> {
-    let deployment = running_deployment(snapshot)?;
-    deployment.undecided_failure()?;
-    let reason = match awaited_upgrade(snapshot, deployment, now) {
-        Some(service) => format!("{service} to start, because it may be upgrading its data"),
-        None => "its schemas to be compared".to_owned(),
-    };
-    Some(deployment.items.iter().map(|item| (item.service_id.clone(), reason.clone())).collect())
 }
 
 /// The reading of a check that is due, if any.
@@ -142,11 +111,35 @@ pub fn with_finding(snapshot: &ProjectSnapshot, deployment: &Deployment) -> Opti
         return None;
     }
     let mut data = DataSteps { migration: Some(finding(snapshot, deployment)?), ..deployment.data.clone() };
+    let unmigrated = file_checks(deployment).filter(|(_, check)| is_same(check));
+    data.unmigrated_files = unmigrated.map(|(volume, _)| volume.clone()).collect();
     // A later failure needs a fresh look.
     for check in data.schemas.iter_mut().filter(|check| check.source != SchemaSource::Login) {
         check.after = Reading::NotBegun;
     }
     Some(data)
+}
+
+/// The checks of the volumes that the deployment's new code mounts, with their names.
+pub fn file_checks(deployment: &Deployment) -> impl Iterator<Item = (&String, &SchemaCheck)> {
+    deployment.data.schemas.iter().filter_map(|check| match &check.source {
+        SchemaSource::Files(volume) => Some((volume, check)),
+        SchemaSource::Server | SchemaSource::Login => None,
+    })
+}
+
+/// Whether both readings of a check exist, and show the same readable things.
+fn is_same(check: &SchemaCheck) -> bool {
+    let Reading::Read(before) = &check.before else { return false };
+    check.after == check.before && databases(before).all(|(_, fingerprint)| fingerprint != UNREADABLE)
+}
+
+/// Whether the latest look at a volume has shown that the deployment migrated none of its files.
+pub fn left_files_alone(deployment: &Deployment, volume: &str, check: &SchemaCheck) -> bool {
+    if check.after.is_pending() {
+        return deployment.data.unmigrated_files.iter().any(|unmigrated| unmigrated == volume);
+    }
+    is_same(check)
 }
 
 /// Whether the app of an upgraded database can still log in.
@@ -231,17 +224,23 @@ fn has_readable(schemas: &BTreeMap<String, String>) -> bool {
     databases(schemas).any(|(_, fingerprint)| fingerprint != UNREADABLE)
 }
 
-/// Whether any schema was read, so that a job's effect on it can be seen.
+/// Whether a job's effect can be seen: some schema was read, and no database was reloaded.
 pub fn has_seen_schema(deployment: &Deployment) -> bool {
-    deployment.data.schemas.iter().any(|check| match &check.before {
-        Reading::Read(schemas) => has_readable(schemas),
-        _ => false,
-    })
+    let is_read = |check: &SchemaCheck| matches!(&check.before, Reading::Read(found) if has_readable(found));
+    reloaded(&deployment.data).is_none() && deployment.data.schemas.iter().any(is_read)
+}
+
+/// A reloaded database has no schema from before to compare with.
+fn reloaded(data: &DataSteps) -> Option<Migration> {
+    let service = data.reloads.first()?.service.clone();
+    let finding = Migration::Unknown { service, cause: "it was reloaded".to_owned() };
+    (data.stage == DataStage::Switched).then_some(finding)
 }
 
 /// The finding that keeps a failed deployment from rolling back by itself.
 pub(crate) fn blocker(snapshot: &ProjectSnapshot, deployment: &Deployment) -> Option<Migration> {
-    let finding = finding(snapshot, deployment).filter(|finding| *finding != Migration::Unchanged)?;
+    let compared = finding(snapshot, deployment).filter(|finding| *finding != Migration::Unchanged);
+    let finding = reloaded(&deployment.data).or(compared)?;
     if deployment.state != DeploymentState::Running {
         return Some(finding);
     }
@@ -269,7 +268,7 @@ pub(crate) fn restarted_by_rollback<'a>(
         }
         _ => false,
     };
-    deployment.items.iter().filter(needs_old_code).collect()
+    deployment.items.iter().filter(needs_old_code).filter(|item| is_revertible(deployment, item)).collect()
 }
 
 /// Whether a new container has run on files with a database that cannot be read.
@@ -323,7 +322,7 @@ pub fn advice(project: &str, deployment: &Deployment) -> Option<String> {
         (DeploymentState::RolledBack, Some(changed)) if data.undoes.is_some() => {
             format!("The old code has failed, and {changed}. Deploy a fix, or run {both}.")
         }
-        (DeploymentState::Failed, Some(Migration::Unchanged)) => {
+        (DeploymentState::Failed, Some(Migration::Unchanged)) if reloaded(data).is_none() => {
             format!("No schema has changed, so {code} fits.")
         }
         (DeploymentState::Failed, Some(_)) if data.has_backup() => format!(
@@ -334,12 +333,12 @@ pub fn advice(project: &str, deployment: &Deployment) -> Option<String> {
                 "Deploy a fix. No backup was taken, and {code} fits only if the old code can use the data."
             )
         }
-        (DeploymentState::RolledBack, Some(Migration::Unchanged)) => return None,
         (DeploymentState::RolledBack, Some(changed @ Migration::Changed { .. })) => {
             let remedy = if data.has_backup() { format!("run {both}") } else { "deploy a fix".to_owned() };
             format!("The code is back, but {changed}. If that breaks the app, {remedy}.")
         }
-        (DeploymentState::Failed | DeploymentState::RolledBack, _) if data.has_backup() => {
+        // The new code stays on data that nobody has looked at. After a rollback, only a finding justifies losing writes.
+        (DeploymentState::Failed, None) if data.has_backup() => {
             format!("If it broke the data, run {both}.")
         }
         _ => return None,

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use hosting_model::hosting::{Host, ProjectSnapshot, Replica, Service, VolumePlacement};
+use hosting_model::hosting::{Host, ProjectSnapshot, Replica, Risk, RiskKind, Service, VolumePlacement};
 use hosting_model::service::{HostAccess, Restart, Scale, ServiceSpec, VolumeName, bind};
 
 use crate::place::{PlacementFailure, place};
@@ -22,8 +22,8 @@ pub enum Pin {
     Job,
     /// It shares a namespace with another service.
     Namespace,
-    /// The agent does not report an image's volumes, so it may have data.
-    OldAgent,
+    /// The host's agent is outdated, so its reports do not prove that the replica has no data.
+    OutdatedAgent,
     /// It can move, but only after its host confirmed that it stopped.
     Singleton,
 }
@@ -36,7 +36,7 @@ impl fmt::Display for Pin {
             Self::Data(data) => return write!(f, "{data} is on this host"),
             Self::Job => "it runs to completion",
             Self::Namespace => "it shares a namespace with another service",
-            Self::OldAgent => "the host's agent is too old to report its volumes",
+            Self::OutdatedAgent => "the host's agent is too old; see muster hosts upgrade",
             Self::Singleton => "it is a singleton",
         })
     }
@@ -85,8 +85,8 @@ pub fn pin(snapshot: &ProjectSnapshot, replica: &Replica, host: &Host) -> Option
     if shares_namespace(snapshot, service, spec) {
         return Some(Pin::Namespace);
     }
-    if has_old_agent(host) {
-        return Some(Pin::OldAgent);
+    if host.has_outdated_agent() {
+        return Some(Pin::OutdatedAgent);
     }
     // This comes last, because it is the only pin that a drain overcomes.
     (spec.scale == Scale::Singleton).then_some(Pin::Singleton)
@@ -163,7 +163,7 @@ pub fn fenced<'a>(snapshot: &'a ProjectSnapshot, host: &Host, stateful: Stateful
         Some(Pin::Global | Pin::Named) => false,
         // A migration runs again only for a new, empty database.
         Some(Pin::Job) => starts_empty && has_data,
-        Some(Pin::Data(_) | Pin::Namespace | Pin::OldAgent) => starts_empty,
+        Some(Pin::Data(_) | Pin::Namespace | Pin::OutdatedAgent) => starts_empty,
     };
     let (replicas, stranded): (Vec<_>, Vec<_>) = on_host().partition(is_abandoned);
     if !starts_empty {
@@ -184,25 +184,22 @@ pub fn fenced<'a>(snapshot: &'a ProjectSnapshot, host: &Host, stateful: Stateful
 }
 
 /// Why a host cannot be fenced.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FenceRefusal {
+    #[error(
+        "the agent on {host} is too old and would delete image volumes when it returns; use muster hosts rm {host} --force"
+    )]
     AgentDeletesVolumes { host: String },
+    #[error("cannot move {project}/{service}: {failure}")]
     NoOtherHost { project: String, service: String, failure: PlacementFailure },
 }
 
-impl fmt::Display for FenceRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AgentDeletesVolumes { host } => write!(
-                f,
-                "the agent on {host} is too old and would delete image volumes when it returns; \
-                 use muster hosts rm {host} --force"
-            ),
-            Self::NoOtherHost { project, service, failure } => {
-                write!(f, "cannot move {project}/{service}: {failure}")
-            }
-        }
-    }
+/// What a service or a replica risks by leaving a dead host whose agent is outdated.
+pub fn unreported_data(name: &str, host: &str) -> Risk {
+    let text = format!(
+        "{name} loses any data that the outdated agent on {host} has not reported, as in its image's volumes"
+    );
+    RiskKind::EmptyVolume.to(&[name], text)
 }
 
 /// Refuses a fence that would delete data, or abandon a stranded replica that no other host can run.
@@ -212,7 +209,7 @@ pub fn check_fence(
     stateful: StatefulReplicas,
     hosts: &[HostView],
 ) -> Result<(), FenceRefusal> {
-    if stateful == StatefulReplicas::StartEmpty && has_old_agent(host) {
+    if stateful == StatefulReplicas::StartEmpty && host.deletes_image_volumes() {
         return Err(FenceRefusal::AgentDeletesVolumes { host: host.name.clone() });
     }
     let abandoned = fenced(snapshot, host, stateful);
@@ -236,11 +233,6 @@ pub fn check_fence(
         }
     }
     Ok(())
-}
-
-/// Whether a host's agent predates the mesh and the reporting of image volumes.
-pub fn has_old_agent(host: &Host) -> bool {
-    host.facts.docker.as_ref().map_or(host.facts.wg.is_none(), |engine| engine.host_access.is_none())
 }
 
 /// Whether a replica mounts the live volume or the directory of this name.

@@ -33,6 +33,7 @@ pub fn inexpressible(
         // Part of the container as it is sent.
         host_access: _,
         image_pins: _,
+        inherited_hashes: _,
         // Served by the ingress hosts, which may be others.
         domains: _,
         canary: _,

@@ -45,17 +45,18 @@ pub fn users<'a>(
 
 /// Returns the services whose desired release mounts a live volume, whether or not they have a replica.
 pub fn services_of<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> Vec<ServiceRelease<'a>> {
-    let owner = anonymous_owner(name);
-    let mut services = Vec::new();
-    for service in &snapshot.services {
-        let Some(release) = snapshot.desired(service).release else { continue };
-        let is_owner = owner == Some(service.name.as_str());
-        let is_declared = release.spec.shared.volume(name).is_some();
-        if is_owner || is_declared || directories::touches(release, name) {
-            services.push(ServiceRelease { service, release });
-        }
-    }
-    services
+    let desired = |service| Some(ServiceRelease { service, release: snapshot.desired(service).release? });
+    snapshot
+        .services
+        .iter()
+        .filter_map(desired)
+        .filter(|user| mounts(user.service, user.release, name))
+        .collect()
+}
+
+fn mounts(service: &Service, release: &Release, name: &str) -> bool {
+    let is_owner = anonymous_owner(name) == Some(service.name.as_str());
+    is_owner || release.spec.shared.volume(name).is_some() || directories::touches(release, name)
 }
 
 /// Like [`services_of`], for a volume of any role. Releases mount only live volumes.
@@ -110,7 +111,11 @@ pub fn is_proven_ready(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
 }
 
 /// The volume that keeps a service from starting: it is lost, or its restore is swapping the files of a directory.
-pub fn awaited<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Option<&'a VolumePlacement> {
+pub fn awaited<'a>(
+    snapshot: &'a ProjectSnapshot,
+    service: &Service,
+    release: Option<&Release>,
+) -> Option<&'a VolumePlacement> {
     let volumes = snapshot.volumes.iter().filter(|volume| !volume.pending_deletion);
     let is_swapping = volumes.clone().any(|volume| volume.state.isolated && volume.storage().is_bind_mount());
     for volume in volumes {
@@ -120,7 +125,7 @@ pub fn awaited<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Option<&
         if !is_unavailable || !is_needed {
             continue;
         }
-        if services_of(snapshot, &volume.spec.name.base).iter().any(|user| user.service.id == service.id) {
+        if mounts(service, release?, &volume.spec.name.base) {
             return Some(volume);
         }
     }

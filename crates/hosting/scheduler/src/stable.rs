@@ -20,7 +20,11 @@ use crate::storage::same_application;
 const SLOTS: u32 = 16;
 
 fn slot(replica: &Replica) -> u32 {
-    replica.number.saturating_sub(1) % SLOTS + 1
+    slot_of(replica.number)
+}
+
+pub(crate) const fn slot_of(number: u32) -> u32 {
+    number.saturating_sub(1) % SLOTS + 1
 }
 
 /// Whether clients reach a release on this network through stable addresses.

@@ -1,15 +1,17 @@
-//! Computes a project's next changes: adds missing replicas, replaces old ones with ready ones, and
-//! completes or rolls back the deployment. It is stateless and derives everything from its inputs, so a restarted
-//! server continues where it left off.
+//! The updater: adds missing replicas, replaces old ones with ready ones, and completes a deployment or its rollback. It
+//! asks `permits` before each change, and derives everything from its inputs, so a restarted server continues where it
+//! left off.
 
 mod advance;
 mod confirmations;
 mod dependencies;
 mod finalize;
 mod min_ready;
+mod permits;
 mod relocate;
 mod removal;
 mod rolling_update;
+mod scope;
 mod stall;
 mod surge;
 
@@ -18,18 +20,21 @@ use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
 use hosting_model::hosting::{
-    Deployment, DeploymentState, DesiredReplicas, ItemOutcome, Phase, ProjectSnapshot, Release, Replica,
-    Service, VolumePlacement,
+    Deployment, DeploymentFailure, DeploymentStage, DeploymentState, ItemOutcome, Phase, ProjectSnapshot,
+    Release, Replica, Service, VolumePlacement,
 };
 use hosting_model::service::{ANY_HOST, MountSource, Order, Scale, VolumeSpec};
 pub use min_ready::unconfirmed;
 use model::RunningTime;
+pub(crate) use scope::Scope;
 
 use crate::blocks::{can_move, is_attached, subnet_conflict};
+use crate::decide::{Finder, FoundFailure, Input, Observed, RehearsalGate};
 use crate::global::{Slots, slots};
 use crate::host_view::{HostView, Presence, find_view, offline_host};
 use crate::place::{PlacementResult, matches_placement, place};
-use crate::{adoption, anonymous};
+use crate::verdict::Wait;
+use crate::{adoption, anonymous, canary, data_steps};
 
 /// Delay between removing a replica from DNS and routes and stopping it. It equals the DNS TTL, and lets requests
 /// finish that the kernel has already translated to the replica. An idle replica needs neither.
@@ -38,6 +43,8 @@ pub const DRAIN_DELAY: Duration = Duration::from_secs(2);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling interval for hosts that may be reconnecting.
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// An address becomes free only when something else is removed, perhaps in another project.
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A change to a project. A step's changes are applied atomically and in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,11 +109,9 @@ pub enum Change {
     Keep { service_id: ServiceId, release_id: Option<ReleaseId> },
     /// Moves the deployment to another state. With `DeploymentState::Done`, its target releases become the current
     /// ones. A deployment that rolls back after that makes the previous ones current again.
-    Deployment {
-        state: DeploymentState,
-        /// The cause of a rollback.
-        reason: Option<String>,
-    },
+    Deployment { state: DeploymentState, failure: Option<DeploymentFailure> },
+    /// Moves the deployment to another stage of its state.
+    Stage(DeploymentStage),
 }
 
 /// The result of one scheduling step.
@@ -118,17 +123,23 @@ pub struct Step {
     pub pending_reasons: BTreeMap<ServiceId, String>,
     /// When to reconcile again, unless an event occurs earlier.
     pub requeue_at: Option<RunningTime>,
-    /// None of the project's current hosts can take a new replica, so the decision is valid only if all hosts were
-    /// considered.
-    pub needs_all_hosts: bool,
     /// A desired replica has no host. The project must be reconciled again when any host changes, which its own hosts
     /// do not report.
     pub unplaced: bool,
+    /// Why services cannot reach their desired releases.
+    failed: BTreeMap<ServiceId, String>,
+    /// What the ingress gate keeps each service waiting for, and the first failure that it has found.
+    gated: BTreeMap<ServiceId, String>,
+    refused: Option<FoundFailure>,
+    /// The step is valid only if it was computed with these inputs.
+    needs_all_hosts: bool,
+    needs_ingress: bool,
+    needs_past: bool,
 }
 
 impl Step {
     /// Asks for the next reconcile at `when` or earlier.
-    pub fn requeue_by(&mut self, when: RunningTime) {
+    pub(crate) fn requeue_by(&mut self, when: RunningTime) {
         self.requeue_at = Some(self.requeue_at.map_or(when, |current| current.min(when)));
     }
 
@@ -143,32 +154,13 @@ impl Step {
         }
     }
 
-    /// Fails a service and rolls the whole deployment back.
-    pub(crate) fn roll_back(&mut self, service: &ServiceId, service_name: &str, cause: String) {
-        let reason = Some(format!("{service_name}: {cause}"));
-        self.changes.push(Change::Item { service_id: service.clone(), outcome: ItemOutcome::Failed(cause) });
-        self.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason });
-    }
-
-    fn wait_until(&mut self, service: &Service, wait: TimedWait) {
+    fn wait_until(&mut self, service: &ServiceId, wait: Wait) {
         self.requeue_by(wait.until);
-        self.wait(service, wait.description);
+        self.pending_reasons.entry(service.clone()).or_insert(wait.awaited);
     }
 
     fn wait(&mut self, service: &Service, description: impl Into<String>) {
         self.pending_reasons.entry(service.id.clone()).or_insert_with(|| description.into());
-    }
-}
-
-/// Something that a service waits for, and when to check again.
-struct TimedWait {
-    until: RunningTime,
-    description: String,
-}
-
-impl TimedWait {
-    fn new(until: RunningTime, description: &str) -> Self {
-        Self { until, description: description.to_owned() }
     }
 }
 
@@ -186,63 +178,129 @@ pub(crate) fn find_service<'a>(snapshot: &'a ProjectSnapshot, id: &ServiceId) ->
     snapshot.services.iter().find(|service| service.id == *id)
 }
 
-/// A service's name; empty if the project has no such service.
-pub(crate) fn service_name<'a>(snapshot: &'a ProjectSnapshot, id: &ServiceId) -> &'a str {
-    find_service(snapshot, id).map_or("", |service| &service.name)
-}
-
-/// Computes a project's next changes. `hosts` must include the hosts that it uses; if those are not enough, the step
-/// sets `Step::needs_all_hosts`.
-pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: RunningTime) -> Step {
-    let mut step = Step::default();
-    let mut failed = confirmations::port_failures(snapshot, hosts, now);
-    let mut unwanted = Vec::new();
-    for service in &snapshot.services {
-        if crate::moves::moving(snapshot, &service.name).is_some() {
-            step.wait(service, "its move to end; see muster services moves");
-            continue;
-        }
-        if let Some(volume) = crate::restore::awaited(snapshot, service) {
-            wait_for_restore(&mut step, &mut failed, service, volume, now);
-            continue;
-        }
-        let desired = snapshot.desired(service);
-        let slots =
-            desired.release.map(|release| slots(snapshot, service, release, hosts)).unwrap_or_default();
-        if desired.release.is_some_and(|release| release.spec.scale == Scale::Global) {
-            // Any host that joins or changes may need a replica.
-            step.needs_all_hosts = true;
-            step.unplaced = true;
-        }
-        let context = ServiceContext { snapshot, hosts, now, service, desired, slots };
-        context.advance(&mut step, &mut failed);
-        if desired.release.is_none() {
-            unwanted.push(context);
-        }
-    }
-    for context in &unwanted {
-        context.remove(&mut step, &failed);
-    }
-    finalize::advance_deployment(snapshot, hosts, &failed, now, &mut step);
-    step.end_if_stalled(snapshot, hosts, now);
-    step.changes.splice(0..0, observations(snapshot));
-    step.changes.extend(adoption::end(snapshot, hosts));
-    step
-}
-
-fn wait_for_restore(
-    step: &mut Step,
-    failed: &mut Failures,
-    service: &Service,
-    volume: &VolumePlacement,
+/// Computes the updater's next step. If there is a failure, that counts instead.
+pub(crate) fn update<'a>(
+    snapshot: &'a ProjectSnapshot,
+    observed: &Observed<'_>,
     now: RunningTime,
-) {
+) -> Result<(Step, Option<FoundFailure>), Input<'a>> {
+    let deployment = snapshot.deployment.as_ref();
+    let held = match (deployment, &observed.rehearsal) {
+        (Some(it), RehearsalGate::Wait(awaited)) => &hold_all(it, awaited),
+        (Some(it), _) if it.stage == DeploymentStage::Data => &data_steps::held(it),
+        _ => &observed.jobs.held,
+    };
+    let hosts = observed.all_hosts.as_deref().unwrap_or(observed.hosts);
+    let updater = Updater { snapshot, scope: Scope { snapshot, held }, hosts, observed, now };
+    let mut step = Step { pending_reasons: held.clone(), ..Step::default() };
+    // Reading the ingress also sends its hosts their new routes without delay.
+    step.needs_ingress = deployment.is_some_and(|it| it.items.iter().any(|item| !item.canary.is_empty()))
+        || snapshot.replicas.iter().any(|replica| replica.phase == Phase::Draining);
+    let failure = updater.advance(&mut step).err();
+    match deployment {
+        _ if step.needs_all_hosts && observed.all_hosts.is_none() => Err(Input::AllHosts),
+        _ if step.needs_ingress && observed.ingress.is_none() => Err(Input::Ingress),
+        Some(deployment) if step.needs_past && observed.past.is_none() => Err(Input::Past(deployment)),
+        _ => Ok((step, failure)),
+    }
+}
+
+/// Lets every service of a deployment wait for the same thing.
+pub(crate) fn hold_all(deployment: &Deployment, awaited: &str) -> BTreeMap<ServiceId, String> {
+    deployment.items.iter().map(|item| (item.service_id.clone(), awaited.to_owned())).collect()
+}
+
+/// The inputs for one step of a project.
+#[derive(Clone, Copy)]
+struct Updater<'a> {
+    snapshot: &'a ProjectSnapshot,
+    scope: Scope<'a>,
+    hosts: &'a [HostView],
+    observed: &'a Observed<'a>,
+    now: RunningTime,
+}
+
+impl Updater<'_> {
+    fn advance(&self, step: &mut Step) -> Result<(), FoundFailure> {
+        let Self { snapshot, hosts, observed, now, .. } = *self;
+        if let RehearsalGate::Fail(cause) = &observed.rehearsal {
+            return Err(FoundFailure::of_project(cause.clone()));
+        }
+        if let Some(job) = &observed.jobs.failed {
+            return Err(FoundFailure::of(&job.service_id, job.reason.clone(), Finder::Updater));
+        }
+        let rollback = snapshot.deployment.as_ref().filter(|it| it.stage == DeploymentStage::RollingBack);
+        // The previous releases must find their previous volumes.
+        if let Some(deployment) = rollback.filter(|it| it.data.is_pending()) {
+            step.pending_reasons = hold_all(deployment, "its volumes to be put back");
+            step.requeue_by(now.after(data_steps::POLL_INTERVAL));
+            return Ok(());
+        }
+        self.advance_services(step);
+        if let Some(deployment) = rollback {
+            self.advance_rollback(deployment, step);
+        } else if let Some(deployment) = &snapshot.deployment {
+            self.advance_running(deployment, step)?;
+        }
+        self.end_if_stalled(step)?;
+        let is_ending = step.changes.iter().any(|change| matches!(change, Change::Deployment { .. }));
+        if !is_ending && let Some(ingress) = &observed.ingress {
+            canary::advance(step, snapshot, now, &ingress.canaries)?;
+        }
+        step.pending_reasons.append(&mut step.gated);
+        step.changes.splice(0..0, observations(snapshot));
+        step.changes.extend(adoption::end(snapshot, hosts));
+        // These come last, because a timer keeps a step from counting as stalled.
+        let retry_at = observed.lacks_addresses.then(|| now.after(ADDRESS_POLL_INTERVAL));
+        retry_at.into_iter().chain(observed.jobs.requeue_at).for_each(|at| step.requeue_by(at));
+        Ok(())
+    }
+
+    fn advance_services(&self, step: &mut Step) {
+        let Self { snapshot, scope, hosts, now, .. } = *self;
+        step.failed = self.port_failures();
+        let mut unwanted = Vec::new();
+        for service in &snapshot.services {
+            if crate::moves::moving(snapshot, &service.name).is_some() {
+                step.wait(service, "its move to end; see muster services moves");
+                continue;
+            }
+            let desired = scope.desired(service);
+            if let Some(volume) = crate::restore::awaited(snapshot, service, desired) {
+                wait_for_restore(step, service, volume, now);
+                continue;
+            }
+            let slots = desired.map(|release| slots(snapshot, service, release, hosts)).unwrap_or_default();
+            if desired.is_some_and(|release| release.spec.scale == Scale::Global) {
+                // Any host that joins or changes may need a replica.
+                step.needs_all_hosts = true;
+                step.unplaced = true;
+            }
+            let context = ServiceContext { updater: self, snapshot, hosts, now, service, desired, slots };
+            context.advance(step);
+            if desired.is_none() {
+                unwanted.push(context);
+            }
+        }
+        for context in &unwanted {
+            context.remove(step);
+        }
+    }
+
+    /// The failure of a service that cannot reach its target.
+    fn failure_of(&self, service: &ServiceId, cause: String) -> FoundFailure {
+        let records = observations(self.snapshot);
+        FoundFailure { records, ..FoundFailure::of(service, cause, Finder::Updater) }
+    }
+}
+
+fn wait_for_restore(step: &mut Step, service: &Service, volume: &VolumePlacement, now: RunningTime) {
     let name = &volume.spec.name.base;
     step.wait(service, format!("`{name}` to be restored"));
     if volume.state.lost {
-        failed.insert(service.id.clone(), format!("`{name}` must be restored first; see muster status"));
+        step.failed.insert(service.id.clone(), format!("`{name}` must be restored first; see muster status"));
     } else {
-        step.requeue_by(now.after(crate::data_steps::POLL_INTERVAL));
+        step.requeue_by(now.after(data_steps::POLL_INTERVAL));
     }
 }
 
@@ -292,16 +350,14 @@ pub(crate) fn may_migrate(release: &Release) -> bool {
     release.spec.one_shot && !only_writes_files
 }
 
-/// Failure reasons of the deployment's services.
-pub(crate) type Failures = BTreeMap<ServiceId, String>;
-
 /// The inputs for deciding about one service.
 struct ServiceContext<'a> {
+    updater: &'a Updater<'a>,
     snapshot: &'a ProjectSnapshot,
     hosts: &'a [HostView],
     now: RunningTime,
     service: &'a Service,
-    desired: DesiredReplicas<'a>,
+    desired: Option<&'a Release>,
     slots: Slots,
 }
 
@@ -313,13 +369,16 @@ impl ServiceContext<'_> {
 
     /// Whether a replica runs the desired container, on any host.
     fn runs_desired(&self, replica: &Replica) -> bool {
-        self.desired.release.is_some_and(|release| runs_container_of(self.snapshot, replica, release))
+        self.desired.is_some_and(|release| runs_container_of(self.snapshot, replica, release))
     }
 
     /// Whether the running deployment changes this service.
     fn is_deploying(&self) -> bool {
-        let Some(deployment) = running_deployment(self.snapshot) else { return false };
-        deployment.items.iter().any(|item| item.service_id == self.service.id)
+        self.updater.scope.running_item(&self.service.id).is_some()
+    }
+
+    fn canary(&self) -> Option<canary::Canary<'_>> {
+        if self.is_deploying() { canary::Canary::of(self.snapshot, &self.service.id) } else { None }
     }
 
     fn host_of(&self, replica: &Replica) -> Option<&HostView> {
@@ -344,19 +403,15 @@ impl ServiceContext<'_> {
         if anonymous::in_use(self.snapshot, self.service) {
             return Order::StopFirst;
         }
-        self.desired
-            .release
-            .map_or(Order::StopFirst, |release| crate::storage::desired_order(self.snapshot, release))
+        self.desired.map_or(Order::StopFirst, |release| crate::storage::desired_order(self.snapshot, release))
     }
 
     /// Returns the replicas of other services that must be gone before this release starts on a host.
     fn predecessors(&self, release: &Release, host: &HostId) -> Vec<&Replica> {
-        let mut all = crate::storage::predecessors(self.snapshot, release);
+        let mut all = crate::storage::predecessors(self.updater.scope, release);
         all.retain(|replica| replica.host_id == *host);
         let replicas = self.snapshot.replicas.iter();
-        all.extend(
-            replicas.filter(|replica| removal::must_stop_first(self.snapshot, replica, release, host)),
-        );
+        all.extend(replicas.filter(|replica| self.must_stop_first(replica, release, host)));
         all
     }
 
@@ -370,19 +425,15 @@ impl ServiceContext<'_> {
         offline_host(self.hosts, replica)
     }
 
-    fn place(&self, release: &Release) -> PlacementResult {
-        place(self.snapshot, self.service, release, self.hosts, &[])
-    }
-
     /// Marks the service as failed.
-    fn fail(&self, step: &mut Step, failed: &mut Failures, reason: String) {
+    fn fail(&self, step: &mut Step, reason: String) {
         step.wait(self.service, reason.clone());
-        failed.entry(self.service.id.clone()).or_insert(reason);
+        step.failed.entry(self.service.id.clone()).or_insert(reason);
     }
 
     /// Removes a replica whose network has a subnet conflict, so that its replacement gets a new subnet. Returns
     /// whether there is a conflict.
-    fn handle_subnet_conflict(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) -> bool {
+    fn handle_subnet_conflict(&self, step: &mut Step, replica: &Replica) -> bool {
         let Some(view) = self.host_of(replica) else { return false };
         for network in self.snapshot.networks.iter().filter(|network| is_attached(replica, network)) {
             let Some(conflict) = subnet_conflict(self.snapshot, view, network) else { continue };
@@ -393,9 +444,9 @@ impl ServiceContext<'_> {
                     &mut step.changes,
                     Change::ReleaseSubnet { network_id: network.id.clone(), reason },
                 );
-                step.set_phase(replica, Phase::Removing);
+                self.stop(step, replica);
             } else {
-                self.fail(step, failed, reason);
+                self.fail(step, reason);
             }
             return true;
         }
@@ -403,20 +454,43 @@ impl ServiceContext<'_> {
     }
 
     /// Adds a replica, or records why it cannot be placed.
-    fn add(&self, step: &mut Step, failed: &mut Failures, number: u32, release: &Release, phase: Phase) {
+    fn add(&self, step: &mut Step, number: u32, release: &Release, phase: Phase) {
+        let placement = self.choose_host(step, number, release);
+        match placement.host {
+            Some(host) => self.add_on(step, host, number, release, phase),
+            None if placement.transient => {}
+            None => self.fail(step, placement.failure().to_string()),
+        }
+    }
+
+    /// Without a host, the service waits for one.
+    fn choose_host(&self, step: &mut Step, number: u32, release: &Release) -> PlacementResult {
         let candidates = self.candidates(number, release);
         let placement = place(self.snapshot, self.service, release, candidates, &self.hosts_chosen_in(step));
         step.needs_all_hosts |= !placement.fits_current_hosts;
-        let Some(host_id) = placement.host else {
-            return self.handle_unplaced(step, failed, &placement);
-        };
-        step.changes.push(Change::Add {
-            service_id: self.service.id.clone(),
-            release_id: release.id.clone(),
-            number,
-            phase: self.initial_phase(release, &host_id, phase),
-            host_id,
-        });
+        step.unplaced |= placement.host.is_none();
+        if placement.transient {
+            let awaited = placement.blocked_by.as_ref().map(ToString::to_string);
+            step.wait(self.service, awaited.as_deref().unwrap_or("its hosts to reconnect"));
+            step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
+        } else if placement.host.is_none() {
+            step.wait(self.service, placement.failure().to_string());
+        }
+        placement
+    }
+
+    fn add_on(&self, step: &mut Step, host_id: HostId, number: u32, release: &Release, phase: Phase) {
+        if self.may_add(step) {
+            let phase = self.initial_phase(release, &host_id, phase);
+            let service_id = self.service.id.clone();
+            step.changes.push(Change::Add {
+                service_id,
+                release_id: release.id.clone(),
+                number,
+                host_id,
+                phase,
+            });
+        }
     }
 
     fn initial_phase(&self, release: &Release, host: &HostId, wanted: Phase) -> Phase {
@@ -429,14 +503,20 @@ impl ServiceContext<'_> {
         if !self.predecessors(release, host).is_empty() || adoption::pending(self.snapshot).is_some() {
             return Phase::Preparing;
         }
-        wanted
+        let data = data_steps::pending(self.snapshot);
+        if data.is_some_and(|it| data_steps::is_only_prepared(it, &self.service.id)) {
+            Phase::Preparing
+        } else {
+            wanted
+        }
     }
 
     /// Whether a rollback returns this service to the release that it ran before.
     fn is_rolling_back(&self) -> bool {
         let Some(deployment) = &self.snapshot.deployment else { return false };
+        let Some(item) = deployment.item(&self.service.id) else { return false };
         deployment.state == DeploymentState::RollingBack
-            && deployment.items.iter().any(|item| item.service_id == self.service.id && item.from != item.to)
+            && data_steps::reverted_to(deployment, item) != item.to.as_ref()
     }
 
     /// The hosts of the replicas that this step has already added to the service.
@@ -450,17 +530,5 @@ impl ServiceContext<'_> {
             }
         }
         hosts
-    }
-
-    fn handle_unplaced(&self, step: &mut Step, failed: &mut Failures, placement: &PlacementResult) {
-        step.unplaced = true;
-        if !placement.transient {
-            return self.fail(step, failed, placement.failure().to_string());
-        }
-        match &placement.blocked_by {
-            Some(blocker) => step.wait(self.service, blocker.to_string()),
-            None => step.wait(self.service, "its hosts to reconnect"),
-        }
-        step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
     }
 }

@@ -18,6 +18,7 @@ mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use conditions::subject_name;
 pub use conditions::{BackupRun, ScheduledBackups, VolumeConditions, VolumeHost, conditions};
 pub use declared::{
     DatabaseElsewhere, Declared, VolumeDatabase, data_volumes, database_elsewhere, database_in,
@@ -44,6 +45,7 @@ use crate::desired::engine_volume_name;
 use crate::host_view::HostView;
 use crate::leftover::VolumeBlocked;
 use crate::place::matches_placement;
+use crate::step::Scope;
 
 /// The live copies of a volume that are not being deleted.
 pub(crate) fn copies_of<'a>(
@@ -120,19 +122,20 @@ fn allowed_writers(snapshot: &ProjectSnapshot, release: &Release, storage: &Stor
 
 /// Replicas of other services that write data which is passing to this release, as after a rename. They must be gone
 /// before it starts.
-pub(crate) fn predecessors<'a>(snapshot: &'a ProjectSnapshot, release: &Release) -> Vec<&'a Replica> {
-    let mounts = writable_mounts(snapshot, release);
-    let others = snapshot.replicas.iter().filter(|replica| replica.service_id != release.service_id);
-    others.filter(|replica| mounts.iter().any(|mount| gives_up(snapshot, replica, &mount.storage))).collect()
+pub(crate) fn predecessors<'a>(scope: Scope<'a>, release: &Release) -> Vec<&'a Replica> {
+    let mounts = writable_mounts(scope.snapshot, release);
+    let others = scope.snapshot.replicas.iter().filter(|replica| replica.service_id != release.service_id);
+    others.filter(|replica| mounts.iter().any(|mount| gives_up(scope, replica, &mount.storage))).collect()
 }
 
 /// Whether a replica writes to storage that its service is no longer meant to write.
-fn gives_up(snapshot: &ProjectSnapshot, replica: &Replica, storage: &Storage) -> bool {
+fn gives_up(scope: Scope<'_>, replica: &Replica, storage: &Storage) -> bool {
+    let snapshot = scope.snapshot;
     if !writes(snapshot, snapshot.release_of(replica), storage) {
         return false;
     }
-    let desired = snapshot.service_of(replica).and_then(|service| active_release(snapshot, service));
-    !writes(snapshot, desired, storage)
+    let desired = snapshot.service_of(replica).and_then(|service| scope.desired(service));
+    !writes(snapshot, desired.filter(|release| release.spec.scale.count() > 0), storage)
 }
 
 /// Returns the services that wait for this one to release its data.
@@ -143,7 +146,7 @@ pub(crate) fn successors<'a>(
     let desired = snapshot.services.iter().filter_map(|other| active_release(snapshot, other));
     desired
         .filter(move |release| {
-            predecessors(snapshot, release).iter().any(|replica| replica.service_id == *service)
+            predecessors(Scope::whole(snapshot), release).iter().any(|replica| replica.service_id == *service)
         })
         .map(|release| &release.service_id)
 }

@@ -1,5 +1,10 @@
 //! The evidence for whether a domain answers: the requests that ingress hosts count, here, and the results of
 //! [`probes`]. Errors come in bursts, so a finding needs both enough of them and several windows that have them.
+//!
+//! A release is worse than the one before if its error rate stays above a limit. Where errors were common, the rate must
+//! be clearly higher, and must have doubled or halved the answers. Where they were rare, the limit is five percent, or up
+//! to ten if the baseline has few requests. If the release before served only briefly, the good time before it can lower
+//! that limit. `first_requests` judges sooner when errors begin with the release.
 
 mod first_requests;
 pub mod fronts;

@@ -65,9 +65,15 @@ pub struct Wait {
     pub is_overdue: bool,
 }
 
+impl Wait {
+    pub(crate) fn new(until: RunningTime, awaited: impl Into<String>) -> Self {
+        Self { awaited: awaited.into(), until, is_overdue: false }
+    }
+}
+
 impl Verdict {
     pub(crate) fn unknown(awaited: impl Into<String>, until: RunningTime) -> Self {
-        Self::Unknown(Wait { awaited: awaited.into(), until, is_overdue: false })
+        Self::Unknown(Wait::new(until, awaited))
     }
 
     /// Asks for the next verdict only if this one is good.

@@ -19,7 +19,7 @@ use model::RunningTime;
 use crate::canary::Canary;
 use crate::host_view::{HostView, Presence, find_view};
 use crate::jobs::dependencies;
-use crate::step::Change;
+use crate::step::{Change, find_service};
 use crate::verdict::limits::RECOVERY;
 use crate::verdict::{Evidence, Verdict};
 
@@ -44,28 +44,28 @@ pub struct WatchInputs<'a> {
 
 /// The result of watching a deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Finding<'a> {
+pub enum WatchFinding<'a> {
     /// No replica shows any trouble.
     Quiet,
     /// Undecided until this time, or until the next report.
     Recheck(RunningTime),
     /// The watch has changed, or a failed deployment has recovered.
     Changed(Vec<Change>),
-    /// A service has failed, for this reason. See [`WatchInputs::conclude`].
+    /// A service has failed, for this reason.
     Failed(&'a DeploymentItem, String),
 }
 
 impl<'a> WatchInputs<'a> {
     /// Judges the deployment.
-    pub fn judge(&self) -> Finding<'a> {
+    pub fn judge(&self) -> WatchFinding<'a> {
         if let Some((item, cause)) = self.deployment.undecided_failure() {
-            return Finding::Failed(item, cause.to_owned());
+            return WatchFinding::Failed(item, cause.to_owned());
         }
         let until = match (self.deployment.state, self.deployment.watch.until) {
             (DeploymentState::Running, _) => RunningTime(i64::MAX),
             (DeploymentState::Done, Some(until)) if self.now < until.after(OVERTIME) => until,
             (DeploymentState::Failed, Some(_)) => return self.recovery(),
-            _ => return Finding::Quiet,
+            _ => return WatchFinding::Quiet,
         };
         let mut watch = self.deployment.watch.clone();
         let mut rechecks = Vec::new();
@@ -99,14 +99,14 @@ impl<'a> WatchInputs<'a> {
             self.update_baselines(&mut watch.baselines);
         }
         match self.judge_domains(until) {
-            Finding::Quiet => {}
-            Finding::Recheck(at) => rechecks.push(at),
+            WatchFinding::Quiet => {}
+            WatchFinding::Recheck(at) => rechecks.push(at),
             finding => return finding,
         }
         if watch != self.deployment.watch {
-            return Finding::Changed(vec![Change::Watch(watch)]);
+            return WatchFinding::Changed(vec![Change::Watch(watch)]);
         }
-        rechecks.into_iter().min().map_or(Finding::Quiet, Finding::Recheck)
+        rechecks.into_iter().min().map_or(WatchFinding::Quiet, WatchFinding::Recheck)
     }
 
     fn evidence(&self) -> Evidence<'a> {
@@ -114,11 +114,11 @@ impl<'a> WatchInputs<'a> {
         Evidence { before, traffic: Some(self.traffic), ..Evidence::of(self.snapshot, self.now) }
     }
 
-    fn failed(&self, item: &'a DeploymentItem, evidence: &str) -> Finding<'a> {
+    fn failed(&self, item: &'a DeploymentItem, evidence: &str) -> WatchFinding<'a> {
         let Some(done_at) = self.deployment.finished_at else {
-            return Finding::Failed(item, evidence.to_owned());
+            return WatchFinding::Failed(item, evidence.to_owned());
         };
-        Finding::Failed(
+        WatchFinding::Failed(
             item,
             format!("{} s after it was deployed, {evidence}", self.now.since(done_at).as_secs()),
         )
@@ -126,28 +126,28 @@ impl<'a> WatchInputs<'a> {
 
     /// A failed deployment is done again once its replicas have worked for a whole watch period. Its watch ends when
     /// the service that failed no longer runs its release.
-    fn recovery(&self) -> Finding<'a> {
+    fn recovery(&self) -> WatchFinding<'a> {
         let items = &self.deployment.items;
         let failed = items.iter().find(|item| matches!(item.outcome, ItemOutcome::Failed(_)));
         let Some(failed) = failed.filter(|item| self.watched_release(item).is_some()) else {
             return match self.snapshot.deployment {
                 // That deployment may roll back to the release.
-                Some(_) => Finding::Quiet,
-                None => Finding::Changed(vec![Change::Watch(Watch::default())]),
+                Some(_) => WatchFinding::Quiet,
+                None => WatchFinding::Changed(vec![Change::Watch(Watch::default())]),
             };
         };
         if self.watched(failed).is_empty() {
-            return Finding::Recheck(self.now.after(WATCH_PERIOD));
+            return WatchFinding::Recheck(self.now.after(WATCH_PERIOD));
         }
         let mut due = RunningTime(0);
         for replica in items.iter().flat_map(|item| self.watched(item)) {
             if !self.works(replica) {
-                return Finding::Recheck(self.now.after(WATCH_PERIOD));
+                return WatchFinding::Recheck(self.now.after(WATCH_PERIOD));
             }
             due = due.max(replica.state_since().after(WATCH_PERIOD));
         }
         if self.has_failing_domain() {
-            return Finding::Recheck(self.now.after(RECOVERY));
+            return WatchFinding::Recheck(self.now.after(RECOVERY));
         }
         // Replicas that fail their visitors have been up all along, so the period begins with the failure.
         if !self.deployment.watch.baselines.is_empty()
@@ -156,11 +156,11 @@ impl<'a> WatchInputs<'a> {
             due = due.max(failed_at.after(WATCH_PERIOD));
         }
         if self.now < due || items.iter().any(|item| self.has_outage(item)) {
-            return Finding::Recheck(due.max(self.now.after(EXCUSE_INTERVAL)));
+            return WatchFinding::Recheck(due.max(self.now.after(EXCUSE_INTERVAL)));
         }
-        Finding::Changed(vec![
+        WatchFinding::Changed(vec![
             Change::Item { service_id: failed.service_id.clone(), outcome: ItemOutcome::Done },
-            Change::Deployment { state: DeploymentState::Done, reason: None },
+            Change::Deployment { state: DeploymentState::Done, failure: None },
         ])
     }
 
@@ -169,7 +169,7 @@ impl<'a> WatchInputs<'a> {
     }
 
     fn service(&self, item: &DeploymentItem) -> Option<&'a Service> {
-        self.snapshot.services.iter().find(|service| service.id == item.service_id)
+        find_service(self.snapshot, &item.service_id)
     }
 
     /// An item's target release, if its replicas say something about this deployment.
@@ -264,12 +264,8 @@ impl<'a> WatchInputs<'a> {
         }
         // Compose files often omit `depends_on`, so every service that stores data or has yet to start in this
         // deployment counts.
-        self.item_of(other).is_some()
+        self.deployment.item(&other.id).is_some()
             || desired.release.is_some_and(|release| stores_data(snapshot, other, release))
-    }
-
-    fn item_of(&self, service: &Service) -> Option<&'a DeploymentItem> {
-        self.deployment.items.iter().find(|item| item.service_id == service.id)
     }
 
     fn has_working_replica(&self, service: &Service) -> bool {
@@ -278,7 +274,7 @@ impl<'a> WatchInputs<'a> {
     }
 
     fn is_judged(&self, service: &Service) -> bool {
-        let Some(item) = self.item_of(service) else { return false };
+        let Some(item) = self.deployment.item(&service.id) else { return false };
         self.watched(item).iter().any(|replica| self.is_host_up(replica))
     }
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
+mod controller;
 mod jobs;
 mod mesh;
 mod restore;
@@ -20,7 +21,9 @@ use hosting_model::service::{
 use model::RunningTime;
 use proptest::prelude::*;
 use scheduler::leftover::{Leftover, find_leftover};
-use scheduler::{Change, HostSubnets, HostView, Presence, place, step};
+use scheduler::{Change, Decision, HostSubnets, HostView, Input, Observed, Presence, place};
+
+use crate::controller::next_changes;
 
 fn host(number: u8, zone: Option<&str>) -> HostView {
     let facts = Facts { docker: Some(DockerFacts::default()), ..Facts::default() };
@@ -134,7 +137,7 @@ impl Fleet {
     /// Returns the names of the hosts on which one step adds replicas.
     fn added(&self) -> Vec<String> {
         let name = |id: &HostId| self.hosts.iter().find(|it| it.host.id == *id).unwrap().host.name.clone();
-        let adds = step(&self.snapshot, &self.hosts, RunningTime(1_000)).changes.into_iter();
+        let adds = next_changes(&self.snapshot, &self.hosts, RunningTime(1_000)).into_iter();
         adds.filter_map(|it| match it {
             Change::Add { host_id, .. } => Some(name(&host_id)),
             _ => None,
@@ -172,6 +175,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         canary: None,
         image_updates: Default::default(),
         preview_password: None,
+        inherited_hashes: Default::default(),
         backup: None,
         rehearse: Default::default(),
         domains: Vec::new(),
@@ -388,8 +392,11 @@ fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
 #[test]
 fn r26_waits_for_volume_report_without_failing() {
     let fleet = with_volume(vec![with_leftovers(host(1, None), &[]), adopting(host(2, None))]);
-    let step = step(&fleet.snapshot, &fleet.hosts, RunningTime(1_000));
-    assert!(step.changes.is_empty() && step.requeue_at.is_some() && step.needs_all_hosts, "{step:?}");
+    let observed = Observed { hosts: &fleet.hosts, ..Observed::default() };
+    assert_eq!(scheduler::decide(&fleet.snapshot, &observed, RunningTime(1_000)), Err(Input::AllHosts));
+    let decision = controller::decide(&fleet.snapshot, observed, &fleet.hosts, RunningTime(1_000));
+    let Decision::Update(step) = decision else { panic!("{decision:?}") };
+    assert!(step.changes.is_empty() && step.requeue_at.is_some(), "{step:?}");
     let reasons: Vec<_> = step.pending_reasons.into_values().collect();
     assert!(reasons[0].starts_with("h2 has not reported its volumes"), "{reasons:?}");
 }
@@ -511,7 +518,7 @@ fn only_an_idle_replica_stops_before_its_drain_delay() {
     let id = fleet.snapshot.replicas[0].id.clone();
     let stop = Change::Phase { replica_id: id.clone(), phase: Phase::Removing };
     let stops =
-        |fleet: &Fleet, at| step(&fleet.snapshot, &fleet.hosts, RunningTime(at)).changes.contains(&stop);
+        |fleet: &Fleet, at| next_changes(&fleet.snapshot, &fleet.hosts, RunningTime(at)).contains(&stop);
     fleet.hosts[0].drained.insert(id.clone(), RunningTime(100));
     assert!(!stops(&fleet, 2_099) && stops(&fleet, 2_100));
     fleet.hosts[0].idle.insert(id);

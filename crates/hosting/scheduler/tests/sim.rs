@@ -5,6 +5,7 @@
 
 mod blocks;
 mod canary;
+mod controller;
 mod deadlines;
 mod edits;
 mod failover;
@@ -14,7 +15,7 @@ mod visitors;
 mod watch;
 mod world;
 
-use hosting_model::hosting::{DeploymentState, Phase};
+use hosting_model::hosting::{DataStage, DeploymentStage, DeploymentState, Phase};
 use hosting_model::service::{Condition, Order};
 use proptest::prelude::*;
 use scheduler::Presence;
@@ -350,6 +351,21 @@ fn rollback_ends_without_offline_host_and_completes_on_its_return() {
     sim.presence(Presence::Online);
     sim.run_until(|sim| sim.serving("db") == 1);
     assert_eq!(sim.images("db"), ["db:1"]);
+}
+
+#[test]
+fn a_service_that_waits_for_its_update_is_replaced_with_a_port_that_it_will_hand_over() {
+    let mut sim = Sim::new();
+    sim.deploy(&[("db", spec("db:1").port(5432, 5432)), ("pool", spec("pool:1"))]);
+    sim.finish();
+    sim.deploy(&[("db", spec("db:2")), ("pool", spec("pool:2").port(5432, 5432))]);
+    let deployment = sim.snapshot.deployment.as_mut().unwrap();
+    deployment.stage = DeploymentStage::Data;
+    deployment.data.stage = DataStage::BackingUp;
+    let lost = sim.ids("db");
+    sim.snapshot.replicas.retain(|replica| !lost.contains(&replica.id));
+    sim.run_for(20);
+    assert_eq!(sim.images_in("db", Phase::Serving), ["db:1"], "{:?}", sim.waits_for("db"));
 }
 
 #[test]

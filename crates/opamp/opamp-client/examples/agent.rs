@@ -3,7 +3,8 @@
 //!
 //! `agent URL [--token T] [--ca FILE] [--insecure] [--gzip] [--state-dir D] [--interval SECONDS] [--name NAME]
 //! [--attribute KEY=VALUE] [--cert FILE --key FILE] [--connection-settings] [--csr] [--packages DIR (--package-key KEY
-//! | --allow-unsigned)] [--own-telemetry] [--custom-capability NAME] [--component KIND/NAME]`
+//! | --allow-unsigned)] [--own-telemetry] [--custom-capability NAME] [--component KIND/NAME] [--command-status]
+//! [--trust-anchor FILE | --trust-on-first-use]`
 //!
 //! It echoes custom messages, and rejects package versions and other connections that contain "fail".
 
@@ -14,6 +15,7 @@ use std::error::Error;
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use opamp_client::attestation::TrustAnchor;
 use opamp_client::proto::agent::Status;
 use opamp_client::proto::wire::{AgentConfigFile, AgentConfigMap, ComponentDetails, ComponentHealth};
 use opamp_client::{
@@ -43,6 +45,9 @@ struct Arguments {
     own_telemetry: bool,
     custom_capabilities: Vec<String>,
     components: Vec<String>,
+    command_status: bool,
+    trust_anchor: Option<String>,
+    trust_on_first_use: bool,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -85,6 +90,9 @@ impl Arguments {
                 "--own-telemetry" => arguments.own_telemetry = true,
                 "--custom-capability" => arguments.custom_capabilities.push(value()?),
                 "--component" => arguments.components.push(value()?),
+                "--command-status" => arguments.command_status = true,
+                "--trust-anchor" => arguments.trust_anchor = Some(value()?),
+                "--trust-on-first-use" => arguments.trust_on_first_use = true,
                 url if !url.starts_with("--") && arguments.url.is_empty() => arguments.url = argument,
                 _ => return Err(format!("unknown argument {argument}")),
             }
@@ -167,6 +175,15 @@ fn enable_features(mut builder: Builder, arguments: &Arguments) -> Result<Builde
     }
     if !arguments.custom_capabilities.is_empty() {
         builder = builder.custom_capabilities(&arguments.custom_capabilities);
+    }
+    if arguments.command_status {
+        builder = builder.report_command_status();
+    }
+    if let Some(file) = &arguments.trust_anchor {
+        builder = builder.require_attestation(TrustAnchor::from_pem(&std::fs::read(file)?)?);
+    }
+    if arguments.trust_on_first_use {
+        builder = builder.trust_on_first_use();
     }
     if arguments.own_telemetry {
         builder = emit_telemetry(builder, Duration::from_secs(arguments.interval))?;
@@ -275,6 +292,17 @@ async fn handle_notifications(client: &Client, mut events: Events) {
                     print_json(&[("event", "ignored"), ("reason", &error.to_string())]);
                 }
             }
+            Notification::Restart { id } => {
+                print_json(&[("event", "restart"), ("command_id", &hex::encode(&id))]);
+                client.set_health(healthy());
+                client.command_completed(id);
+            }
+            Notification::RestartResumed { id } => client.command_completed(id),
+            Notification::AttestationFailed(cause) => print_json(&[
+                ("event", "attestation_failed"),
+                ("cause", &format!("{cause:?}")),
+                ("reason", &cause.to_string()),
+            ]),
             _ => {}
         }
     }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stderr)]
 
-use opamp_client::{Client, Event, FileStorage};
+use opamp_client::{Client, Event, FileStorage, Notification};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -21,7 +21,8 @@ pub(crate) async fn run(url: &str, state_directory: &str) -> Result<(), Box<dyn 
         .storage(FileStorage::new(state_directory))
         .start()
         .await?;
-    while let Some(event) = events.next().await {
+    while let Some(notification) = events.next_notification().await {
+        let Notification::Event(event) = notification else { continue };
         match event {
             Event::RemoteConfig(offer) if offer.config.config_map.is_empty() => {
                 client.config_failed(offer.hash, "this agent needs a configuration");

@@ -64,6 +64,16 @@ impl Client {
         self.command(Input::ConfigApplied { hash, outcome: ConfigOutcome::Failed(error.into()) });
     }
 
+    /// Reports that the agent runs again after the [`crate::Notification::Restart`] with this ID.
+    pub fn command_completed(&self, id: Bytes) {
+        self.command(Input::CommandFinished { id, result: Ok(()) });
+    }
+
+    /// Reports that the [`crate::Notification::Restart`] with this ID failed. `error` is shown to the server's operator.
+    pub fn command_failed(&self, id: Bytes, error: impl Into<String>) {
+        self.command(Input::CommandFinished { id, result: Err(error.into()) });
+    }
+
     /// Queues a custom message. Messages are sent in order; the protocol does not acknowledge them.
     pub async fn send_custom_message(&self, message: wire::CustomMessage) -> Result<(), CustomMessageError> {
         let (reply, queued) = oneshot::channel();

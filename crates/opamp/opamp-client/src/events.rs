@@ -39,7 +39,8 @@ pub enum Event {
         /// The new value.
         new: InstanceUid,
     },
-    /// The server asks the agent to restart.
+    /// The server asks the agent to restart. With [`crate::Builder::report_command_status`], [`Notification::Restart`]
+    /// comes instead.
     RestartRequested,
     /// The server refused a message, which is not sent again.
     MessageRefused {
@@ -62,7 +63,7 @@ pub enum Event {
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Notification {
-    /// What [`Events::next`] would return.
+    /// An event of the connection, the identity or the remote configuration.
     Event(Event),
     /// An offer of connection settings ended as APPLIED or FAILED.
     ConnectionSettings(wire::ConnectionSettingsStatus),
@@ -90,6 +91,19 @@ pub enum Notification {
     ServerCustomCapabilities(Vec<String>),
     /// A custom message for one of the agent's capabilities.
     CustomMessage(wire::CustomMessage),
+    /// Restart the agent, then call [`crate::Client::command_completed`] or [`crate::Client::command_failed`].
+    Restart {
+        /// Identifies the command when reporting its outcome.
+        id: Bytes,
+    },
+    /// An earlier process began this restart. Report its outcome once the agent runs, without another restart.
+    RestartResumed {
+        /// Identifies the command when reporting its outcome.
+        id: Bytes,
+    },
+    /// A message from the server was refused and had no effect. [`Event::Disconnected`] follows.
+    #[cfg(feature = "attestation")]
+    AttestationFailed(crate::attestation::AttestationError),
 }
 
 /// A remote configuration offered by the server.
@@ -125,17 +139,7 @@ impl Events {
         Self { queue }
     }
 
-    /// The next event; `None` after the client has stopped. Safe to cancel.
-    /// Other notifications are discarded.
-    pub async fn next(&mut self) -> Option<Event> {
-        loop {
-            if let Notification::Event(event) = self.next_notification().await? {
-                return Some(event);
-            }
-        }
-    }
-
-    /// Like [`Self::next`], including connection settings, packages and custom messages. Safe to cancel.
+    /// The next notification; `None` after the client has stopped. Safe to cancel.
     pub async fn next_notification(&mut self) -> Option<Notification> {
         loop {
             let changed = self.queue.changed.notified();

@@ -3,11 +3,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
-use opamp_proto::agent::{Action, AgentSession, Command, ConnectionState};
+use opamp_proto::agent::{Action, AgentSession, CommandLog, ConnectionState, Input};
 use opamp_proto::{Moment, wire};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+#[cfg(feature = "attestation")]
+use crate::attestation_check::{AnchorSource, AttestationCheck};
 use crate::connections::routes::{LocalSettings, Routes};
 use crate::connections::{self, Job, OtherConnections, OtherConnectionsHook, Prepared, certificate};
 use crate::dial::Route;
@@ -18,19 +20,21 @@ use crate::{Event, Notification, Storage};
 #[cfg(feature = "packages")]
 use crate::{Packages, packages};
 
-/// Default capacity of the outgoing custom message queue.
-const DEFAULT_CUSTOM_QUEUE_CAPACITY: usize = 64;
+/// Capacity of the outgoing custom message queue.
+const CUSTOM_QUEUE_CAPACITY: usize = 64;
 
 /// The builder's options for the optional features.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) connection_settings: bool,
     pub(crate) request_certificate: bool,
+    pub(crate) command_status: bool,
+    #[cfg(feature = "attestation")]
+    pub(crate) attestation: Option<AnchorSource>,
     pub(crate) other_connections: Option<OtherConnectionsHook>,
     pub(crate) telemetry_hook: Option<connections::TelemetryHook>,
     #[cfg(feature = "packages")]
     pub(crate) packages: Option<Packages>,
-    pub(crate) custom_queue: Option<usize>,
     #[cfg(feature = "own-telemetry")]
     pub(crate) telemetry: Option<crate::OwnTelemetry>,
 }
@@ -49,6 +53,8 @@ pub(crate) struct OptionalFeatures {
     workers: JoinSet<()>,
     pub(crate) results: mpsc::Receiver<Request>,
     next_renewal_check: Moment,
+    #[cfg(feature = "attestation")]
+    pub(crate) attestation: Option<AttestationCheck>,
 }
 
 impl OptionalFeatures {
@@ -61,7 +67,15 @@ impl OptionalFeatures {
         if options.request_certificate && !local.durable {
             return Err("requesting a certificate needs durable storage, such as FileStorage".to_owned());
         }
-        session.enable_custom_messages(options.custom_queue.unwrap_or(DEFAULT_CUSTOM_QUEUE_CAPACITY));
+        session.enable_custom_messages(CUSTOM_QUEUE_CAPACITY);
+        if options.command_status {
+            session.enable_command_status(load_commands(&storage).await);
+        }
+        #[cfg(feature = "attestation")]
+        let attestation = match options.attestation.take() {
+            Some(source) => Some(AttestationCheck::start(source, session, storage.clone()).await?),
+            None => None,
+        };
         if options.connection_settings {
             let settings = wire::OpAmpConnectionSettings {
                 destination_endpoint: local.route.endpoint.as_str().to_owned(),
@@ -114,7 +128,17 @@ impl OptionalFeatures {
             workers,
             results,
             next_renewal_check: Moment::default(),
+            #[cfg(feature = "attestation")]
+            attestation,
         })
+    }
+
+    /// Makes the server present its signing chain again.
+    pub(crate) fn reset_attestation(&mut self) {
+        #[cfg(feature = "attestation")]
+        if let Some(check) = &mut self.attestation {
+            check.reset();
+        }
     }
 
     /// The route for the next OpAMP connection.
@@ -176,6 +200,14 @@ impl OptionalFeatures {
                 return Some(Notification::ServerCustomCapabilities(names));
             }
             Action::CustomMessage(message) => return Some(Notification::CustomMessage(message)),
+            Action::PersistCommands(log) => {
+                let reason =
+                    with_storage(&self.storage, move |storage| storage.save_commands(&log)).await.err()?;
+                tracing::error!(reason, "cannot store the status of commands");
+                return Some(Notification::Event(Event::StorageFailed { reason }));
+            }
+            Action::Restart { id } => return Some(Notification::Restart { id }),
+            Action::RestartResumed { id } => return Some(Notification::RestartResumed { id }),
             _ => {}
         }
         None
@@ -188,10 +220,8 @@ impl OptionalFeatures {
         now: Moment,
     ) {
         if let Err(reason) = &self.last_write {
-            return session.command(
-                now,
-                Command::SettingsPrepared(Err(format!("cannot store the settings: {reason}"))),
-            );
+            return session
+                .handle(now, Input::SettingsPrepared(Err(format!("cannot store the settings: {reason}"))));
         }
         let state = session.connection_state();
         let current = state.certificate().map(|certificate| certificate.private_key.clone());
@@ -199,8 +229,8 @@ impl OptionalFeatures {
         let _ = self.jobs.send(Job::Prepare { candidate, accepted: Box::new(state.accepted.clone()), keys });
     }
 
-    pub(crate) fn prepared(&mut self, prepared: Prepared) -> Command {
-        Command::SettingsPrepared(prepared.and_then(|(settings, routes)| {
+    pub(crate) fn prepared(&mut self, prepared: Prepared) -> Input {
+        Input::SettingsPrepared(prepared.and_then(|(settings, routes)| {
             self.local.tls.check_downgrade(&self.route().endpoint, &routes.opamp.endpoint)?;
             self.candidate = Some(routes);
             Ok(settings)
@@ -253,7 +283,7 @@ impl OptionalFeatures {
         self.next_renewal_check = now + certificate::RETRY_INTERVAL;
         #[cfg(feature = "certificate-requests")]
         match certificate::request(uid) {
-            Ok(command) => session.command(now, command),
+            Ok(request) => session.handle(now, request),
             Err(error) => tracing::error!(%error, "cannot generate a CSR"),
         }
     }
@@ -270,6 +300,17 @@ impl OptionalFeatures {
         #[cfg(feature = "own-telemetry")]
         if let Some(telemetry) = &self.options.telemetry {
             telemetry.stop().await;
+        }
+    }
+}
+
+/// A lost log costs at most the result of a restart, which is no reason to keep the agent from starting.
+async fn load_commands(storage: &Arc<Mutex<dyn Storage>>) -> CommandLog {
+    match with_storage(storage, |storage| storage.load_commands()).await {
+        Ok(log) => log.unwrap_or_default(),
+        Err(reason) => {
+            tracing::warn!(reason, "cannot read the status of earlier commands; continuing without it");
+            CommandLog::default()
         }
     }
 }

@@ -67,13 +67,14 @@ impl Connection {
     }
 }
 
-/// Sends one message and returns the response body. Leaves the connection in `slot` if it can be reused.
+/// Sends one message, and returns the endpoint that answered and the response body. Leaves the connection in `slot` if it
+/// can be reused.
 pub(crate) async fn exchange(
     route: &Route,
     slot: &mut Option<Connection>,
     instance_uid: InstanceUid,
     payload: &Bytes,
-) -> Result<Bytes, Failure> {
+) -> Result<(Endpoint, Bytes), Failure> {
     let mut endpoint =
         slot.as_ref().map_or_else(|| route.endpoint.clone(), |connection| connection.endpoint.clone());
     for _ in 0..=route.max_redirects {
@@ -90,7 +91,7 @@ pub(crate) async fn exchange(
         let usable =
             result.is_ok() || (status != StatusCode::OK && !matches!(result, Err(Failure::Protocol(_))));
         *slot = usable.then_some(connection);
-        return result;
+        return result.map(|body| (endpoint, body));
     }
     Err(too_many_redirects(route))
 }

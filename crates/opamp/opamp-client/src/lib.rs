@@ -7,6 +7,8 @@
 #![cfg_attr(not(feature = "default"), allow(dead_code))]
 #![warn(missing_docs)]
 
+#[cfg(feature = "attestation")]
+mod attestation_check;
 mod builder;
 mod client;
 mod connections;
@@ -33,8 +35,10 @@ pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use events::{Event, Events, Notification, RemoteConfig};
 pub use headers::{HeadersFuture, HeadersProvider};
 pub use hook::HookFuture;
+#[cfg(feature = "attestation")]
+pub use opamp_attestation as attestation;
 pub use opamp_proto as proto;
-pub use opamp_proto::agent::{ConnectionState, CustomMessageError, Saved, SavedConfig, Timing};
+pub use opamp_proto::agent::{CommandLog, ConnectionState, CustomMessageError, Saved, SavedConfig, Timing};
 #[cfg(feature = "own-telemetry")]
 pub use opentelemetry;
 #[cfg(feature = "packages")]

@@ -20,14 +20,16 @@ use crate::events::{Event, Notification, Queue, RemoteConfig};
 use crate::flows::OptionalFeatures;
 use crate::storage::{Storage, with_storage};
 use crate::ws::WsCommand;
-use crate::{http, ws};
+use crate::{Endpoint, http, ws};
 
 /// An input from a transport task, tagged with its generation so that inputs from old connections can be discarded.
-type TaggedInput = (u64, Input);
+type TaggedInput = (u64, Request);
 
-/// A request to the runner from the application or a worker.
+/// A request to the runner from the application, a worker or a transport task.
 pub(crate) enum Request {
     Input(Input),
+    /// A payload, and the endpoint that sent it.
+    Received(Endpoint, Bytes),
     Custom(opamp_proto::wire::CustomMessage, oneshot::Sender<Result<(), CustomMessageError>>),
     RenewCertificate,
     Prepared(Prepared),
@@ -69,8 +71,16 @@ pub(crate) struct InputSender {
 
 impl InputSender {
     pub(crate) async fn send(&self, input: Input) {
+        self.request(Request::Input(input)).await;
+    }
+
+    pub(crate) async fn received(&self, endpoint: Endpoint, payload: Bytes) {
+        self.request(Request::Received(endpoint, payload)).await;
+    }
+
+    async fn request(&self, request: Request) {
         // An error means that the runner has stopped, so this task is about to be dropped.
-        let _ = self.sender.send((self.generation, input)).await;
+        let _ = self.sender.send((self.generation, request)).await;
     }
 }
 
@@ -98,15 +108,15 @@ impl Runner {
                     command.unwrap_or(Request::Input(Input::Stop))
                 }
                 Some(result) = self.features.results.recv() => result,
-                Some((generation, input)) = self.inputs.1.recv() => {
+                Some((generation, request)) = self.inputs.1.recv() => {
                     if generation != self.generation {
                         continue;
                     }
-                    Request::Input(input)
+                    request
                 }
                 () = timer => Request::Input(Input::Timer),
             };
-            self.handle_request(request);
+            self.handle_request(request).await;
         }
         self.abort_transport().await;
         self.features.stop().await;
@@ -114,7 +124,7 @@ impl Runner {
         drop(self.running);
     }
 
-    fn handle_request(&mut self, request: Request) {
+    async fn handle_request(&mut self, request: Request) {
         let now = self.now();
         match request {
             Request::Input(Input::Timer) => {
@@ -122,13 +132,34 @@ impl Runner {
                 self.handle(Input::Timer);
             }
             Request::Input(input) => self.handle(input),
+            Request::Received(endpoint, payload) => {
+                let input = self.verify(&endpoint, payload).await;
+                self.handle(input);
+            }
             Request::Custom(message, reply) => {
                 let _ = reply.send(self.session.send_custom_message(now, message));
             }
             Request::RenewCertificate => self.features.renew(&mut self.session, now, true),
-            Request::Prepared(prepared) => self.session.command(now, self.features.prepared(prepared)),
+            Request::Prepared(prepared) => self.session.handle(now, self.features.prepared(prepared)),
             Request::Notify(notification) => self.events.notify(notification),
         }
+    }
+
+    /// Turns a payload into the session's input.
+    #[cfg_attr(not(feature = "attestation"), allow(unused_variables))]
+    async fn verify(&mut self, endpoint: &Endpoint, payload: Bytes) -> Input {
+        #[cfg(feature = "attestation")]
+        if let Some(check) = self.features.attestation.as_mut().filter(|_| self.session.accepts_messages()) {
+            return match check.open(&mut self.session, endpoint, &payload).await {
+                Ok(message) => Input::Attested(Box::new(message)),
+                Err(cause) => {
+                    tracing::warn!(%endpoint, %cause, "refused a message from the server");
+                    self.events.notify(Notification::AttestationFailed(cause.clone()));
+                    Input::AttestationFailed(cause.to_string())
+                }
+            };
+        }
+        Input::Received(payload)
     }
 
     fn handle(&mut self, input: Input) {
@@ -149,24 +180,11 @@ impl Runner {
         Moment(u64::try_from(elapsed.as_micros().div_ceil(1000)).unwrap_or(u64::MAX))
     }
 
-    /// Executes the session's pending actions and outputs. Returns false once the session has stopped.
+    /// Executes the session's pending outputs. Returns false once the session has stopped.
     async fn process_outputs(&mut self) -> bool {
-        while let Some(action) = self.session.poll_action() {
-            let switches = matches!(
-                action,
-                Action::UseCandidateSettings | Action::UseAcceptedSettings | Action::UseLocalSettings
-            );
-            let now = self.now();
-            if let Some(notification) = self.features.perform(action, &mut self.session, now).await {
-                self.events.notify(notification);
-            }
-            if switches {
-                self.abort_transport().await;
-                self.route = self.features.route();
-            }
-        }
         while let Some(output) = self.session.poll_output() {
             match output {
+                Output::Action(action) => self.perform(action).await,
                 Output::Persist(saved) => self.persist(saved).await,
                 Output::Connect => self.connect().await,
                 Output::Send { instance_uid, payload } => self.send(instance_uid, payload),
@@ -188,7 +206,24 @@ impl Runner {
         true
     }
 
+    async fn perform(&mut self, action: Action) {
+        let switches = matches!(
+            action,
+            Action::UseCandidateSettings | Action::UseAcceptedSettings | Action::UseLocalSettings
+        );
+        let now = self.now();
+        if let Some(notification) = self.features.perform(action, &mut self.session, now).await {
+            self.events.notify(notification);
+        }
+        if switches {
+            self.features.reset_attestation();
+            self.abort_transport().await;
+            self.route = self.features.route();
+        }
+    }
+
     async fn connect(&mut self) {
+        self.features.reset_attestation();
         self.abort_transport().await;
         self.route = self.features.route();
         let (sender, receiver) = mpsc::unbounded_channel();
@@ -223,11 +258,10 @@ impl Runner {
         let task = tokio::spawn(async move {
             let mut connection = None;
             while let Some((instance_uid, payload)) = receiver.recv().await {
-                let input = match http::exchange(&route, &mut connection, instance_uid, &payload).await {
-                    Ok(body) => Input::Received(body),
-                    Err(failure) => Input::Failed(failure),
-                };
-                inputs.send(input).await;
+                match http::exchange(&route, &mut connection, instance_uid, &payload).await {
+                    Ok((endpoint, body)) => inputs.received(endpoint, body).await,
+                    Err(failure) => inputs.send(Input::Failed(failure)).await,
+                }
             }
         });
         TransportTask { task, sender: TransportSender::Http(sender) }

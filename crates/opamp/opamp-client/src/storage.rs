@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use opamp_proto::agent::{ConnectionState, Saved, SavedConfig};
+use opamp_proto::agent::{CommandLog, ConnectionState, Saved, SavedConfig};
 use opamp_proto::wire::RemoteConfigStatuses;
 
 /// Persists an agent's state. Called from a thread that may block.
@@ -30,6 +30,34 @@ pub trait Storage: Send + 'static {
     fn save_connection(&mut self, _state: &ConnectionState) -> io::Result<()> {
         Ok(())
     }
+
+    /// The commands that were stored last.
+    fn load_commands(&mut self) -> io::Result<Option<CommandLog>> {
+        Ok(None)
+    }
+
+    /// Stores the latest commands durably, so that the next process can report the outcome of a restart.
+    fn save_commands(&mut self, _log: &CommandLog) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The PEM trust anchor of trust on first use, or `None` before the first use. The default is an error, because an
+    /// agent that forgets its anchor would trust any server after each start.
+    fn load_trust_anchor(&mut self) -> io::Result<Option<Vec<u8>>> {
+        Err(no_anchor_storage())
+    }
+
+    /// Stores the PEM trust anchor atomically and durably.
+    fn save_trust_anchor(&mut self, _pem: &[u8]) -> io::Result<()> {
+        Err(no_anchor_storage())
+    }
+}
+
+fn no_anchor_storage() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::Unsupported,
+        "trust on first use needs durable storage, such as FileStorage",
+    )
 }
 
 /// Keeps state for the life of the process only.
@@ -48,7 +76,8 @@ impl Storage for MemoryStorage {
 }
 
 /// Stores state in one small text file with mode 0600, replaced atomically: a crash leaves either the old file
-/// or the new one. Offered connection settings are stored the same way in `opamp-connection` next to it.
+/// or the new one. Next to it, `opamp-connection` holds offered connection settings, `opamp-commands` the latest
+/// commands, and `opamp-trust-anchor.pem` the anchor of trust on first use.
 #[derive(Debug)]
 pub struct FileStorage {
     path: PathBuf,
@@ -59,6 +88,9 @@ const FORMAT: &str = "opamp-client-state 1";
 
 const CONNECTION_FILE: &str = "opamp-connection";
 const CONNECTION_FORMAT: &str = "opamp-client-connection 1\n";
+const COMMANDS_FILE: &str = "opamp-commands";
+const COMMANDS_FORMAT: &str = "opamp-client-commands 1\n";
+const ANCHOR_FILE: &str = "opamp-trust-anchor.pem";
 
 impl FileStorage {
     /// Stores state in `directory/opamp-state`. The directory is created on the first save.
@@ -97,6 +129,22 @@ impl Storage for FileStorage {
 
     fn save_connection(&mut self, state: &ConnectionState) -> io::Result<()> {
         write_record(&self.path.with_file_name(CONNECTION_FILE), CONNECTION_FORMAT, state)
+    }
+
+    fn load_commands(&mut self) -> io::Result<Option<CommandLog>> {
+        read_record(&self.path.with_file_name(COMMANDS_FILE), COMMANDS_FORMAT)
+    }
+
+    fn save_commands(&mut self, log: &CommandLog) -> io::Result<()> {
+        write_record(&self.path.with_file_name(COMMANDS_FILE), COMMANDS_FORMAT, log)
+    }
+
+    fn load_trust_anchor(&mut self) -> io::Result<Option<Vec<u8>>> {
+        ignore_missing(fs::read(self.path.with_file_name(ANCHOR_FILE)).map(Some))
+    }
+
+    fn save_trust_anchor(&mut self, pem: &[u8]) -> io::Result<()> {
+        write_atomically(&self.path.with_file_name(ANCHOR_FILE), pem)
     }
 }
 

@@ -24,6 +24,7 @@ use tokio_websockets::proto::ProtocolError;
 use tokio_websockets::{ClientBuilder, CloseCode, Error, Limits, Message, WebSocketStream};
 
 use crate::dial::Route;
+use crate::endpoint::Endpoint;
 use crate::http::{Connection, attempt_headers, hyper_error, redirect, status_failure, too_many_redirects};
 
 /// A command from the runner.
@@ -46,8 +47,8 @@ pub(crate) async fn run(
     mut commands: mpsc::UnboundedReceiver<WsCommand>,
     inputs: &super::runner::InputSender,
 ) -> Failure {
-    let mut pump = match open(route).await {
-        Ok(pump) => pump,
+    let (mut pump, endpoint) = match open(route).await {
+        Ok(opened) => opened,
         Err(failure) => return failure,
     };
     inputs.send(Input::Connected).await;
@@ -69,7 +70,7 @@ pub(crate) async fn run(
         };
         match step {
             Step::Sent => inputs.send(Input::Sent).await,
-            Step::Received(payload) => inputs.send(Input::Received(payload)).await,
+            Step::Received(payload) => inputs.received(endpoint.clone(), payload).await,
             Step::Ended(failure) => return failure,
             Step::Closing(code, failure) => {
                 pump.close(code).await;
@@ -79,7 +80,8 @@ pub(crate) async fn run(
     }
 }
 
-async fn open(route: &Route) -> Result<Pump, Failure> {
+/// Also returns the endpoint that answered, after any redirects.
+async fn open(route: &Route) -> Result<(Pump, Endpoint), Failure> {
     let mut endpoint = route.endpoint.clone();
     for _ in 0..=route.max_redirects {
         let headers = attempt_headers(route, &endpoint).await?;
@@ -115,7 +117,7 @@ async fn open(route: &Route) -> Result<Pump, Failure> {
         let upgraded = hyper::upgrade::on(&mut response)
             .await
             .map_err(|error| Failure::Broken(hyper_error(&endpoint, &error)))?;
-        return Ok(Pump::new(route, upgraded, driver));
+        return Ok((Pump::new(route, upgraded, driver), endpoint));
     }
     Err(too_many_redirects(route))
 }

@@ -4,12 +4,12 @@
 //! Call [`AgentSession::handle`] for every input, execute the outputs of [`AgentSession::poll_output`] **in order**,
 //! and deliver [`Input::Timer`] no later than [`AgentSession::poll_timeout`].
 //!
-//! [`Action`] and [`Command`] add connection settings, certificates, packages and custom messages.
-//!
 //! Specification: [Operation](https://opentelemetry.io/docs/specs/opamp/#operation).
 
 mod action;
+mod attestation;
 mod backoff;
+mod commands;
 mod compose;
 mod config;
 mod connection_settings;
@@ -29,7 +29,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-pub use action::{Action, Command};
+pub use action::Action;
+pub use commands::CommandLog;
 pub use config::ConfigOutcome;
 pub use connection_state::ConnectionState;
 pub use custom::CustomMessageError;
@@ -44,11 +45,16 @@ use crate::capabilities::{AgentCapabilities, ServerCapabilities};
 use crate::moment::Moment;
 use crate::raw::PartSet;
 use crate::uid::InstanceUid;
+use crate::wire::AgentCapabilities as Bit;
 use backoff::Backoff;
 use compose::EncodedMessage;
 use config::RemoteConfig;
 use link::Link;
 use parts::Parts;
+
+/// Capabilities that promise behaviour of the session, so that the application can neither claim nor drop them.
+const FEATURE_BITS: [Bit; 3] =
+    [Bit::ReportsCommandStatus, Bit::RequiresPayloadTrustVerification, Bit::AcceptsPayloadTrustAnchorTofu];
 
 /// An agent's session with one server. It lasts for the life of the process, across any number of connections or
 /// requests.
@@ -58,6 +64,8 @@ pub struct AgentSession {
     timing: Timing,
     identity: Identity,
     capabilities: Reported<AgentCapabilities>,
+    /// The bits of [`FEATURE_BITS`] whose features are enabled.
+    features: AgentCapabilities,
     /// The server's last reported capabilities; unspecified until its first response.
     server: ServerCapabilities,
     parts: Parts,
@@ -84,6 +92,7 @@ pub struct AgentSession {
     actions: VecDeque<Action>,
     connection: connection_settings::Connection,
     custom: custom::Custom,
+    commands: commands::Commands,
     packages_enabled: bool,
 }
 
@@ -135,6 +144,7 @@ impl AgentSession {
             timing,
             identity: Identity { uid, previous: None, request },
             capabilities: Reported { value: reportable(capabilities), changed: false },
+            features: AgentCapabilities::default(),
             server: ServerCapabilities::default(),
             parts,
             config,
@@ -153,6 +163,7 @@ impl AgentSession {
             actions: VecDeque::new(),
             connection: connection_settings::Connection::default(),
             custom: custom::Custom::default(),
+            commands: commands::Commands::default(),
             packages_enabled: false,
         })
     }
@@ -164,11 +175,16 @@ impl AgentSession {
             Input::Connected => self.connected(now),
             Input::Sent => self.writing = false,
             Input::Received(payload) => self.received(now, &payload),
+            Input::Attested(message) => self.attested(now, *message),
+            Input::AttestationFailed(cause) => self.attestation_failed(now, &cause),
             Input::Failed(failure) => self.failed(now, &failure),
             Input::Timer => self.timer(now),
             Input::SetCapabilities(capabilities) => self.set_capabilities(capabilities),
             Input::SetStatus(status) => self.parts.set(status),
             Input::ConfigApplied { hash, outcome } => self.config_applied(&hash, outcome),
+            Input::SettingsPrepared(result) => self.settings_prepared(now, result),
+            Input::RequestCertificate { csr, private_key } => self.request_certificate(csr, private_key),
+            Input::CommandFinished { id, result } => self.command_finished(&id, result),
             Input::Reconnect => self.reconnect(now),
             Input::Stop => self.stop(now),
         }
@@ -177,6 +193,10 @@ impl AgentSession {
 
     /// Returns the next output. Execute outputs in order: the order is what guarantees "persist before send".
     pub fn poll_output(&mut self) -> Option<Output> {
+        // Actions come first, because they store and switch the settings that the other outputs use.
+        if let Some(action) = self.actions.pop_front() {
+            return Some(Output::Action(action));
+        }
         // `Stopped` is the last output, even if the application finishes its work later.
         if self.link == Link::Stopped && !self.outputs.contains(&Output::Stopped) {
             self.outputs.clear();
@@ -224,10 +244,16 @@ impl AgentSession {
     }
 
     fn set_capabilities(&mut self, capabilities: AgentCapabilities) {
-        let capabilities = reportable(capabilities);
+        let capabilities =
+            AgentCapabilities::from_bits(reportable(capabilities).bits() | self.features.bits());
         if capabilities != self.capabilities.value {
             self.capabilities = Reported { value: capabilities, changed: true };
         }
+    }
+
+    fn set_features(&mut self, features: AgentCapabilities) {
+        self.features = features;
+        self.set_capabilities(self.capabilities.value);
     }
 
     fn event(&mut self, event: Event) {
@@ -240,8 +266,8 @@ impl AgentSession {
     }
 }
 
-/// No unknown bits, and ReportsStatus always.
+/// No unknown bits or [`FEATURE_BITS`], and ReportsStatus always.
 fn reportable(capabilities: AgentCapabilities) -> AgentCapabilities {
-    let status = crate::wire::AgentCapabilities::ReportsStatus;
-    capabilities.known().collect::<AgentCapabilities>().with(status)
+    let bits = capabilities.known().filter(|bit| !FEATURE_BITS.contains(bit));
+    bits.collect::<AgentCapabilities>().with(Bit::ReportsStatus)
 }

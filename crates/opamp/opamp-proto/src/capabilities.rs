@@ -105,6 +105,9 @@ bit_set!(
         ReportsHeartbeat,
         ReportsAvailableComponents,
         ReportsConnectionSettingsStatus,
+        ReportsCommandStatus,
+        RequiresPayloadTrustVerification,
+        AcceptsPayloadTrustAnchorTofu,
     ]
 );
 
@@ -121,5 +124,6 @@ bit_set!(
         AcceptsPackagesStatus,
         OffersConnectionSettings,
         AcceptsConnectionSettingsRequest,
+        OffersPayloadTrustVerification,
     ]
 );

@@ -1,7 +1,7 @@
-//! Sans-I/O OpAMP 0.20.0: the wire messages, and state machines for both sides of the protocol. It has no dependency on
+//! Sans-I/O OpAMP 0.21.0: the wire messages, and state machines for both sides of the protocol. It has no dependency on
 //! sockets, clocks, files or Muster; `opamp-client` and `opamp-server` supply I/O and time.
 //!
-//! Reading order: [`wire`] (messages), [`raw`] (the server's fast decoder), [`frame`] and [`limits`], the small types
+//! Reading order: [`wire`] (messages), [`raw`] (the server's fast decoder), [`frame`], [`envelope`] and [`limits`], the small types
 //! [`uid`], [`capabilities`], [`hash`], [`moment`]; then the sessions [`agent`] and [`server`].
 //!
 
@@ -10,6 +10,7 @@
 
 pub mod agent;
 pub mod capabilities;
+pub mod envelope;
 pub mod frame;
 pub mod glance;
 pub mod hash;

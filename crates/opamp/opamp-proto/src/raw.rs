@@ -221,6 +221,8 @@ pub struct RawAgentToServer<'a> {
     pub connection_settings_request: Option<Cow<'a, [u8]>>,
     /// `custom_message`, encoded.
     pub custom_message: Option<Cow<'a, [u8]>>,
+    /// `command_status`, encoded.
+    pub command_status: Option<Cow<'a, [u8]>>,
     parts: [Option<Cow<'a, [u8]>>; 8],
 }
 
@@ -251,7 +253,7 @@ impl<'a> RawAgentToServer<'a> {
             2 => self.sequence_num = value,
             4 => self.capabilities = value,
             10 => self.flags = value,
-            1 | 3 | 5..=9 | 11..=15 => {
+            1 | 3 | 5..=9 | 11..=16 => {
                 return Err(RawError::Message(format!("field {number} must not be numeric")));
             }
             _ => {}
@@ -265,6 +267,7 @@ impl<'a> RawAgentToServer<'a> {
             9 => self.agent_disconnect = true,
             11 => merge(&mut self.connection_settings_request, field),
             13 => merge(&mut self.custom_message, field),
+            16 => merge(&mut self.command_status, field),
             2 | 4 | 10 => return Err(RawError::Message(format!("field {number} must be numeric"))),
             _ => {
                 if let Some(part) = Part::from_field_number(number) {
@@ -298,6 +301,7 @@ impl<'a> RawAgentToServer<'a> {
             && !self.agent_disconnect
             && self.connection_settings_request.is_none()
             && self.custom_message.is_none()
+            && self.command_status.is_none()
             && self.present().is_empty()
     }
 
@@ -334,7 +338,7 @@ fn take_length_delimited<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], RawError> 
 }
 
 fn skip(number: u32, wire_type: WireType, rest: &mut &[u8]) -> Result<(), RawError> {
-    if number <= 15 {
+    if number <= 16 {
         return Err(RawError::Message(format!("field {number} has the wrong type")));
     }
     let context = prost::encoding::DecodeContext::default();

@@ -34,3 +34,10 @@ impl ServerToAgent {
         Self { instance_uid: uid, error_response: Some(error), ..Self::default() }
     }
 }
+
+impl PackageStatus {
+    /// The state, or `None` for one of a later version. The generated `status` returns INSTALLED for those.
+    pub fn known_status(&self) -> Option<PackageStatusEnum> {
+        PackageStatusEnum::try_from(self.status).ok()
+    }
+}

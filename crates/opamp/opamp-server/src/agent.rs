@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use crate::clock::Clock;
 use crate::handler::Handler;
 use crate::outbox::Outbox;
+use crate::signing::{Attestation, ChainNumber};
 
 /// The remote end of a connection.
 #[derive(Debug, Clone, Default)]
@@ -70,6 +71,8 @@ pub(crate) struct SessionState {
     /// Whether the session ended. The handler gets no further calls for it.
     pub(crate) ended: bool,
     pub(crate) probe: Option<Box<Probe>>,
+    /// The signing chain that the agent was sent last.
+    pub(crate) chain_sent: Option<ChainNumber>,
 }
 
 /// An unanswered request for a sign of life.
@@ -92,6 +95,10 @@ impl SessionState {
     /// Whether a probe has to be sent now.
     pub(crate) fn take_due_probe(&mut self) -> bool {
         self.probe.as_mut().is_some_and(|probe| std::mem::take(&mut probe.is_due))
+    }
+
+    pub(crate) const fn attestation(&self) -> Attestation {
+        Attestation::of(self.session.capabilities())
     }
 
     /// When to repeat an offer. An agent that may be gone must not use up its attempts.
@@ -138,7 +145,13 @@ impl<H: Handler> Agent<H> {
             clock: new.clock,
             poller: new.outbox.is_none(),
             last_seen: AtomicU64::new(new.clock.now().0),
-            live: Mutex::new(SessionState { session, outbox: new.outbox, ended: false, probe: None }),
+            live: Mutex::new(SessionState {
+                session,
+                outbox: new.outbox,
+                ended: false,
+                probe: None,
+                chain_sent: None,
+            }),
             data: H::Data::default(),
         }
     }
@@ -265,6 +278,12 @@ impl<H: Handler> Agent<H> {
     /// Queues the restart command. [`Handler::sent`] reports when it is sent.
     pub fn restart(&self) -> Result<(), SendError> {
         self.queue(ServerSession::restart)
+    }
+
+    /// Like [`Self::restart`], with an ID that comes back in [`Handler::command_status`]: see
+    /// [`ServerSession::restart_with_id`].
+    pub fn restart_with_id(&self, id: &[u8]) -> Result<(), SendError> {
+        self.queue(|session| session.restart_with_id(id))
     }
 
     /// Refuses an earlier request with BAD_REQUEST: see [`ServerSession::send_error`].

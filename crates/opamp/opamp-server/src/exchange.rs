@@ -1,15 +1,16 @@
 //! Processes one message: finds its agent, updates the session, notifies the application and builds the reply. Shared
 //! by both transports. The transport-specific parts are in `http` and `websocket`.
 
+mod encoding;
 mod new_session;
 
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
-use opamp_proto::server::{Answer, Received, Reply, Transport};
+use opamp_proto::server::{Answer, Received, Transport};
 use opamp_proto::uid::InvalidUid;
-use opamp_proto::{InstanceUid, Moment, Part, RawAgentToServer, ServerCapabilities, wire};
+use opamp_proto::{InstanceUid, Moment, Part, PartSet, RawAgentToServer, ServerCapabilities, wire};
 
 use self::new_session::Rename;
 pub(crate) use self::new_session::{Decision, FirstMessage};
@@ -18,6 +19,7 @@ use crate::handler::{Direction, Handler, Overload, StatusReport};
 use crate::outbox::Outbox;
 use crate::requests::Requests;
 use crate::server::Shared;
+use crate::signing::Attestation;
 use crate::traffic::Flow;
 
 /// A message channel: one WebSocket or one HTTP request.
@@ -34,6 +36,9 @@ pub(crate) struct Channel<H: Handler> {
     renames: Vec<Rename>,
     /// The last agent that asked for a session, unless it was then given another instance_uid.
     last_applicant: Option<InstanceUid>,
+    /// What the message that is being answered asks for; `None` if it has no capabilities. An [`Outcome`] must therefore be
+    /// encoded before the next message is handled.
+    attestation: Option<Attestation>,
 }
 
 /// The result of handling a message.
@@ -69,6 +74,7 @@ impl<H: Handler> Channel<H> {
             others: HashMap::new(),
             renames: Vec::new(),
             last_applicant: None,
+            attestation: None,
         }
     }
 
@@ -110,7 +116,8 @@ impl<H: Handler> Channel<H> {
     }
 
     /// Returns BAD_REQUEST for a message whose content identifies no agent.
-    pub(crate) fn malformed(&self, reason: impl std::fmt::Display, hint: Option<InstanceUid>) -> Outcome {
+    pub(crate) fn malformed(&mut self, reason: impl std::fmt::Display, hint: Option<InstanceUid>) -> Outcome {
+        self.attestation = None;
         let uid = hint.map_or_else(|| self.only_uid(), InstanceUid::to_bytes);
         bad_request(uid, reason.to_string())
     }
@@ -144,6 +151,7 @@ impl<H: Handler> Channel<H> {
             Err(error) if self.is_gateway() => return Some(self.malformed(error, leading_uid(data))),
             Err(error) => return Some(self.malformed(error, hint)),
         };
+        self.note_attestation(&message);
         let raw_uid = message.instance_uid;
         if raw_uid.is_empty()
             && let Some(outcome) = self.answer_gateway(&message)
@@ -176,7 +184,7 @@ impl<H: Handler> Channel<H> {
         let answer = self.shared.handler.gateway_message(&self.principal, request)?;
         outbox.mark_gateway();
         let response = wire::ServerToAgent { custom_message: Some(answer), ..Default::default() };
-        Some(Outcome::Response { bytes: self.encode(&response), wake: None })
+        Some(Outcome::Response { bytes: self.encode(response), wake: None })
     }
 
     /// Returns the live agent with this instance_uid, if it belongs to this channel.
@@ -208,6 +216,10 @@ impl<H: Handler> Channel<H> {
         if !message.agent_disconnect {
             live.answer_probe();
         }
+        // After a gap, the agent may be on another connection, where it has no chain yet.
+        if live.chain_sent.is_some() && live.session.sequence_num() != message.sequence_num.checked_sub(1) {
+            live.chain_sent = None;
+        }
         if self.is_gateway() {
             live.session.set_behind_gateway();
             // The agent has restarted, although the connection has not. It needs what a new connection gets.
@@ -217,6 +229,7 @@ impl<H: Handler> Channel<H> {
             }
         }
         let first = live.session.is_restart(message).then(|| live.session.with_lost_statuses(message));
+        let presumed = first.as_ref().map_or(PartSet::EMPTY, |first| added_parts(message, first));
         let message = first.as_ref().unwrap_or(message);
         let received = match live.session.receive(message) {
             Ok(received) => received,
@@ -231,7 +244,7 @@ impl<H: Handler> Channel<H> {
         self.counters().processed(received.is_news());
         if received.is_news() {
             drop(live);
-            self.shared.handler.reported(agent, &StatusReport { message, received, first: false });
+            self.shared.handler.reported(agent, &StatusReport { message, received, first: false, presumed });
             live = agent.lock();
         }
         if let Some(requests) = requests {
@@ -285,6 +298,8 @@ impl<H: Handler> Channel<H> {
         if received.interleaved {
             live.session.settle();
         }
+        // The message's capabilities come first, because the session's may be those of a duplicate.
+        let attestation = self.attestation.unwrap_or_else(|| live.attestation());
         drop(live);
         let mut reply = response.unwrap_or_else(|| acknowledge(uid).into());
         if received.interleaved {
@@ -297,19 +312,7 @@ impl<H: Handler> Channel<H> {
         if received.disconnected {
             self.detach(agent, Disconnect::Goodbye);
         }
-        Outcome::Response { bytes: self.encode_reply(agent, &reply), wake }
-    }
-
-    /// Encodes a reply and notifies the application.
-    pub(crate) fn encode_reply(&self, agent: &Arc<Agent<H>>, reply: &Reply) -> Bytes {
-        if !reply.is_plain() {
-            self.shared.handler.sent(agent, reply);
-        }
-        let framed = self.outbox.is_some();
-        let bytes = reply.encode(framed);
-        let message = if framed { opamp_proto::frame::data(&bytes).unwrap_or_default() } else { &bytes[..] };
-        self.shared.handler.passed(agent, Direction::ToAgent, message);
-        bytes
+        Outcome::Response { bytes: self.encode_reply(agent, reply, attestation), wake }
     }
 
     /// Adds an agent to this connection, replacing an ended one with the same instance_uid.
@@ -339,27 +342,26 @@ impl<H: Handler> Channel<H> {
     }
 
     /// Assigns an instance_uid to an agent that sends all zeros.
-    fn assign_first_uid(&mut self, raw: &[u8]) -> Outcome {
-        let zero = Bytes::copy_from_slice(raw);
-        let new = self.shared.generate_uid();
+    fn assign_first_uid(&self, raw: &[u8]) -> Outcome {
+        self.assign_uid(Bytes::copy_from_slice(raw), self.shared.generate_uid())
+    }
+
+    /// Tells an agent without a session to use another instance_uid.
+    fn assign_uid(&self, old: Bytes, new: InstanceUid) -> Outcome {
         let identification = wire::AgentIdentification { new_instance_uid: new.to_bytes() };
         let response = wire::ServerToAgent {
-            instance_uid: zero,
+            instance_uid: old,
             agent_identification: Some(identification),
             capabilities: self.shared.settings.session.announced().bits(),
             ..Default::default()
         };
-        Outcome::Response { bytes: self.encode(&response), wake: None }
+        Outcome::Response { bytes: self.encode(response), wake: None }
     }
+}
 
-    /// Encodes a message for this transport.
-    pub(crate) fn encode(&self, message: &wire::ServerToAgent) -> Bytes {
-        use wire::Message as _;
-        match self.outbox {
-            Some(_) => opamp_proto::frame::encode(message),
-            None => message.encode_to_vec().into(),
-        }
-    }
+/// The parts that `filled` has and `sent` lacks.
+fn added_parts(sent: &RawAgentToServer<'_>, filled: &RawAgentToServer<'_>) -> PartSet {
+    Part::ALL.into_iter().filter(|part| sent.part(*part).is_none() && filled.part(*part).is_some()).collect()
 }
 
 const fn wants_uid(message: &RawAgentToServer<'_>) -> bool {

@@ -43,7 +43,7 @@ pub(crate) fn ensure_running<H: Handler>(shared: &Arc<Shared<H>>) {
     }
 }
 
-pub(crate) fn sweep<H: Handler>(shared: &Shared<H>) {
+fn sweep<H: Handler>(shared: &Shared<H>) {
     let now = shared.clock.now();
     shared.offer_history.prune(now);
     let timeout = shared.settings.poller_timeout;

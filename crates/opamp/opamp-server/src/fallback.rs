@@ -2,7 +2,6 @@
 
 use std::future::Future;
 use std::io;
-use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 
 use bytes::Bytes;
@@ -17,6 +16,5 @@ type ResponseFuture = Pin<Box<dyn Future<Output = Response<FallbackBody>> + Send
 /// A path prefix and its handler.
 pub(crate) struct Fallback {
     pub(crate) prefix: String,
-    /// Wrapped because `Server` is `UnwindSafe` in the public API.
-    pub(crate) respond: AssertUnwindSafe<Box<dyn Fn(request::Parts) -> ResponseFuture + Send + Sync>>,
+    pub(crate) respond: Box<dyn Fn(request::Parts) -> ResponseFuture + Send + Sync>,
 }

@@ -59,6 +59,14 @@ pub trait Handler: Sized + Send + Sync + 'static {
         let _ = (agent, message);
     }
 
+    /// The agent reported the progress or result of a command. Called after [`Self::reported`], and again whenever the
+    /// agent repeats it. `status.status()` is UNSET for a state of a later version.
+    ///
+    /// Specification: [Command Status Reporting](https://opentelemetry.io/docs/specs/opamp/#command-status-reporting).
+    fn command_status(&self, agent: &Arc<Agent<Self>>, status: wire::CommandStatus) {
+        let _ = (agent, status);
+    }
+
     /// The agent requests OpAMP connection settings, usually with a CSR. Respond now or later with
     /// [`Agent::offer_connection_settings`]. Called after [`Self::reported`], and again for a retransmission.
     ///
@@ -83,7 +91,7 @@ pub trait Handler: Sized + Send + Sync + 'static {
         let _ = (agent, reply);
     }
 
-    /// Observes an encoded message in either direction, without transport framing. Called for every message of an agent
+    /// Observes an encoded message in either direction, without framing or signature. Called for every message of an agent
     /// that has a session, so it must return immediately when nothing is being captured.
     fn passed(&self, agent: &Arc<Agent<Self>>, direction: Direction, message: &[u8]) {
         let _ = (agent, direction, message);
@@ -211,6 +219,7 @@ pub struct StatusReport<'a> {
     pub(crate) message: &'a RawAgentToServer<'a>,
     pub(crate) received: Received,
     pub(crate) first: bool,
+    pub(crate) presumed: PartSet,
 }
 
 impl<'a> StatusReport<'a> {
@@ -232,6 +241,12 @@ impl<'a> StatusReport<'a> {
     /// Whether the message has `agent_disconnect` set.
     pub const fn is_last(&self) -> bool {
         self.received.disconnected
+    }
+
+    /// Whether the part is a status that a restarted agent left out of its first message. The report has an empty one
+    /// in its place, but the agent may still send the real one.
+    pub const fn is_presumed(&self, part: Part) -> bool {
+        self.presumed.contains(part)
     }
 
     /// The encoded sub-message, if the message has it.

@@ -49,7 +49,7 @@ where
         Outcome::Response { bytes, wake: _ } => bytes,
         Outcome::BadRequest(error_response) => {
             channel.shared.traffic.refused(Reason::BadRequest).add(1);
-            channel.encode(&error_response)
+            channel.encode(*error_response)
         }
         Outcome::Unauthorized(_, reason) => return unauthorized(reason),
         Outcome::Busy(_, overload) => {

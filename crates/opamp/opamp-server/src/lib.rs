@@ -32,6 +32,7 @@ mod requests;
 pub mod server;
 mod service;
 pub mod settings;
+mod signing;
 mod tls;
 pub mod traffic;
 mod upload;
@@ -47,6 +48,7 @@ pub use handler::{
 };
 pub use listener::TlsSource;
 pub use log_throttle::Seldom;
+pub use opamp_attestation as attestation;
 pub use opamp_proto;
 pub use opamp_proto::server::Transport;
 pub use server::Server;

@@ -72,7 +72,7 @@ async fn handle_connection<H: Handler>(
     tls: Option<TlsSource>,
 ) {
     let _ = stream.set_nodelay(true);
-    if shared.is_proxy.get().is_some_and(|is_proxy| (is_proxy.0)(address.ip())) {
+    if shared.is_proxy.get().is_some_and(|is_proxy| is_proxy(address.ip())) {
         let header = Box::pin(crate::proxy_protocol::read_header(&mut stream));
         let Ok(Ok(client)) = tokio::time::timeout(shared.settings.first_request, header).await else {
             return tracing::debug!(peer = %address, "cannot read the PROXY protocol header");

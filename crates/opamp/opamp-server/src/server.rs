@@ -6,11 +6,11 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
-use std::panic::AssertUnwindSafe;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
+use opamp_attestation::Signer;
 use opamp_proto::InstanceUid;
 pub use opamp_proto::server::Transport;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -30,10 +30,11 @@ use crate::offer_history::OfferHistory;
 use crate::outbox::Outbox;
 use crate::service::OpampService;
 use crate::settings::Settings;
+use crate::signing::SignerSlot;
 use crate::traffic::Traffic;
 use crate::upload::{Upload, UploadRefusal, UploadSink};
+use crate::visit;
 use crate::websocket::Codec;
-use crate::{expiry, visit};
 
 /// An OpAMP server. Clones share the same state.
 pub struct Server<H: Handler> {
@@ -71,7 +72,8 @@ pub(crate) struct Shared<H: Handler> {
     pub(crate) codec: Codec,
     pub(crate) fallback: OnceLock<Fallback>,
     pub(crate) upload: OnceLock<Upload<H>>,
-    pub(crate) is_proxy: OnceLock<AssertUnwindSafe<IsProxy>>,
+    pub(crate) is_proxy: OnceLock<IsProxy>,
+    pub(crate) signer: SignerSlot,
     sockets: Mutex<HashMap<usize, Weak<Outbox>>>,
     closing: watch::Sender<bool>,
 }
@@ -106,6 +108,7 @@ impl<H: Handler> Server<H> {
             fallback: OnceLock::new(),
             upload: OnceLock::new(),
             is_proxy: OnceLock::new(),
+            signer: SignerSlot::default(),
             sockets: Mutex::default(),
             closing: watch::Sender::new(false),
             settings,
@@ -129,7 +132,7 @@ impl<H: Handler> Server<H> {
     {
         self.shared.fallback.get_or_init(|| Fallback {
             prefix: prefix.into(),
-            respond: AssertUnwindSafe(Box::new(move |request| Box::pin(respond(request)))),
+            respond: Box::new(move |request| Box::pin(respond(request))),
         });
     }
 
@@ -143,17 +146,25 @@ impl<H: Handler> Server<H> {
         limit: usize,
         accept: impl Fn(&Self, &http::HeaderMap) -> Result<UploadSink, UploadRefusal> + Send + Sync + 'static,
     ) {
-        self.shared.upload.get_or_init(|| Upload {
-            path: path.into(),
-            limit,
-            accept: AssertUnwindSafe(Box::new(accept)),
-        });
+        self.shared.upload.get_or_init(|| Upload { path: path.into(), limit, accept: Box::new(accept) });
     }
 
     /// Lets [`Self::serve`] take the client's address from a PROXY protocol header, if `is_proxy` trusts the peer that
     /// sends it. Only the first call has an effect.
     pub fn set_trusted_proxies(&self, is_proxy: impl Fn(IpAddr) -> bool + Send + Sync + 'static) {
-        self.shared.is_proxy.get_or_init(|| AssertUnwindSafe(Box::new(is_proxy)));
+        self.shared.is_proxy.get_or_init(|| Box::new(is_proxy));
+    }
+
+    /// Signs the messages to agents that require message attestation. Call it again to rotate the certificate: connected
+    /// agents get the new chain with their next message. Without a signer, those agents get unsigned messages and refuse
+    /// them.
+    pub fn set_signer(&self, signer: Arc<Signer>) {
+        self.shared.signer.set(signer);
+    }
+
+    /// The signer that was set last.
+    pub fn signer(&self) -> Option<Arc<Signer>> {
+        self.shared.signer.get().map(|(signer, _)| signer)
     }
 
     pub(crate) const fn from_shared(shared: Arc<Shared<H>>) -> Self {
@@ -238,11 +249,6 @@ impl<H: Handler> Server<H> {
             outbox.close_unless_gateway(reason);
         }
         self.end(agent, reason);
-    }
-
-    /// Ends the sessions that have outlived [`Settings::poller_timeout`] now. The server also does that by itself.
-    pub fn sweep_pollers(&self) {
-        expiry::sweep(&self.shared);
     }
 
     /// The limit on new sessions, and its metrics.

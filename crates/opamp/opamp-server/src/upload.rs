@@ -1,6 +1,5 @@
 //! POST requests for another path on the server's own listener, such as the agents' own telemetry.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,8 +23,7 @@ type Accept<H> = dyn Fn(&crate::Server<H>, &HeaderMap) -> Result<UploadSink, Upl
 pub(crate) struct Upload<H: Handler> {
     pub(crate) path: String,
     pub(crate) limit: usize,
-    /// Wrapped because `Server` is `UnwindSafe` in the public API.
-    pub(crate) accept: AssertUnwindSafe<Box<Accept<H>>>,
+    pub(crate) accept: Box<Accept<H>>,
 }
 
 pub(crate) async fn receive<H, B>(

@@ -1,13 +1,18 @@
 //! The simulated host of `muster dev` on a machine without Docker. Its replicas can crash, and they have logs.
+//! It refuses everything else that needs a container engine, and says why.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_proto::desired::{DesiredRun, ReplicaSpec};
-use host_proto::id::ReplicaId;
+use host_proto::desired::{DesiredRun, DesiredState, ReplicaSpec, VolumeState};
+use host_proto::id::{ReplicaId, TaskId};
+use host_proto::image_check::{self, ImageChecked};
+use host_proto::inventory::Inventory;
 use host_proto::message::{LogLine, LogLines, LogStream, LogsResult};
 use host_proto::report::{ReplicaReport, ReplicaState};
+use host_proto::stream::{self, Payload, Reset, ResetCode};
+use host_proto::task::{self, Outcome, TaskResult};
 use host_proto::{Frame, ToAgent, ToServer};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -17,6 +22,8 @@ use crate::target::Target;
 
 /// Enough restarts to count as a crash loop.
 const CRASHES: u64 = 5;
+/// Announced only to be refused. Without them, the server would tell the user to upgrade this host.
+pub(super) const FEATURES: [&str; 4] = [stream::FEATURE, task::JOBS, task::BUILDS, image_check::FEATURE];
 
 /// What a replica prints when it starts. After an error it exits.
 type Program = fn(&ReplicaSpec) -> Result<String, String>;
@@ -26,9 +33,6 @@ pub async fn run_demo_host(url: &str, name: &str, join_token: &str, program: Pro
     let target = Target::new(url, None, None, false)?;
     let mut facts = machine::facts(name, None);
     "Simulated by muster dev".clone_into(&mut facts.os_release);
-    // Without these, a database would be refused for an old agent before the program could say what runs here.
-    facts.wait_for_server = true;
-    facts.telemetry = true;
     let engine = Engine { program, logs: BTreeMap::new() };
     let host =
         super::join_and_connect(&target, &facts, join_token, Arc::default(), Duration::ZERO, Some(engine));
@@ -37,6 +41,30 @@ pub async fn run_demo_host(url: &str, name: &str, join_token: &str, program: Pro
 
 pub(super) fn now() -> String {
     OffsetDateTime::now_utc().format(&Rfc3339).unwrap_or_default()
+}
+
+/// Every volume exists as soon as it is wanted.
+pub(super) fn inventory(state: &DesiredState) -> Inventory {
+    let kept = state.volumes.iter().filter(|volume| volume.state != VolumeState::Delete);
+    Inventory { volumes: kept.map(|volume| volume.name.clone()).collect(), ..Inventory::default() }
+}
+
+fn refusal(what: &str) -> String {
+    format!("the demo's simulated host cannot {what}; for a real host, start muster dev as root, with Docker")
+}
+
+fn refused_task(id: TaskId, what: &str) -> TaskResult {
+    TaskResult { id, log_size: 0, outcome: Outcome::failed(refusal(what)) }
+}
+
+/// The binary frame that refuses a request for a shell or a tunnel.
+pub(super) fn refused_stream(request: &ToAgent) -> Option<Vec<u8>> {
+    let (stream_id, what) = match request {
+        ToAgent::ExecOpen(open) => (open.stream_id, "open a shell"),
+        ToAgent::TcpOpen(open) => (open.stream_id, "forward a port"),
+        _ => return None,
+    };
+    Some(Payload::Reset(Reset::new(ResetCode::Failed, refusal(what))).encode(stream_id))
 }
 
 pub(super) struct Engine {
@@ -59,7 +87,7 @@ impl Engine {
         }
     }
 
-    /// Answers requests for logs.
+    /// Answers requests for logs, and refuses tasks and image checks.
     pub(super) fn answer(&self, request: Frame<ToAgent>) -> Option<Frame<ToServer>> {
         match request.body {
             ToAgent::LogsQuery(query) => {
@@ -82,6 +110,18 @@ impl Engine {
                 let batch = LogLines { subscription_id: query.subscription_id, seq: 0, lines, dropped: 0 };
                 Some(Frame::notification(ToServer::LogLines(batch)))
             }
+            ToAgent::Job(job) => {
+                let result = refused_task(job.id, "run jobs, backups or restores");
+                Some(Frame::notification(ToServer::JobResult(result)))
+            }
+            ToAgent::Build(build) => {
+                Some(Frame::notification(ToServer::BuildResult(refused_task(build.id, "build images"))))
+            }
+            ToAgent::ImageCheck(check) => {
+                let error = refusal("reach a registry");
+                let checked = ImageChecked { image: check.image, digest: None, error };
+                Some(Frame::notification(ToServer::ImageChecked(checked)))
+            }
             _ => None,
         }
     }
@@ -93,8 +133,9 @@ impl Engine {
         part: Option<&str>,
     ) -> Vec<LogLine> {
         let all = self.logs.values().filter(|(report, _)| is_wanted(report)).flat_map(|(_, lines)| lines);
+        let part = part.unwrap_or_default().to_lowercase();
         let matching =
-            all.filter(|line| line.text.as_ref().is_some_and(|text| text.contains(part.unwrap_or_default())));
+            all.filter(|line| line.text.as_ref().is_some_and(|text| text.to_lowercase().contains(&part)));
         matching.filter(|line| Some(line.ts_us) >= since_us).cloned().collect()
     }
 }

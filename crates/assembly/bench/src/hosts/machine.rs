@@ -22,15 +22,9 @@ pub(super) fn join(facts: &Facts, token: &str) -> JoinRequest {
 /// The first message on a connection. The session overrides the fields that it tracks.
 pub(super) fn hello(facts: &Facts) -> Hello {
     Hello {
-        features: [
-            "logs",
-            host_proto::delta::FEATURE,
-            host_proto::records::FEATURE,
-            host_proto::desired::READY_PORTS,
-            host_proto::desired::BOOT_ORDER,
-        ]
-        .map(str::to_owned)
-        .into(),
+        features: ["logs", host_proto::delta::FEATURE, host_proto::records::FEATURE]
+            .map(str::to_owned)
+            .into(),
         agent: AgentBuild {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             arch: "x86_64".to_owned(),

@@ -61,14 +61,16 @@ impl SimHost {
     /// Connects and waits for the first desired state.
     pub(super) async fn connect(
         target: &Target,
-        hello: Hello,
+        mut hello: Hello,
         counters: Arc<HostCounters>,
         offset: Duration,
         engine: Option<Engine>,
     ) -> anyhow::Result<Self> {
         let socket = HostSocket::open(target).await?;
-        let hello =
-            Hello { time_at: if engine.is_some() { super::demo::now() } else { hello.time_at }, ..hello };
+        if engine.is_some() {
+            hello.time_at = super::demo::now();
+            hello.features.extend(super::demo::FEATURES.map(str::to_owned));
+        }
         let started = Instant::now();
         let session =
             Session::new(Settings { session_secret: None, has_previous_token: false, position: None }, 1);
@@ -171,6 +173,8 @@ impl SimHost {
                     if let ToAgent::RecordsRequest(request) = &request.body {
                         let result = self.records.answer(request.clone());
                         self.notify(ToServer::RecordsResult(result));
+                    } else if let Some(reset) = super::demo::refused_stream(&request.body) {
+                        self.socket.send_binary(&reset).await?;
                     } else if let Some(answer) =
                         self.engine.as_ref().and_then(|engine| engine.answer(*request))
                     {
@@ -194,8 +198,11 @@ impl SimHost {
         let before = self.state.as_ref().map_or(&[][..], |before| &before.replicas);
         let removed = before.iter().map(|it| &it.replica_id);
         let removed = removed.filter(|id| state.replicas.iter().all(|it| it.replica_id != **id));
+        let inventory = self.engine.as_ref().map(|_| super::demo::inventory(&state));
         let applied = StateApplied {
             removed: removed.cloned().collect(),
+            left_volumes: inventory.as_ref().map(|_| Vec::new()),
+            inventory,
             ..fake::applied(&state, replicas, Vec::new())
         };
         self.counters.states.fetch_add(1, Ordering::Relaxed);

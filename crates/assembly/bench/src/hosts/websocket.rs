@@ -1,4 +1,4 @@
-//! A minimal WebSocket client (RFC 6455) for a simulated host's text messages.
+//! A minimal WebSocket client (RFC 6455) for a simulated host's messages.
 
 use anyhow::{bail, ensure};
 use host_proto::join::SUBPROTOCOL;
@@ -16,7 +16,7 @@ pub(super) struct HostSocket {
 /// A received frame.
 pub(super) enum Received {
     Text(String),
-    /// A pong, or a ping that has been answered.
+    /// A pong, a ping that has been answered, or a frame of a stream that was refused.
     Other,
 }
 
@@ -47,6 +47,10 @@ impl HostSocket {
         self.send_frame(0x81, text.as_bytes()).await
     }
 
+    pub(super) async fn send_binary(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+        self.send_frame(0x82, bytes).await
+    }
+
     pub(super) async fn ping(&mut self) -> anyhow::Result<()> {
         self.send_frame(0x89, &[]).await
     }
@@ -63,7 +67,7 @@ impl HostSocket {
                         self.send_frame(0x8a, &payload).await?;
                         Ok(Received::Other)
                     }
-                    0x8a => Ok(Received::Other),
+                    0x82 | 0x8a => Ok(Received::Other),
                     0x88 => bail!("the server closed the connection: {}", String::from_utf8_lossy(&payload)),
                     other => bail!("the server sent a frame of an unexpected kind: {other:#04x}"),
                 };

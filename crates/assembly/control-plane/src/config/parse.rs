@@ -164,10 +164,9 @@ pub(super) fn parse_advertise_address(text: String) -> Result<String, ConfigErro
 /// Parses an address range whose prefix length is at most `max_prefix`.
 fn parse_range(flag: &'static str, text: &str, default: &str, max_prefix: u8) -> Result<Subnet, ConfigError> {
     let text = if text.is_empty() { default } else { text };
-    let subnet: Subnet = text
-        .parse()
-        .or_else(|error: hosting_model::hosting::InvalidSubnet| invalid(flag, error.to_string()))?;
-    if subnet.prefix > max_prefix {
+    let subnet: Subnet =
+        text.parse().or_else(|error: host_proto::cidr::InvalidCidr| invalid(flag, error.to_string()))?;
+    if subnet.prefix() > max_prefix {
         return invalid(flag, format!("{text} is too small; use a /{max_prefix} or larger"));
     }
     Ok(subnet)
@@ -177,7 +176,7 @@ fn parse_range(flag: &'static str, text: &str, default: &str, max_prefix: u8) ->
 pub(super) fn ranges(networks: &str, mesh: &str) -> Result<Ranges, ConfigError> {
     let networks = parse_range("--network-range", networks, DEFAULT_NETWORK_RANGE, 16)?;
     let mesh = parse_range("--mesh-range", mesh, DEFAULT_MESH_RANGE, 24)?;
-    if mesh.overlaps(networks) && mesh.prefix <= networks.prefix {
+    if mesh.overlaps(networks) && mesh.prefix() <= networks.prefix() {
         return invalid(
             "--mesh-range",
             format!("{mesh} covers --network-range {networks}; choose separate ranges"),

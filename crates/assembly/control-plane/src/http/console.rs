@@ -68,22 +68,13 @@ fn file_response(path: &str, asset: EmbeddedFile, headers: &HeaderMap) -> Respon
     if let Ok(etag) = HeaderValue::try_from(etag) {
         response_headers.insert(header::ETAG, etag);
     }
-    response_headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type(path)));
+    if let Ok(media_type) = HeaderValue::try_from(media_type(path)) {
+        response_headers.insert(header::CONTENT_TYPE, media_type);
+    }
     response
 }
 
-fn media_type(path: &str) -> &'static str {
-    match path.rsplit_once('.').map(|(_, extension)| extension) {
-        Some("html") => "text/html; charset=utf-8",
-        Some("js" | "mjs") => "text/javascript; charset=utf-8",
-        Some("css") => "text/css; charset=utf-8",
-        Some("svg") => "image/svg+xml",
-        Some("png") => "image/png",
-        Some("ico") => "image/x-icon",
-        Some("json" | "map") => "application/json",
-        Some("webmanifest") => "application/manifest+json",
-        Some("woff2") => "font/woff2",
-        Some("txt") => "text/plain; charset=utf-8",
-        _ => "application/octet-stream",
-    }
+fn media_type(path: &str) -> String {
+    let media_type = mime_guess::from_path(path).first_or_octet_stream();
+    if media_type.type_() == "text" { format!("{media_type}; charset=utf-8") } else { media_type.to_string() }
 }

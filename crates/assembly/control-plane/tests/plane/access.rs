@@ -2,17 +2,18 @@
 
 pub(crate) mod scopes;
 
-use api::api_tokens::{CreatedApiToken, NewApiToken};
-use api::users::{AccountChange, NewAccount, NewPassword};
-use api::{Client, ClientError};
+use api_base::api_tokens::{CreatedApiToken, NewApiToken};
+use api_base::users::{AccountChange, NewAccount, NewPassword};
+use api_base::{Client, ClientError};
 use reqwest::StatusCode;
 use serde_json::json;
 use testkit::with_deadline;
 
-use crate::fixture::{PASSWORD, TestServer, full_report, wait_for_agent};
+use crate::fixture::{PASSWORD, TestServer, full_report, overview, wait_for_agent};
 
 async fn create_api_token(client: &Client, label: &str, role: &str) -> CreatedApiToken {
-    let new = NewApiToken { label: label.into(), role: role.into(), expires_in: Some("90d".into()) };
+    let new =
+        NewApiToken { label: label.into(), role: role.into(), expires_in: Some("90d".into()), scope: None };
     client.create_api_token(&new).await.unwrap()
 }
 
@@ -29,12 +30,12 @@ async fn user_is_created_changed_disabled_and_removed() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
-    let new = NewAccount { name: "ann".into(), role: "operator".into(), password: None };
+    let new = NewAccount { name: "ann".into(), role: "operator".into(), password: None, scope: None };
     let ann = admin.create_user(&new).await.unwrap();
     let first = ann.password.clone().unwrap();
     assert_eq!((ann.role.as_str(), ann.disabled), ("operator", false));
     assert_eq!(status(admin.create_user(&new).await), 409);
-    let session = server.anonymous_client().with_token(Some(server.session("ann", &first).await));
+    let session = server.client(server.session("ann", &first).await);
     assert_eq!(session.session().await.unwrap().user.role, "operator");
 
     let change = AccountChange { role: Some("viewer".into()), ..AccountChange::default() };
@@ -44,17 +45,16 @@ async fn user_is_created_changed_disabled_and_removed() {
     let second = admin.change_user("ann", &change).await.unwrap().password.unwrap();
     assert_eq!(status(session.session().await), 401);
 
-    let session = server.anonymous_client().with_token(Some(server.session("ann", &second).await));
-    let token_client =
-        server.anonymous_client().with_token(Some(create_api_token(&session, "ci", "viewer").await.token));
-    token_client.overview().await.unwrap();
+    let session = server.client(server.session("ann", &second).await);
+    let token_client = server.client(create_api_token(&session, "ci", "viewer").await.token);
+    overview(&token_client).await.unwrap();
     admin.change_user("ann", &disabled(true)).await.unwrap();
-    assert_eq!((status(session.session().await), status(token_client.overview().await)), (401, 401));
+    assert_eq!((status(session.session().await), status(overview(&token_client).await)), (401, 401));
     admin.change_user("ann", &disabled(false)).await.unwrap();
     assert_eq!(status(session.session().await), 401);
-    token_client.overview().await.unwrap();
+    overview(&token_client).await.unwrap();
     admin.delete_user("ann").await.unwrap();
-    assert_eq!(status(token_client.overview().await), 401);
+    assert_eq!(status(overview(&token_client).await), 401);
     assert_eq!(status(admin.delete_user("ann").await), 404);
     let names: Vec<_> = admin.users().await.unwrap().items.into_iter().map(|user| user.name).collect();
     assert_eq!(names, ["admin"]);
@@ -85,7 +85,10 @@ async fn rejects_change_with_stale_if_match() {
     assert_eq!(change(&first).await.status(), StatusCode::OK);
     let refused = change(&first).await;
     assert_eq!(refused.status(), StatusCode::PRECONDITION_FAILED);
-    assert_eq!(refused.json::<api::Problem>().await.unwrap().kind, "urn:muster:problem:changed-meanwhile");
+    assert_eq!(
+        refused.json::<api_base::Problem>().await.unwrap().kind,
+        "urn:muster:problem:changed-meanwhile"
+    );
     assert_eq!(change(&tag().await).await.status(), StatusCode::OK);
     assert_eq!(change("*").await.status(), StatusCode::OK);
     server.stop().await;
@@ -97,10 +100,12 @@ async fn password_change_ends_other_sessions() {
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
     let other = server.user(&admin, "ann", "viewer").await;
-    let session = server.anonymous_client().with_token(Some(server.session("ann", PASSWORD).await));
-    let other = server.anonymous_client().with_token(Some(other));
-    let change =
-        |current: &str, new: &str| api::session::PasswordChange { current: current.into(), new: new.into() };
+    let session = server.client(server.session("ann", PASSWORD).await);
+    let other = server.client(other);
+    let change = |current: &str, new: &str| api_base::session::PasswordChange {
+        current: current.into(),
+        new: new.into(),
+    };
     for (current, new) in
         [("wrong", "long enough, this one"), (PASSWORD, "short"), (PASSWORD, &"x".repeat(1025))]
     {
@@ -119,25 +124,25 @@ async fn api_token_is_limited_by_creator_and_visible_to_owner_and_admins() {
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
     let ann = server.user(&admin, "ann", "operator").await;
-    let ann = server.anonymous_client().with_token(Some(ann));
+    let ann = server.client(ann);
     let token = create_api_token(&ann, "ci", "operator").await;
     assert!(token.token.starts_with("muster_api_") && token.item.created_by == "ann");
-    let escalated = NewApiToken { label: "x".into(), role: "admin".into(), expires_in: None };
+    let escalated = NewApiToken { label: "x".into(), role: "admin".into(), expires_in: None, scope: None };
     assert_eq!(status(ann.create_api_token(&escalated).await), 422);
-    let token_client = server.anonymous_client().with_token(Some(token.token.clone()));
+    let token_client = server.client(token.token.clone());
     token_client
-        .create_token(&api::tokens::NewToken { label: "a".into(), ..Default::default() })
+        .create_token(&fleet_api::tokens::NewToken { label: "a".into(), ..Default::default() })
         .await
         .unwrap();
     assert!(ann.api_tokens().await.unwrap().items.iter().any(|item| item.last_used_at.is_some()));
     assert_eq!(admin.api_tokens().await.unwrap().items.len(), 1);
 
     let bob = server.user(&admin, "bob", "operator").await;
-    let bob = server.anonymous_client().with_token(Some(bob));
+    let bob = server.client(bob);
     assert!(bob.api_tokens().await.unwrap().items.is_empty());
     assert_eq!(status(bob.revoke_api_token(&token.item.id).await), 404);
     ann.revoke_api_token(&token.item.id).await.unwrap();
-    assert_eq!(status(token_client.overview().await), 401);
+    assert_eq!(status(overview(&token_client).await), 401);
     let cookie = format!("muster_session={}", create_api_token(&ann, "c", "viewer").await.token);
     let response = reqwest::Client::new().get(server.url() + "/api/v1/overview").header("cookie", cookie);
     assert_eq!(response.send().await.unwrap().status(), StatusCode::UNAUTHORIZED);
@@ -151,11 +156,15 @@ async fn api_token_cannot_create_credentials_that_outlive_it() {
     let admin = server.admin().await;
     server.user(&admin, "ann", "viewer").await;
     admin.change_user("ann", &disabled(true)).await.unwrap();
-    let token_client =
-        server.anonymous_client().with_token(Some(create_api_token(&admin, "ci", "admin").await.token));
-    let new = NewApiToken { label: "child".into(), role: "viewer".into(), expires_in: Some("1h".into()) };
+    let token_client = server.client(create_api_token(&admin, "ci", "admin").await.token);
+    let new = NewApiToken {
+        label: "child".into(),
+        role: "viewer".into(),
+        expires_in: Some("1h".into()),
+        scope: None,
+    };
     assert_eq!(status(token_client.create_api_token(&new).await), 403);
-    let new = NewAccount { name: "eve".into(), role: "viewer".into(), password: None };
+    let new = NewAccount { name: "eve".into(), role: "viewer".into(), password: None, scope: None };
     assert_eq!(status(token_client.create_user(&new).await), 403);
     for change in [
         AccountChange { role: Some("admin".into()), ..AccountChange::default() },
@@ -166,7 +175,7 @@ async fn api_token_cannot_create_credentials_that_outlive_it() {
         assert_eq!(status(token_client.change_user("ann", &change).await), 403, "{change:?}");
     }
     let password_change =
-        api::session::PasswordChange { current: PASSWORD.into(), new: "long enough, this one".into() };
+        api_base::session::PasswordChange { current: PASSWORD.into(), new: "long enough, this one".into() };
     assert_eq!(status(token_client.change_password(&password_change).await), 403);
     // API tokens may still revoke access.
     admin.change_user("ann", &disabled(false)).await.unwrap();
@@ -182,7 +191,7 @@ async fn revoking_token_closes_only_its_streams() {
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
     let token = create_api_token(&admin, "watcher", "viewer").await;
-    let token_client = server.anonymous_client().with_token(Some(token.token.clone()));
+    let token_client = server.client(token.token.clone());
     let (mut token_events, mut admin_events) =
         (token_client.events().await.unwrap(), admin.events().await.unwrap());
     admin.revoke_api_token(&token.item.id).await.unwrap();
@@ -200,13 +209,13 @@ async fn rejects_names_with_invisible_characters() {
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
     for label in ["a\u{202e}b", "a\u{200b}b", "a\u{feff}", "a\nb", "\u{2066}a", " "] {
-        let new = NewApiToken { label: label.into(), role: "viewer".into(), expires_in: None };
+        let new = NewApiToken { label: label.into(), role: "viewer".into(), expires_in: None, scope: None };
         assert_eq!(status(admin.create_api_token(&new).await), 422, "{label:?}");
-        let new = api::tokens::NewToken { label: label.into(), ..Default::default() };
+        let new = fleet_api::tokens::NewToken { label: label.into(), ..Default::default() };
         assert_eq!(status(admin.create_token(&new).await), 422, "{label:?}");
     }
     for name in ["Ann", "a b", "a\u{200b}b", ""] {
-        let new = NewAccount { name: name.into(), role: "viewer".into(), password: None };
+        let new = NewAccount { name: name.into(), role: "viewer".into(), password: None, scope: None };
         assert_eq!(status(admin.create_user(&new).await), 422, "{name:?}");
     }
     server.stop().await;

@@ -1,6 +1,6 @@
 //! Every API error is a problem details document that names the cause, whichever layer detects it.
 
-use api::problem::Problem;
+use api_base::problem::Problem;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 
 use crate::fixture::TestServer;
@@ -14,7 +14,7 @@ struct Caller {
 impl Caller {
     async fn new(server: &TestServer) -> Self {
         let password = server.first_start.admin_password.clone().unwrap();
-        let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
+        let login = api_base::session::Login { username: "admin".to_owned(), password, want_token: true };
         let token = server.anonymous_client().login(&login).await.unwrap().token.unwrap();
         Self { client: Client::new(), base: server.url() + "/api/v1", token }
     }

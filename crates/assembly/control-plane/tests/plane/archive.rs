@@ -15,7 +15,7 @@ use opamp_proto::wire::AgentToServer;
 use testkit::raw::Connection;
 use testkit::until_async;
 
-use crate::fixture::{TestServer, full_report, settings, validated_config, wait_for_agent};
+use crate::fixture::{TestServer, full_report, overview, settings, validated_config, wait_for_agent};
 
 pub(crate) fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
     tokio::task::block_in_place(|| archive::backup(&Storage::local(data_dir), to, None, build))
@@ -61,8 +61,8 @@ async fn backup_under_load_is_restored_and_reported() {
         number
     });
     let admin = server.admin().await;
-    until_async("a hundred agents", async || admin.overview().await.unwrap().agents.total >= 100).await;
-    assert_eq!(admin.overview().await.unwrap().restored_at, None);
+    until_async("a hundred agents", async || overview(&admin).await.unwrap().agents.total >= 100).await;
+    assert_eq!(overview(&admin).await.unwrap().restored_at, None);
     let (from, to) = (data.clone(), file.clone());
     let summary = tokio::task::spawn_blocking(move || backup(&from, &to, "1.2.3")).await.unwrap().unwrap();
     done.store(true, Ordering::Relaxed);
@@ -78,7 +78,7 @@ async fn backup_under_load_is_restored_and_reported() {
     let server = TestServer::start_with(RawConfig { key_file: Some(key), ..settings(&new) }).await;
     assert_eq!(server.first_start.admin_password, None);
     let admin = server.log_in(&password).await;
-    let overview = admin.overview().await.unwrap();
+    let overview = overview(&admin).await.unwrap();
     assert!(overview.restored_at.is_some());
     assert_eq!(overview.agents.total, summary.counts.agents);
     server.stop().await;

@@ -1,12 +1,12 @@
 //! The audit log: every write leaves an entry, no entry holds a secret, and the log can be exported.
 
-use api::Client;
-use api::audit::{AuditFilter, AuditItem};
-use api::users::{AccountChange, NewPassword};
+use api_base::Client;
+use api_base::audit::{AuditFilter, AuditItem};
+use api_base::users::{AccountChange, NewPassword};
 use serde_json::{Value, json};
 use testkit::Operator;
 
-use crate::fixture::{TestServer, full_report, simulate, uid, wait_for_agent};
+use crate::fixture::{TestServer, forget_agent, full_report, simulate, wait_for_agent};
 use crate::fleet::configs::{GOOD, file};
 use crate::fleet::first_admin;
 
@@ -19,14 +19,19 @@ async fn every_write_leaves_an_entry_and_no_entry_holds_a_secret() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
-    let new = api::tokens::NewToken { label: "rack 7".into(), ..Default::default() };
+    let new = fleet_api::tokens::NewToken { label: "rack 7".into(), ..Default::default() };
     let enrolment = admin.create_token(&new).await.unwrap();
     admin.revoke_token(&enrolment.item.id).await.unwrap();
-    let new = api::api_tokens::NewApiToken { label: "ci".into(), role: "operator".into(), expires_in: None };
+    let new = api_base::api_tokens::NewApiToken {
+        label: "ci".into(),
+        role: "operator".into(),
+        expires_in: None,
+        scope: None,
+    };
     let token = admin.create_api_token(&new).await.unwrap();
-    let token_client = server.anonymous_client().with_token(Some(token.token.clone()));
+    let token_client = server.client(token.token.clone());
     let ann = server.user(&admin, "ann", "viewer").await;
-    server.anonymous_client().with_token(Some(ann.clone())).logout().await.unwrap();
+    server.client(ann.clone()).logout().await.unwrap();
     let change = AccountChange { password: Some(NewPassword::Make(true)), ..AccountChange::default() };
     let password = admin.change_user("ann", &change).await.unwrap().password.unwrap();
     let mut agent = server.websocket().await;
@@ -34,7 +39,7 @@ async fn every_write_leaves_an_entry_and_no_entry_holds_a_secret() {
     wait_for_agent(&admin, 1, "the agent", |_| true).await;
     drop(agent);
     wait_for_agent(&admin, 1, "its end", |agent| agent.summary.state == "disconnected").await;
-    token_client.forget_agent(&uid(1).to_string()).await.unwrap();
+    forget_agent(&token_client, 1).await.unwrap();
     admin.revoke_api_token(&token.item.id).await.unwrap();
     admin.delete_user("ann").await.unwrap();
 
@@ -77,11 +82,15 @@ async fn audit_log_is_paginated_and_exported() {
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
     let label = "=cmd|' /C calc'!A0, \"x\"";
-    let new = api::api_tokens::NewApiToken { label: label.into(), role: "operator".into(), expires_in: None };
-    let token_client =
-        server.anonymous_client().with_token(Some(admin.create_api_token(&new).await.unwrap().token));
+    let new = api_base::api_tokens::NewApiToken {
+        label: label.into(),
+        role: "operator".into(),
+        expires_in: None,
+        scope: None,
+    };
+    let token_client = server.client(admin.create_api_token(&new).await.unwrap().token);
     for number in 0..4 {
-        let new = api::tokens::NewToken { label: format!("t{number}"), ..Default::default() };
+        let new = fleet_api::tokens::NewToken { label: format!("t{number}"), ..Default::default() };
         token_client.create_token(&new).await.unwrap();
     }
     let filter = AuditFilter { action: Some("token".into()), ..AuditFilter::default() };
@@ -92,7 +101,7 @@ async fn audit_log_is_paginated_and_exported() {
 
     let export = async |format: &str| {
         let mut text = Vec::new();
-        let write = |chunk: &[u8]| -> Result<(), api::ClientError> {
+        let write = |chunk: &[u8]| -> Result<(), api_base::ClientError> {
             text.extend_from_slice(chunk);
             Ok(())
         };

@@ -18,7 +18,7 @@ struct EventSubscriber {
 impl EventSubscriber {
     async fn open(server: &TestServer, last_id: Option<&str>) -> Self {
         let password = server.first_start.admin_password.clone().unwrap();
-        let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
+        let login = api_base::session::Login { username: "admin".to_owned(), password, want_token: true };
         let token = server.anonymous_client().login(&login).await.unwrap().token.unwrap();
         let mut request = reqwest::Client::new().get(server.url() + "/api/v1/events").bearer_auth(token);
         if let Some(id) = last_id {

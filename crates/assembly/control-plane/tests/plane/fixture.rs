@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use api::agents::AgentDetail;
-use api::users::NewAccount;
-use api::{Client, Trust};
+use api_base::users::NewAccount;
+use api_base::{ClientError, Trust};
 use control_plane::{Addresses, App, Config, FirstStart, Listeners, Port, RawConfig};
+use fleet_api::Client;
+use fleet_api::agents::AgentDetail;
+use fleet_api::overview::Overview;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::any_value::Value;
 use opamp_proto::wire::{
@@ -184,8 +186,13 @@ impl TestServer {
         bearer(&self.token())
     }
 
-    pub(crate) fn anonymous_client(&self) -> Client {
-        Client::new(&self.url(), &Trust::System, None).unwrap()
+    pub(crate) fn anonymous_client(&self) -> api_base::Client {
+        api_base::Client::new(&self.url(), &Trust::System, None).unwrap()
+    }
+
+    /// Returns a client for the shared and fleet routes that sends a session or API token.
+    pub(crate) fn client(&self, token: String) -> Client {
+        self.anonymous_client().with_token(Some(token)).into()
     }
 
     /// Returns a client logged in as the initial administrator.
@@ -193,9 +200,14 @@ impl TestServer {
         self.log_in(&self.first_start.admin_password.clone().unwrap()).await
     }
 
+    /// Like `admin`, for the hosting routes.
+    pub(crate) async fn hosting_admin(&self) -> hosting_api::Client {
+        api_base::Client::clone(&*self.admin().await).into()
+    }
+
     /// Returns a client logged in as `admin` with `password`.
     pub(crate) async fn log_in(&self, password: &str) -> Client {
-        self.anonymous_client().with_token(Some(self.session("admin", password).await))
+        self.client(self.session("admin", password).await)
     }
 
     /// Logs in and returns the session's bearer token.
@@ -207,7 +219,7 @@ impl TestServer {
     pub(crate) async fn user(&self, admin: &Client, name: &str, role: &str) -> String {
         let (name, role) = (name.to_owned(), role.to_owned());
         let password = Some(PASSWORD.to_owned());
-        admin.create_user(&NewAccount { name: name.clone(), role, password }).await.unwrap();
+        admin.create_user(&NewAccount { name: name.clone(), role, password, scope: None }).await.unwrap();
         self.session(&name, PASSWORD).await
     }
 
@@ -274,6 +286,14 @@ pub(crate) fn config(name: &str, body: &str) -> EffectiveConfig {
         ..Default::default()
     };
     EffectiveConfig { config_map: Some(AgentConfigMap { config_map: [(name.to_owned(), file)].into() }) }
+}
+
+pub(crate) async fn overview(client: &api_base::Client) -> Result<Overview, ClientError> {
+    client.get("/overview").await
+}
+
+pub(crate) async fn forget_agent(client: &api_base::Client, number: u8) -> Result<(), ClientError> {
+    client.delete(&format!("/agents/{}", uid(number))).await
 }
 
 /// Polls an agent until `predicate` holds, because reports are persisted asynchronously.

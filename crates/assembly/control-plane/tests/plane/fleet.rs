@@ -2,6 +2,7 @@
 
 mod after_restore;
 pub(crate) mod agent_conditions;
+mod attestation;
 mod automatic_rollback;
 mod bridge;
 mod config_secrets;
@@ -16,12 +17,14 @@ mod gateways;
 mod history;
 mod inventory;
 mod labels;
+mod late_statuses;
 mod layers;
 mod limits;
 pub(crate) mod offers;
 mod packages;
 mod persistence;
 mod polling;
+mod restart_results;
 mod revisions;
 mod rollback;
 pub(crate) mod rollout_conditions;

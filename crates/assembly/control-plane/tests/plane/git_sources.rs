@@ -4,7 +4,9 @@ mod additions;
 mod forges;
 mod newest_commit;
 mod preview_isolation;
+mod preview_links;
 mod previews;
+mod upgrade;
 
 use std::time::Duration;
 
@@ -23,6 +25,16 @@ pub(crate) const LFS_POINTER: &str = "version https://git-lfs.github.com/spec/v1
     oid sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef\nsize 12345\n";
 const TIMEOUT: Duration = Duration::from_secs(90);
 
+/// Polls ever more rarely, down to once a second: a commit takes minutes on the paused clock, and a request costs CPU time.
+async fn poll_slowly<T>(mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+    let started_at = tokio::time::Instant::now();
+    poll_until_some(async || {
+        tokio::time::sleep((started_at.elapsed() / 16).min(Duration::from_secs(1))).await;
+        poll().await
+    })
+    .await
+}
+
 /// Sets the source `shop`, which does not poll, and returns the secret of its hook.
 pub(crate) async fn set_source(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
     let settings = json!({ "url": repository.url, "path": "app", "kind": kind, "poll_seconds": 0 });
@@ -34,7 +46,7 @@ pub(crate) async fn set_source(api: &Api<'_>, repository: &Repository, kind: &st
 
 /// Waits for the outcome of a commit, and asserts that it is `state` with a reason that contains `reason`.
 pub(crate) async fn assert_outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
-    let source = poll_until_some(async || {
+    let source = poll_slowly(async || {
         let (_, source) = api.call("GET", "/sources/shop", None).await;
         let is_running = source["state"] == "syncing" || source["state"] == "deploying";
         (source["commit"] == commit && !is_running).then_some(source)
@@ -56,7 +68,7 @@ pub(crate) async fn deployments(api: &Api<'_>) -> Vec<Value> {
 /// Waits until the source `shop` has this commit in this phase.
 async fn until_phase(api: &Api<'_>, commit: &str, phase: &str) -> Value {
     let deadline = tokio::time::Instant::now() + Duration::from_mins(15);
-    poll_until_some(async || {
+    poll_slowly(async || {
         let (_, source) = api.call("GET", "/sources/shop", None).await;
         assert!(tokio::time::Instant::now() < deadline, "{commit} is not {phase}: {source}");
         (source["commit"] == commit && source["phase"] == phase).then_some(source)
@@ -72,7 +84,7 @@ async fn set_variable(api: &Api<'_>, name: &str, value: &str) {
 /// Waits until these are the rules of all that needs attention.
 async fn until_status(api: &Api<'_>, expected: &[&str]) {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
-    poll_until_some(async || {
+    poll_slowly(async || {
         let (_, status) = api.call("GET", "/status", None).await;
         assert!(tokio::time::Instant::now() < deadline, "not {expected:?}: {status}");
         let items = status["items"].as_array().unwrap().iter();

@@ -322,11 +322,9 @@ async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
     until_credential(&theirs, false).await;
     let granted = grant(json!({ "hosts": ["@admin", "theirs"], "projects": ["shop"] })).await;
     admin.ok("PUT", "/registries", credential).await;
-    assert_eq!(
-        operator.get("/registry-grants").await["items"],
-        json!([granted]),
-        "a new password keeps the grant"
-    );
+    let mut listed = operator.get("/registry-grants").await;
+    listed["items"][0].as_object_mut().unwrap().remove("etag");
+    assert_eq!(listed["items"], json!([granted]), "a new password keeps the grant");
     let unknown = admin.call("PATCH", "/registry-grants/r.example", json!({ "hosts": ["nowhere"] })).await;
     assert_eq!(unknown.0, StatusCode::UNPROCESSABLE_ENTITY);
 

@@ -23,7 +23,7 @@ impl Caller {
 
     async fn tokens(&self) -> usize {
         let request = reqwest::Client::new().get(format!("{}/tokens", self.url)).bearer_auth(&self.token);
-        request.send().await.unwrap().json::<api::tokens::TokenList>().await.unwrap().items.len()
+        request.send().await.unwrap().json::<fleet_api::tokens::TokenList>().await.unwrap().items.len()
     }
 }
 
@@ -57,7 +57,7 @@ async fn retry_replays_first_response_even_after_restart() {
 
     let other = caller.post("/tokens", "k1", &json!({ "label": "b" })).await;
     assert_eq!(other.status(), StatusCode::UNPROCESSABLE_ENTITY);
-    let problem: api::Problem = other.json().await.unwrap();
+    let problem: api_base::Problem = other.json().await.unwrap();
     assert_eq!(problem.kind, "urn:muster:problem:idempotency-key-reused");
     assert_eq!(caller.post("/api-tokens", "k1", &body).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
     assert_eq!(caller.tokens().await, 2);
@@ -77,7 +77,7 @@ async fn concurrent_duplicates_create_one_resource() {
             StatusCode::CREATED => drop(created.insert(response.text().await.unwrap())),
             StatusCode::CONFLICT => {
                 assert_eq!(response.headers()["retry-after"], "1");
-                let problem: api::Problem = response.json().await.unwrap();
+                let problem: api_base::Problem = response.json().await.unwrap();
                 assert_eq!(problem.kind, "urn:muster:problem:in-progress");
             }
             other => panic!("{other}"),
@@ -103,7 +103,10 @@ async fn keys_are_per_caller_and_failures_are_not_stored() {
     for key in ["a b".to_owned(), "x".repeat(129)] {
         let response = caller.post("/tokens", &key, &good).await;
         assert_eq!(response.status(), StatusCode::BAD_REQUEST);
-        assert_eq!(response.json::<api::Problem>().await.unwrap().field.as_deref(), Some("idempotency-key"));
+        assert_eq!(
+            response.json::<api_base::Problem>().await.unwrap().field.as_deref(),
+            Some("idempotency-key")
+        );
     }
     let unauthenticated = Caller { url: caller.url.clone(), token: "mss_junk".to_owned() };
     assert_eq!(unauthenticated.post("/tokens", "k1", &good).await.status(), StatusCode::UNAUTHORIZED);

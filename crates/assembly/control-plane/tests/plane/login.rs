@@ -2,7 +2,7 @@
 
 mod sign_in;
 
-use api::problem::Problem;
+use api_base::problem::Problem;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::json;
 
@@ -72,7 +72,7 @@ async fn cookie_allows_reads_and_writes_need_csrf_token() {
         assert!(set_cookie.contains(attribute), "{set_cookie}");
     }
     let cookie = set_cookie.split(';').next().unwrap().to_owned();
-    let session: api::session::Session = response.json().await.unwrap();
+    let session: api_base::session::Session = response.json().await.unwrap();
     assert_eq!((session.user.name.as_str(), session.user.role.as_str()), ("admin", "admin"));
     assert_eq!(session.token, None);
 
@@ -90,7 +90,7 @@ async fn cookie_allows_reads_and_writes_need_csrf_token() {
     assert_eq!(write(Some(&session.csrf)).await.unwrap().status(), StatusCode::CREATED);
 
     let again = client.get(server.url() + "/api/v1/session").header("cookie", &cookie).send().await.unwrap();
-    assert_eq!(again.json::<api::session::Session>().await.unwrap(), session);
+    assert_eq!(again.json::<api_base::session::Session>().await.unwrap(), session);
     let session_url = server.url() + "/api/v1/session";
     let logout = client.delete(session_url).header("cookie", &cookie).header("x-csrf-token", &session.csrf);
     assert_eq!(logout.send().await.unwrap().status(), StatusCode::NO_CONTENT);

@@ -8,17 +8,21 @@ mod agreement;
 mod api_errors;
 mod archive;
 mod audit;
+mod browser_reads;
 mod channels;
+mod conditional_writes;
 mod console;
 mod events;
 mod fixture;
 mod fleet;
+mod forms;
 mod git_sources;
 mod guards;
 mod history;
 mod holds;
 mod hosting;
 mod idempotency;
+mod judgement;
 mod login;
 mod metrics;
 mod openapi;
@@ -34,5 +38,10 @@ mod source_decisions;
 mod state_names;
 mod status;
 mod team_isolation;
+mod user_sessions;
 mod versions;
 mod webhooks;
+
+/// As in the binary. A test's server spends much of its time allocating.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

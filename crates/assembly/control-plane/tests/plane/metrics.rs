@@ -39,7 +39,8 @@ async fn metrics_reflect_agent_and_login_activity() {
     let mut refused = Connection::to(server.opamp).await;
     assert_eq!(refused.exchange(&invalid_auth, &full_report(2)).await.status, 401);
     wait_for_agent(&admin, 1, "the agent", |agent| agent.summary.state == "connected").await;
-    let login = api::session::Login { username: "admin".into(), password: "wrong".into(), want_token: true };
+    let login =
+        api_base::session::Login { username: "admin".into(), password: "wrong".into(), want_token: true };
     assert!(server.anonymous_client().login(&login).await.is_err());
 
     let (status, page) = page(&server, None).await;
@@ -144,7 +145,7 @@ async fn metrics_track_hosts_services_and_deployments() {
 async fn metrics_require_a_token_of_any_role_unless_public() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
-    let login = api::session::Login {
+    let login = api_base::session::Login {
         username: "admin".to_owned(),
         password: server.first_start.admin_password.clone().unwrap(),
         want_token: true,

@@ -59,5 +59,5 @@ fn no_state_is_published_as_free_text() {
         find(&serde_json::json!(schema), &name, &mut found);
     }
     // A saved view holds a filter of the agent list, not the state of anything.
-    assert_eq!(found, ["ViewQuery.state"], "give each a `value_type` from crates/assembly/api/src/states.rs");
+    assert_eq!(found, ["ViewQuery.state"], "give each a `value_type` from its API crate's src/states.rs");
 }

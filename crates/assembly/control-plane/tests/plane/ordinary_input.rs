@@ -61,7 +61,10 @@ async fn an_invalid_json_body_names_the_key_and_not_the_value() {
     let utf16: Vec<u8> = "\u{feff}{\"machine_id\": 1}".encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (body, cause) in [
         (&br#"{"join_token": "t"}"#[..], "missing field `machine_id`"),
-        (&utf16[..], "machine_id: expected a string"),
+        (&br#"{"machine_id": 1}"#[..], "machine_id: expected a string"),
+        // JSON is UTF-8 without a byte order mark (RFC 8259).
+        (&utf16[..], "invalid JSON body: expected value at line 1 column 1"),
+        ("\u{feff}{}".as_bytes(), "invalid JSON body: expected value at line 1 column 1"),
     ] {
         let mut connection = Connection::to(server.console).await;
         let headers = [("content-type", "application/json")];

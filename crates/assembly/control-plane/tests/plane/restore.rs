@@ -21,8 +21,9 @@ async fn agent_running(server: &TestServer, number: u8, body: &str, hash: &'stat
     agent.state.effective_config = Some(effective("", body));
     agent.state.remote_config_status.as_mut().unwrap().last_remote_config_hash = hash.into();
     agent.poll().await;
-    let is_stored =
-        |agent: &api::agents::AgentDetail| json!(agent.effective_config).to_string().contains("service:");
+    let is_stored = |agent: &fleet_api::agents::AgentDetail| {
+        json!(agent.effective_config).to_string().contains("service:")
+    };
     wait_for_agent(&server.admin().await, number, "its effective configuration", is_stored).await;
     agent
 }

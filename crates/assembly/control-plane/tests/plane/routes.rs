@@ -1,12 +1,11 @@
 //! Route authorization. The table lists every API operation; an operation that is in the OpenAPI document but not in
 //! the table fails the test.
 
-use std::collections::BTreeSet;
+mod authorization;
 
-use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
-use crate::fixture::{PASSWORD, TestServer};
+use crate::fixture::PASSWORD;
 
 const UID: &str = "01010101-0101-0101-0101-010101010101";
 
@@ -119,6 +118,8 @@ fn trust() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("GET", "/agents/{uid}/config/unpin-preview", Viewer, Value::Null),
         ("POST", "/labels/preview", Operator, json!({ "selector": "a=b", "set": { "a": "b" } })),
         ("POST", "/config-secrets/{name}/preview", Operator, json!({ "content": "aHVudGVyMg==" })),
+        ("GET", "/users/{name}/sessions", Admin, Value::Null),
+        ("DELETE", "/users/{name}/sessions/{id}", Admin, Value::Null),
         ("GET", "/users/{name}/access", Admin, Value::Null),
         ("POST", "/users/{name}/access/take-over", AdminSession, Value::Null),
         ("GET", "/webhooks", Admin, Value::Null),
@@ -128,6 +129,11 @@ fn trust() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("GET", "/webhooks/{name}/deliveries", Admin, Value::Null),
         ("GET", "/rollout-policy", Viewer, Value::Null),
         ("PUT", "/rollout-policy", Admin, json!({ "on_findings": "stop" })),
+        ("GET", "/attestation", Viewer, Value::Null),
+        ("POST", "/attestation/names", Admin, json!({ "name": "gw.example" })),
+        ("DELETE", "/attestation/names/{name}", Admin, Value::Null),
+        ("POST", "/attestation/chain", Admin, json!({ "root": "", "chain": "", "key": "" })),
+        ("DELETE", "/attestation/chain", Admin, Value::Null),
         ("GET", "/trust", Viewer, Value::Null),
         ("PATCH", "/trust/policy", Admin, json!({})),
         ("POST", "/trust/rules", Admin, json!({ "name": "a", "origin": "token", "selector": "" })),
@@ -294,6 +300,7 @@ fn ingress() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("GET", "/domains", Viewer, none.clone()),
         ("POST", "/domains", Operator, json!({ "name": "a.test", "project": "a", "service": "a" })),
         ("DELETE", "/domains/{name}", Operator, none.clone()),
+        ("GET", "/domains/{name}/access", Viewer, none.clone()),
         ("POST", "/domains/{name}/retry", Operator, none.clone()),
         ("GET", "/ingress", Viewer, none.clone()),
         ("PATCH", "/ingress", Admin, json!({})),
@@ -342,6 +349,11 @@ fn storage() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("GET", "/restores", Viewer, none.clone()),
         ("POST", "/restores", Operator, json!({})),
         ("GET", "/restores/{id}", Viewer, none.clone()),
+        ("POST", "/restores/{id}/cancel", Operator, none.clone()),
+        ("POST", "/restores/{id}/undo", Operator, none.clone()),
+        ("GET", "/restore-points", Viewer, none.clone()),
+        ("POST", "/project-backups", Operator, json!({ "project": "a" })),
+        ("GET", "/project-backups/{id}", Viewer, none.clone()),
         ("GET", "/backup-targets", Viewer, none.clone()),
         (
             "PUT",
@@ -355,6 +367,22 @@ fn storage() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("POST", "/backup-key/recovery-file", Admin, none.clone()),
         ("POST", "/backup-key/import", Admin, json!({ "text": "" })),
         ("POST", "/backup-key/export", Admin, none),
+    ]
+}
+
+/// Rows for the files of backups, and for outside dumps.
+fn backup_data() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
+    let file = json!({ "backup": "a", "path": "a" });
+    vec![
+        ("GET", "/backups/{id}/files", Operator, Value::Null),
+        ("GET", "/backups/{id}/download", Operator, Value::Null),
+        ("POST", "/file-restores", Operator, file.clone()),
+        ("POST", "/file-restores/plan", Operator, file),
+        ("GET", "/file-restores/{id}", Operator, Value::Null),
+        ("POST", "/imports", Operator, json!({ "project": "a", "volume": "b" })),
+        ("PATCH", "/imports/{id}", Operator, Value::Null),
+        ("DELETE", "/imports/{id}", Operator, Value::Null),
+        ("POST", "/imports/{id}/finish", Operator, json!({ "size_bytes": 0 })),
     ]
 }
 
@@ -417,6 +445,9 @@ fn sources() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("POST", "/sources/{name}/sync", Operator, Value::Null),
         ("POST", "/sources/{name}/approve", OperatorSession, json!({ "commit": "0" })),
         ("POST", "/sources/{name}/hook", Public, Value::Null),
+        ("POST", "/sources/{name}/domain", AdminSession, json!({ "domain": null })),
+        ("POST", "/projects", Operator, json!({ "name": "" })),
+        ("POST", "/app-telemetry/token", Admin, json!({})),
     ]
 }
 
@@ -447,6 +478,9 @@ fn plans() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("DELETE", "/volumes/{id}/plan"),
         ("PUT", "/backup-schedules/plan"),
         ("POST", "/restores/plan"),
+        ("POST", "/restores/{id}/cancel/plan"),
+        ("POST", "/restores/{id}/undo/plan"),
+        ("POST", "/project-backups/plan"),
         ("POST", "/services/{project}/{service}/move/plan"),
         ("POST", "/moves/{id}/cancel/plan"),
     ];
@@ -465,6 +499,7 @@ fn operations() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         .into_iter()
         .chain(ingress())
         .chain(storage())
+        .chain(backup_data())
         .chain(plans())
         .chain(offers())
         .chain(trust())
@@ -474,163 +509,4 @@ fn operations() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         .chain(domain_rules())
         .chain(table())
         .collect()
-}
-
-struct Credential {
-    role: RequiredAccess,
-    is_api_token: bool,
-    token: String,
-}
-
-async fn credentials(test_server: &TestServer) -> Vec<Credential> {
-    let admin = test_server.admin().await;
-    let mut all = Vec::new();
-    for (role, access) in [("viewer", Viewer), ("operator", Operator), ("admin", Admin)] {
-        let token = test_server.user(&admin, &format!("a-{role}"), role).await;
-        all.push(Credential { role: access, is_api_token: false, token });
-        let new = api::api_tokens::NewApiToken { label: role.into(), role: role.into(), expires_in: None };
-        let token = admin.create_api_token(&new).await.unwrap().token;
-        all.push(Credential { role: access, is_api_token: true, token });
-    }
-    all
-}
-
-fn is_allowed(access: RequiredAccess, credential: &Credential) -> bool {
-    let rank = |access| match access {
-        Public | Session | Viewer => 1,
-        Operator | OperatorSession => 2,
-        Admin | AdminSession => 3,
-    };
-    let requires_session = matches!(access, Session | OperatorSession | AdminSession);
-    rank(credential.role) >= rank(access) && !(requires_session && credential.is_api_token)
-}
-
-/// A server with one shared HTTP client, because building a client loads the system certificates, which is slow.
-struct RouteFixture {
-    test_server: TestServer,
-    client: Client,
-}
-
-impl RouteFixture {
-    async fn start(dir: &std::path::Path) -> Self {
-        Self { test_server: TestServer::start(dir).await, client: Client::new() }
-    }
-}
-
-fn request(server: &RouteFixture, method: &str, path: &str, body: &Value) -> RequestBuilder {
-    let path = path.replace("{uid}", UID).replace("{id}", "999").replace("{name}", "not-there");
-    let path =
-        path.replace("{number}", "1").replace("{host}", "not-there").replace("{registry}", "r.example");
-    let path = path.replace("{project}", "not-there").replace("{service}", "not-there");
-    let method = Method::from_bytes(method.as_bytes()).unwrap();
-    let request = server.client.request(method, format!("{}/api/v1{path}", server.test_server.url()));
-    // These headers must be ignored, as no proxy is trusted.
-    let request = request.header("x-forwarded-for", "198.51.100.1").header("x-forwarded-proto", "https");
-    if body.is_null() { request } else { request.json(body) }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn table_lists_every_openapi_operation() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = RouteFixture::start(dir.path()).await;
-    let document: Value =
-        request(&server, "GET", "/openapi.json", &Value::Null).send().await.unwrap().json().await.unwrap();
-    let mut served = BTreeSet::new();
-    for (path, item) in document["paths"].as_object().unwrap() {
-        let path = path.strip_prefix("/api/v1").unwrap();
-        let methods = item.as_object().unwrap().keys().filter(|key| *key != "parameters");
-        served.extend(methods.map(|method| (method.to_uppercase(), path.to_owned())));
-    }
-    let listed: BTreeSet<_> =
-        operations().into_iter().map(|(method, path, ..)| (method.to_owned(), path.to_owned())).collect();
-    assert_eq!(served, listed, "every operation needs a row in this table that says who may call it");
-    server.test_server.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_route_enforces_the_access_level_in_the_table() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = RouteFixture::start(dir.path()).await;
-    let credentials = credentials(&server.test_server).await;
-    for (method, path, access, body) in operations() {
-        let response = request(&server, method, path, &body).send().await.unwrap();
-        if access != Public {
-            assert_eq!(response.status(), StatusCode::UNAUTHORIZED, "{method} {path} without a credential");
-        }
-        for credential in &credentials {
-            let response =
-                request(&server, method, path, &body).bearer_auth(&credential.token).send().await.unwrap();
-            let (status, api_token) = (response.status().as_u16(), credential.is_api_token);
-            let context = format!("{method} {path} as {:?}, program: {api_token}: {status}", credential.role);
-            if access == Public {
-                assert_ne!(status, 403, "{context}");
-            } else if is_allowed(access, credential) {
-                assert!(!matches!(status, 401 | 403 | 405 | 415 | 500..), "{context}");
-            } else {
-                assert_eq!(status, 403, "{context}");
-            }
-        }
-    }
-    server.test_server.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_write_with_a_cookie_needs_the_csrf_token() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = RouteFixture::start(dir.path()).await;
-    let login = json!({ "username": "admin", "password": server.test_server.first_start.admin_password });
-    let response = request(&server, "POST", "/session", &login).send().await.unwrap();
-    let cookie = response.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
-    let csrf = response.json::<api::session::Session>().await.unwrap().csrf;
-    for (method, path, access, body) in operations() {
-        if access == Public {
-            continue;
-        }
-        let response = request(&server, method, path, &body).header("cookie", &cookie).send().await.unwrap();
-        if method != "GET" {
-            // A cross-site request is rejected even with the token.
-            for (header, value) in [("origin", "https://evil.example"), ("sec-fetch-site", "cross-site")] {
-                let request = request(&server, method, path, &body).header("cookie", &cookie);
-                let request = request.header("x-csrf-token", &csrf).header(header, value);
-                let response = request.send().await.unwrap();
-                assert_eq!(response.status(), StatusCode::FORBIDDEN, "{method} {path} with {header}");
-                assert_eq!(response.json::<api::Problem>().await.unwrap().kind, "urn:muster:problem:csrf");
-            }
-        }
-        if method == "GET" {
-            assert_ne!(response.status(), StatusCode::FORBIDDEN, "{method} {path}");
-        } else {
-            assert_eq!(response.status(), StatusCode::FORBIDDEN, "{method} {path}");
-            let problem: api::Problem = response.json().await.unwrap();
-            assert_eq!(problem.kind, "urn:muster:problem:csrf", "{method} {path}");
-        }
-    }
-    let login = request(&server, "POST", "/session", &login).header("origin", "https://evil.example");
-    assert_eq!(login.send().await.unwrap().status(), StatusCode::FORBIDDEN, "nor does it log anybody in");
-    let logout = request(&server, "DELETE", "/session", &Value::Null).header("cookie", &cookie);
-    let logout = logout.header("x-csrf-token", &csrf).header("origin", server.test_server.url());
-    assert_eq!(logout.send().await.unwrap().status(), StatusCode::NO_CONTENT, "the console's own pages may");
-    server.test_server.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unknown_api_paths_return_a_problem_instead_of_the_console_page() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = RouteFixture::start(dir.path()).await;
-    for path in [
-        "/api",
-        "/api/",
-        "/API",
-        "/API/v1/agents",
-        "/Api/v2",
-        "/api/v1",
-        "/api/v1/nothing",
-        "//api/v1/agents",
-    ] {
-        let response = server.client.get(server.test_server.url() + path).send().await.unwrap();
-        assert_eq!(response.status(), StatusCode::NOT_FOUND, "{path}");
-        assert_eq!(response.headers()["content-type"], "application/problem+json", "{path}");
-        assert_eq!(response.headers()["cache-control"], "no-store", "{path}");
-    }
-    server.test_server.stop().await;
 }

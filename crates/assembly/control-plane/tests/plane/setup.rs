@@ -2,10 +2,10 @@
 
 use std::os::unix::fs::MetadataExt;
 
-use api::{Client, ClientError, Trust};
+use api_base::{Client, ClientError, Trust};
 use control_plane::{App, BuildError, RawConfig};
 
-use crate::fixture::{TestServer, settings, validated_config};
+use crate::fixture::{TestServer, overview, settings, validated_config};
 
 fn mode(path: std::path::PathBuf) -> u32 {
     std::fs::metadata(path).unwrap().mode() & 0o777
@@ -57,7 +57,7 @@ async fn tls_is_on_and_the_pinned_ca_survives_a_restart() {
     let plain = reqwest::get(format!("http://127.0.0.1:{}/", server.console.port())).await.unwrap();
     assert_eq!(plain.status(), 400);
     assert!(plain.text().await.unwrap().contains("https://"));
-    let keys = api::client::presented_keys("127.0.0.1", server.console.port()).await.unwrap();
+    let keys = api_base::client::presented_keys("127.0.0.1", server.console.port()).await.unwrap();
     assert_eq!(keys.last(), Some(&pin));
     server.stop().await;
     let server = TestServer::start_with(with_tls(dir.path())).await;
@@ -95,14 +95,14 @@ async fn login_reset_revokes_sessions_and_the_old_password_on_a_running_server()
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
-    admin.overview().await.unwrap();
+    overview(&admin).await.unwrap();
     let password =
         control_plane::admin::reset_login(&control_plane::config::Storage::local(dir.path()), None, "0")
             .await
             .unwrap();
-    assert_eq!(admin.overview().await.unwrap_err().status(), Some(401));
-    server.log_in(&password).await.overview().await.unwrap();
-    let old = api::session::Login {
+    assert_eq!(overview(&admin).await.unwrap_err().status(), Some(401));
+    overview(&*server.log_in(&password).await).await.unwrap();
+    let old = api_base::session::Login {
         username: "admin".to_owned(),
         password: server.first_start.admin_password.clone().unwrap(),
         want_token: false,

@@ -50,7 +50,6 @@ async fn no_write_ignores_if_match() {
     let token = server.session("admin", &server.first_start.admin_password.clone().unwrap()).await;
     let client = Client::new();
     let document = operator.call_ok("GET", "/openapi.json", Value::Null).await;
-    let mut compared = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap().iter().filter(|(method, _)| *method != "get") {
             let method = method.to_uppercase();
@@ -66,11 +65,15 @@ async fn no_write_ignores_if_match() {
             let expected = if is_host { StatusCode::NOT_FOUND } else { StatusCode::PRECONDITION_FAILED };
             assert_eq!(response.status(), expected, "{method} {path}");
             let parameters = operation["parameters"].as_array();
-            compared +=
-                usize::from(parameters.is_some_and(|all| all.iter().any(|one| one["name"] == "if-match")));
+            let is_documented = parameters.is_some_and(|all| all.iter().any(|one| one["name"] == "if-match"));
+            let problem: Value = response.json().await.unwrap();
+            let compares = problem["type"] != "urn:muster:problem:unsupported-condition";
+            assert_eq!(
+                is_documented, compares,
+                "the document says whether {method} {path} compares versions"
+            );
         }
     }
-    assert_eq!(compared, 14, "every operation that compares versions says so in the document");
     server.stop().await;
 }
 

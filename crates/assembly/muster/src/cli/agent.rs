@@ -86,6 +86,9 @@ pub(crate) struct JoinArgs {
     /// Accept agent upgrades signed with this minisign public key, given as text or a file (repeatable)
     #[arg(long, value_name = "KEY", value_parser = super::public_key)]
     pub(crate) upgrade_key: Vec<String>,
+    /// Let this server take the machine from a lost one, with its containers, volumes and secrets; nothing restarts
+    #[arg(long)]
+    pub(crate) take_over: bool,
     /// Start the agent and enable it at boot (systemd only)
     #[arg(long)]
     pub(crate) start: bool,

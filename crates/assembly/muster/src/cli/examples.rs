@@ -41,6 +41,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("backups create shop/db", "Back up a service's volume now"),
     ("backups schedule shop/data daily", "Every day"),
     ("backups restore shop/data", "From the latest backup"),
+    ("backups restore shop", "All of a project's data"),
+    ("backups undo shop", "Take the last restore back"),
     ("hosts add web-1", "Print a join command"),
     ("hosts drain web-1", "Move its replicas away"),
     ("agents list -l env=prod", "By selector"),

@@ -49,6 +49,20 @@ const GUESSES: &[(&str, &str)] = &[
     ("backups show", "backups list"),
     ("backups verify", "backups test"),
     ("backups *", "backups list *"),
+    // Users' scripts rely on these, up to `projects variables`.
+    ("volumes backup", "backups create"),
+    ("volumes backups", "backups list"),
+    ("volumes restore", "backups restore"),
+    ("volumes test-restore", "backups test"),
+    ("volumes restore-tests", "backups tests"),
+    ("volumes schedule", "backups schedule"),
+    ("volumes unschedule", "backups unschedule"),
+    ("volumes targets", "backups targets"),
+    ("volumes recovery-file", "backups recovery-file"),
+    ("volumes import-key", "backups import-key"),
+    ("volumes export-key", "backups export-key"),
+    ("projects variables", "env list"),
+    ("projects variables", "env set --no-deploy"),
     ("agents config", "configs render"),
     ("agents events", "agents timeline"),
     ("agents history", "agents timeline"),
@@ -119,15 +133,11 @@ pub(super) fn retry(error: clap::Error, words: &[String]) -> Result<ArgMatches, 
         return Err(error);
     }
     let mut root = Cli::full_command();
-    let mut start = 1;
-    while let Some(flag) = words.get(start).filter(|word| word.starts_with('-')) {
-        start += if flag == "--context" { 2 } else { 1 };
-    }
-    let (global, line) = words.split_at(start.min(words.len()));
-    let commands = [vec![line.to_vec()], guesses(&root, line)].concat();
+    let (global, line) = split_global_flags(words);
+    let commands = [vec![line.clone()], guesses(&root, &line)].concat();
     let lines: Vec<_> = commands.into_iter().flat_map(|command| with_flag_guesses(&root, command)).collect();
     let mut closer_error = None;
-    for guess in lines.iter().filter(|guess| guess.as_slice() != line) {
+    for guess in lines.iter().filter(|guess| **guess != line) {
         match root.try_get_matches_from_mut(global.iter().chain(guess)) {
             Err(other) if other.kind() == ErrorKind::InvalidSubcommand => {}
             Err(other) if other.kind() != ErrorKind::DisplayHelp => {
@@ -140,6 +150,27 @@ pub(super) fn retry(error: clap::Error, words: &[String]) -> Result<ArgMatches, 
         }
     }
     Err(closer_error.unwrap_or_else(|| spellings::explain(error, &root, words)))
+}
+
+/// Separates the program and the global flags, which may stand before or between a command's two words, from the rest.
+fn split_global_flags(words: &[String]) -> (Vec<String>, Vec<String>) {
+    let mut rest = words.iter().cloned();
+    let mut global = Vec::from_iter(rest.next());
+    let mut line = Vec::new();
+    while line.len() < 2
+        && let Some(word) = rest.next()
+    {
+        if word == "--context" {
+            global.push(word);
+            global.extend(rest.next());
+        } else if word == "--debug" || word.starts_with("--context=") {
+            global.push(word);
+        } else {
+            line.push(word);
+        }
+    }
+    line.extend(rest);
+    (global, line)
 }
 
 fn replaces_unknown_command(guess: &[String], error: &clap::Error) -> bool {
@@ -287,6 +318,35 @@ mod tests {
             ("env", "env list"),
             ("env import shop prod.env", "env set"),
             ("version --json", "version"),
+        ] {
+            assert_eq!(read(line).as_deref(), Ok(command), "{line}");
+        }
+    }
+
+    #[test]
+    fn spellings_of_released_manuals_still_run() {
+        for (line, command) in [
+            ("volumes backup shop/data --mode dump -o json", "backups create"),
+            ("--context prod volume backups shop", "backups list"),
+            ("volumes restore shop/data shop/files --at yesterday --yes", "backups restore"),
+            ("volumes test-restore bak_1 --check true", "backups test"),
+            ("volumes --debug backup shop/data", "backups create"),
+            ("--debug volumes --context prod backups", "backups list"),
+            ("projects --context=prod variables shop", "env list"),
+            ("volumes restore-tests", "backups tests"),
+            ("volumes schedule shop/data daily --keep-last 3", "backups schedule"),
+            ("volumes unschedule shop/data", "backups unschedule"),
+            ("volumes targets ls", "backups targets list"),
+            ("volumes targets set offsite s3://b --access-key-id a", "backups targets set"),
+            ("volumes targets scan offsite", "backups targets scan"),
+            ("volumes targets rm offsite --yes", "backups targets rm"),
+            ("volumes recovery-file", "backups recovery-file"),
+            ("volumes import-key key.txt", "backups import-key"),
+            ("volumes export-key", "backups export-key"),
+            ("projects variables shop --show-values -o json", "env list"),
+            ("projects variables shop --set A=1 --set B --unset C", "env set"),
+            ("projects variables --unset C shop", "env set"),
+            ("projects variables shop --env-file prod.env --show-values", "env set"),
         ] {
             assert_eq!(read(line).as_deref(), Ok(command), "{line}");
         }

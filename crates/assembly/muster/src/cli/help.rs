@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str, &str); 4] = [
     (
         "Collectors",
         "agents configs rollouts usage",
-        "packages connections labels views tokens certificates supervisor",
+        "packages connections labels views tokens certificates attestation supervisor",
     ),
     (
         "Server",

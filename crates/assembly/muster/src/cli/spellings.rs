@@ -119,12 +119,10 @@ mod tests {
             ("muster assignments list", "rollouts list", Format::Table),
             ("muster assignment ls", "rollouts list", Format::Table),
             ("muster rollout ls", "rollouts list", Format::Table),
-            ("muster volumes backup shop/data", "volumes backup", Format::Table),
             ("muster holds show project:shop", "holds show", Format::Table),
-            ("muster projects variables shop", "projects variables", Format::Table),
             ("muster host create web-1 --json", "hosts add", Format::Json),
             ("muster registry ls", "registries list", Format::Table),
-            ("muster volumes targets ls", "volumes targets list", Format::Table),
+            ("muster backups targets ls", "backups targets list", Format::Table),
             ("muster ls --json", "ps", Format::Json),
             ("muster status --json", "status", Format::Json),
         ] {

@@ -1,5 +1,7 @@
 //! `muster agent`: flags, output and signal handling for the host agent, which is implemented in `host-agent`.
 
+mod takeover;
+
 use std::io::Read as _;
 use std::path::PathBuf;
 
@@ -10,9 +12,10 @@ use cli_base::{confirmation, output};
 use control_plane::doctor::{Finding, State};
 use host_agent::doctor::Check;
 use host_agent::upgrade::keys;
-use host_agent::{JoinFailure, JoinOptions, Options, Setting, WireFormat, units};
+use host_agent::{Admitted, Consent, JoinFailure, JoinOptions, Options, Setting, WireFormat, units};
 use host_proto::Secret;
 use host_proto::join::TrustAnchor;
+use model::shell;
 
 use super::doctor;
 use crate::cli::agent::{
@@ -107,20 +110,11 @@ pub(crate) fn with_netd(options: Options) -> Options {
 /// Builds a `muster agent` command line with the same settings, for pasting into a shell.
 fn command_line(verb: &str, options: &Options) -> Result<String, Failure> {
     let program = std::env::current_exe().map_err(|error| Failure::of(&error))?;
-    let mut line = format!("{} agent {verb}", shell_quote(&program.display().to_string()));
+    let mut line = format!("{} agent {verb}", shell::quote(&program.display().to_string()));
     for Setting { flag, value, .. } in options.settings().into_iter().filter(|it| !it.is_default) {
-        line.push_str(&format!(" {flag} {}", shell_quote(&value)));
+        line.push_str(&format!(" {flag} {}", shell::quote(&value)));
     }
     Ok(line)
-}
-
-/// Quotes a word for a POSIX shell.
-fn shell_quote(word: &str) -> String {
-    let plain = |it: char| it.is_ascii_alphanumeric() || "/.,:_-+@".contains(it);
-    match !word.is_empty() && word.chars().all(plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 async fn join(args: JoinArgs) -> Result<(), Failure> {
@@ -137,19 +131,25 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
             JoinFormat::Published => Some(WireFormat::Published),
         },
     };
-    let joined = host_agent::join(&options).await.map_err(|error| {
-        let failure = Failure::of(&error);
-        match error {
-            JoinFailure::Unreachable(_) => failure.hint("It is safe to run the same command again."),
-            JoinFailure::AlreadyJoined { .. } => match command_line("leave", &agent) {
-                Ok(command) => failure.hint(format!("Run: {command}")),
-                Err(_) => failure,
-            },
-            _ => failure,
-        }
-    })?;
+    let consent = if args.take_over { Consent::TakeOver } else { Consent::Join };
+    let Admitted { joined, takeover: report } =
+        host_agent::join_with(&options, consent).await.map_err(|error| {
+            let failure = Failure::of(&error);
+            match error {
+                JoinFailure::Unreachable(_) => failure.hint("It is safe to run the same command again."),
+                JoinFailure::RunsProjects { .. } => failure.hint(takeover::HINT),
+                JoinFailure::AlreadyJoined { .. } => match command_line("leave", &agent) {
+                    Ok(command) => failure.hint(format!("Run: {command}")),
+                    Err(_) => failure,
+                },
+                _ => failure,
+            }
+        })?;
     change_keys(&agent, &args.upgrade_key, &[])?;
     output::line(&format!("This machine joined as host {} ({}).", joined.name, joined.host_id))?;
+    if let Some(report) = &report {
+        output::line(&takeover::describe(report))?;
+    }
     if joined.format == WireFormat::Published {
         output::line("It uses the published wire format, which has fewer features than Muster's own.")?;
     }
@@ -165,7 +165,11 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
     match (args.start, units::has_systemd()) {
         (true, true) => {
             let program = std::env::current_exe().map_err(|error| Failure::of(&error))?;
-            units::install(&program, &agent).await.map_err(|error| Failure::of(&error))?;
+            let installed = match report {
+                Some(_) => units::install_beside_containers(&program, &agent).await,
+                None => units::install(&program, &agent).await,
+            };
+            installed.map_err(|error| Failure::of(&error))?;
             output::line("The agent is running and starts at boot: systemctl status muster-agent.")
         }
         (true, false) => output::line(&format!(
@@ -191,9 +195,8 @@ async fn run_checks(options: &Options) -> Result<Vec<Finding>, Failure> {
 
 fn read_join_token(args: &JoinArgs) -> Result<Secret, Failure> {
     let description = "the join token";
-    let read = |source: &mut dyn std::io::Read| {
-        cli_base::input::secret_text(source.take(MAX_TOKEN_BYTES), description)
-    };
+    let read =
+        |source: &mut dyn std::io::Read| cli_base::input::text(source.take(MAX_TOKEN_BYTES), description);
     let text = match &args.token_file {
         Some(file) => std::fs::File::open(file)
             .map_err(|error| cli_base::input::read_failure(description, &error))

@@ -196,19 +196,14 @@ fn target(args: &RecoverArgs, file: &RecoveryFile) -> Result<SetBackupTarget, Fa
     target.ca_pem = args.endpoint_ca.as_deref().map(input::pem_file).transpose()?.or(target.ca_pem);
     if let Some(id) = &args.access_key_id {
         let secret = input::read_secret("the secret access key", None)?;
-        target.secret_access_key = input::secret_text(secret.as_slice(), "the secret access key")?;
+        target.secret_access_key = input::text(secret.as_slice(), "the secret access key")?;
         target.access_key_id.clone_from(id);
     }
     Ok(target)
 }
 
 fn age(age: Duration) -> String {
-    match age.as_secs() {
-        seconds @ ..120 => format!("{seconds} s old"),
-        seconds @ ..7_200 => format!("{} min old", seconds / 60),
-        seconds @ ..172_800 => format!("{} h old", seconds / 3_600),
-        seconds => format!("{} days old", seconds / 86_400),
-    }
+    format!("{} old", model::duration::describe(age))
 }
 
 fn overview(found: &Found) -> String {
@@ -221,15 +216,20 @@ fn overview(found: &Found) -> String {
             (None, Some(_)) => "at another target, not checked".to_owned(),
             (None, None) => "none: a new machine cannot get this data".to_owned(),
         };
-        vec![sanitize(&it.name), sanitize(&it.host), backup]
+        let returns_to = match &it.backup {
+            Some(backup) => format!("{} ({})", backup.time(), sanitize(&backup.id)),
+            None => "-".to_owned(),
+        };
+        vec![sanitize(&it.name), sanitize(&it.host), backup, returns_to]
     };
     let server = vec![
         "server".to_owned(),
         "-".to_owned(),
         format!("{}, {} ({})", age(found.age()), bytes(found.bytes()), sanitize(&found.name)),
+        "-".to_owned(),
     ];
     let table = output::full_table(
-        &["data", "host", "latest backup"],
+        &["data", "host", "latest backup", "a lost host returns to"],
         [server].into_iter().chain(found.volumes.iter().map(row)),
     );
     let predecessor =
@@ -245,7 +245,7 @@ fn overview(found: &Found) -> String {
 }
 
 fn quote(word: &str) -> String {
-    shlex::try_quote(&sanitize(word)).unwrap_or_default().into_owned()
+    model::shell::quote(&sanitize(word))
 }
 
 fn server_command(settings: &BTreeMap<String, String>, data_dir: &Path) -> String {

@@ -5,10 +5,11 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use agent_config::sampling::component_type;
 use agent_config::{Format, document};
 use bytes::Bytes;
 use model::document::yaml::Budget;
-use opamp_client::{Client, Event, FileStorage, RemoteConfig, Storage};
+use opamp_client::{Client, Event, FileStorage, Notification, RemoteConfig, Storage};
 use opamp_proto::agent::Saved;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 
@@ -37,13 +38,27 @@ service:
       exporters: [otlphttp]
 ";
 
-/// The components that the agent claims to have, by configuration section. Like a Collector, it rejects any others.
+/// The components that the agent claims to have, by configuration section. They include all that the console writes.
+/// Like a Collector, it rejects any others.
 const COMPONENTS: [(&str, &[&str]); 5] = [
     ("receivers", &["filelog", "hostmetrics", "nop", "otlp", "prometheus"]),
-    ("processors", &["attributes", "batch", "filter", "memory_limiter", "resource", "transform"]),
-    ("exporters", &["debug", "file", "nop", "otlp", "otlphttp"]),
-    ("connectors", &["forward", "spanmetrics"]),
-    ("extensions", &["health_check", "zpages"]),
+    (
+        "processors",
+        &[
+            "attributes",
+            "batch",
+            "cumulativetodelta",
+            "filter",
+            "memory_limiter",
+            "probabilistic_sampler",
+            "resource",
+            "tail_sampling",
+            "transform",
+        ],
+    ),
+    ("exporters", &["datadog", "debug", "file", "nop", "otlp", "otlp_grpc", "otlphttp"]),
+    ("connectors", &["datadog", "forward", "spanmetrics"]),
+    ("extensions", &["file_storage", "health_check", "zpages"]),
 ];
 
 /// Persists the agent's identity but not its remote configuration status. The configuration is held in memory only, so
@@ -87,8 +102,9 @@ pub(super) async fn run(url: &str, token: &str, state_dir: &Path) {
     loop {
         tokio::select! {
             _ = ticker.tick() => client.set_health(demo_health::health(started_at)),
-            event = events.next() => match event {
-                Some(event) => handle_event(&client, event),
+            notification = events.next_notification() => match notification {
+                Some(Notification::Event(event)) => handle_event(&client, event),
+                Some(_) => {}
                 None => return,
             },
         }
@@ -141,7 +157,7 @@ fn check(format: Format, text: &str) -> Result<(), String> {
         for entry in root.get(section).map(|node| node.entries()).unwrap_or_default() {
             let id = entry.key.as_str();
             let kind = id.split('/').next().unwrap_or_default();
-            if !supported.contains(&kind) {
+            if supported.iter().all(|known| component_type(known) != component_type(id)) {
                 let supported = supported.join(", ");
                 return Err(format!(
                     "{section}: unknown type {kind:?} for {id:?}; this agent supports {supported}"
@@ -178,6 +194,7 @@ mod tests {
         let yaml = |text: &str| check(Format::Yaml, text);
         assert_eq!(yaml(CONFIG), Ok(()));
         assert_eq!(yaml(""), Ok(()));
+        assert_eq!(yaml("receivers: {file_log/a: {}}\nprocessors: {probabilistic_sampler/b: {}}"), Ok(()));
         assert!(yaml("a: [1").is_err());
         let unknown = yaml("exporters:\n  kafka/a: {}\n").unwrap_err();
         assert!(unknown.starts_with("exporters: unknown type \"kafka\" for \"kafka/a\""), "{unknown}");

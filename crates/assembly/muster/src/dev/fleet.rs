@@ -58,6 +58,7 @@ pub(super) async fn start(
             client,
             traffic,
             running: built_in,
+            shares: usage::Shares::default(),
             seed: seed[16],
             region,
             started_at: Instant::now(),
@@ -77,6 +78,7 @@ struct Agent {
     client: Client,
     traffic: Traffic,
     running: AgentConfigMap,
+    shares: usage::Shares,
     seed: u8,
     region: &'static str,
     started_at: Instant,
@@ -121,6 +123,7 @@ impl Agent {
         }
         let effective = if offered.config_map.is_empty() { config(FLEET.config) } else { offered };
         self.traffic = Traffic::new(&effective, self.seed, now_nanos());
+        self.shares = usage::Shares::of(&effective);
         self.running = effective.clone();
         self.client.set_effective_config(effective);
         self.client.set_health(self.traffic.health());
@@ -136,7 +139,7 @@ impl Agent {
         let usage = match self.starting {
             Some(_) => usage::history(self.region).into(),
             None => {
-                vec![usage::latest(self.region, REPORT_INTERVAL, self.started_at.elapsed(), &self.running)]
+                vec![usage::latest(self.region, REPORT_INTERVAL, self.started_at.elapsed(), &self.shares)]
             }
         };
         for report in usage {

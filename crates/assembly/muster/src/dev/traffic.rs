@@ -96,8 +96,7 @@ const fn items_per_second(signal: Signal) -> f64 {
 }
 
 fn is_unreachable(endpoint: &str) -> bool {
-    let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
-    address.split([':', '/']).next().is_some_and(|host| host.ends_with(".invalid"))
+    endpoint.parse::<http::Uri>().is_ok_and(|uri| uri.host().is_some_and(|host| host.ends_with(".invalid")))
 }
 
 #[cfg(test)]

@@ -1,11 +1,16 @@
 //! What the sources of the demo fleet send. One floods and one has gone silent, each in one region.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use agent_config::graph;
 use fleet_model::assignment::delivery::Signal;
 use fleet_model::usage::report::{Count, Report};
 use fleet_model::usage::{Kind, Records, Severity, Source, sum, unclassified};
 use opamp_proto::wire::AgentConfigMap;
+
+use super::processors::Processor;
+use super::records;
 
 const HISTORY: Duration = Duration::from_hours(5);
 /// How long ago the trouble began when the demo starts.
@@ -13,8 +18,8 @@ const INCIDENT: Duration = Duration::from_mins(9);
 const FLOODING: (&str, &str) = ("shop", "eu-west");
 const SILENT: (&str, &str) = ("billing", "us-east");
 const FLOOD_FACTOR: f64 = 24.0;
-/// The console's name for a filter on the flooding service. A simulated Collector takes it to drop the flood.
-const FLOOD_FILTER: &str = "filter/reduce-shop";
+/// How many records of each source and severity show what a pipeline keeps.
+const PROBES: usize = 100;
 const EXPORTER: &str = "otlphttp/backend";
 
 /// Each service's records a second on one agent, and their size.
@@ -30,21 +35,52 @@ const SERVICES: [(&str, Signal, f64, u32); 9] = [
     ("billing", Signal::Logs, 26.0, 450),
 ];
 
+/// The share of each source's records that a configuration keeps, in the order of `Severity::ALL`.
+#[derive(Default)]
+pub(super) struct Shares(BTreeMap<(&'static str, Signal), [f64; Severity::ALL.len()]>);
+
+impl Shares {
+    /// A processor that is not simulated keeps everything.
+    pub(super) fn of(config: &AgentConfigMap) -> Self {
+        let mut shares = Self::default();
+        let Some(root) = graph::effective_root(config) else { return shares };
+        for pipeline in graph::from_effective(config) {
+            let Some(signal) = pipeline.name.split('/').next().and_then(Signal::of) else { continue };
+            let [_, listed, _] = &pipeline.lists;
+            let mut processors: Vec<_> =
+                listed.iter().filter_map(|listed| Processor::new(&root, &listed.id, signal).ok()).collect();
+            processors.retain(|processor| matches!(processor, Processor::Filter(_) | Processor::Sampler(_)));
+            if processors.is_empty() {
+                continue;
+            }
+            for (service, ..) in SERVICES.into_iter().filter(|service| service.1 == signal) {
+                let share = |severity| {
+                    let mut kept = records::of_source(signal, service, severity, PROBES);
+                    for processor in &processors {
+                        kept = processor.run(&kept).unwrap_or(kept);
+                    }
+                    kept.len() as f64 / PROBES as f64
+                };
+                shares.0.insert((service, signal), Severity::ALL.map(share));
+            }
+        }
+        shares
+    }
+}
+
 /// The reports that give an agent a past. The server knows their IDs again when the demo restarts.
 pub(super) fn history(region: &str) -> [Report; 2] {
-    let before = report(region, HISTORY, None, FLOOD_FACTOR);
-    let incident = report(region, INCIDENT, Some(INCIDENT), FLOOD_FACTOR);
+    let before = report(region, HISTORY, None, &Shares::default());
+    let incident = report(region, INCIDENT, Some(INCIDENT), &Shares::default());
     [Report { id: Some(1), age_ms: incident.length_ms, ..before }, Report { id: Some(2), ..incident }]
 }
 
 /// The counts of the last `length`, for an agent that has run for `uptime`.
-pub(super) fn latest(region: &str, length: Duration, uptime: Duration, running: &AgentConfigMap) -> Report {
-    let is_filtered =
-        running.config_map.values().any(|file| String::from_utf8_lossy(&file.body).contains(FLOOD_FILTER));
-    report(region, length, Some(INCIDENT + uptime), if is_filtered { 0.0 } else { FLOOD_FACTOR })
+pub(super) fn latest(region: &str, length: Duration, uptime: Duration, shares: &Shares) -> Report {
+    report(region, length, Some(INCIDENT + uptime), shares)
 }
 
-fn report(region: &str, length: Duration, incident: Option<Duration>, flood: f64) -> Report {
+fn report(region: &str, length: Duration, incident: Option<Duration>, shares: &Shares) -> Report {
     let mut counts = Vec::new();
     for (name, signal, rate, bytes) in
         SERVICES.into_iter().filter(|(name, ..)| *name != SILENT.0 || region == SILENT.1)
@@ -58,9 +94,12 @@ fn report(region: &str, length: Duration, incident: Option<Duration>, flood: f64
                 idle = since;
             }
             Some(_) if (name, region) == FLOODING && signal == Signal::Logs => {
-                records[Severity::Debug as usize] += (usual * flood) as u64;
+                records[Severity::Debug as usize] += (usual * FLOOD_FACTOR) as u64;
             }
             _ => {}
+        }
+        for (count, share) in records.iter_mut().zip(shares.0.get(&(name, signal)).into_iter().flatten()) {
+            *count = (*count as f64 * share).round() as u64;
         }
         let source = Source::new(signal, Kind::Service, name);
         counts.push(Count { source, records, idle_ms: idle.as_millis() as u64, record_bytes: Some(bytes) });
@@ -84,19 +123,41 @@ fn logs(records: f64) -> Records {
 
 #[cfg(test)]
 mod tests {
-    use opamp_proto::wire::AgentConfigFile;
+    use serde_json::json;
 
     use super::*;
+    use crate::dev::agent::config;
+
+    /// The records of a minute of each service that sends a signal, behind a filter.
+    fn counted(signal: Signal, condition: &str) -> BTreeMap<String, u64> {
+        let filter = json!({ "log_conditions": [condition], "trace_conditions": [condition], "metric_conditions": [condition] });
+        let pipeline = json!({ "receivers": ["otlp"], "processors": ["filter"], "exporters": ["otlp"] });
+        let text = json!({ "processors": { "filter": filter }, "service": { "pipelines": { signal.as_str(): pipeline } } });
+        let shares = Shares::of(&config(&text.to_string()));
+        let mut counts = latest(FLOODING.1, Duration::from_mins(1), Duration::ZERO, &shares).counts;
+        counts.retain(|count| count.source.signal == signal && count.source.kind == Kind::Service);
+        counts.into_iter().map(|count| (count.source.name, sum(&count.records))).collect()
+    }
 
     #[test]
-    fn the_consoles_filter_ends_the_flood() {
-        let debug_records = |body: &'static str| -> u64 {
-            let file = AgentConfigFile { body: body.into(), ..AgentConfigFile::default() };
-            let running = AgentConfigMap { config_map: [(String::new(), file)].into() };
-            let report = latest(FLOODING.1, Duration::from_mins(1), Duration::ZERO, &running);
-            report.counts.iter().map(|count| count.records[Severity::Debug as usize]).sum()
-        };
-        assert!(debug_records("processors: {batch: }") > 0);
-        assert_eq!(debug_records("processors: {filter/reduce-shop-logs-drop: }"), 0);
+    fn a_filter_reduces_its_own_source_and_no_other() {
+        for (service, signal, ..) in SERVICES.into_iter().filter(|service| service.0 != SILENT.0) {
+            let mut expected = counted(signal, "false");
+            assert!(expected.insert(service.to_owned(), 0).unwrap() > 0);
+            assert_eq!(
+                counted(signal, &format!(r#"resource.attributes["service.name"] == "{service}""#)),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_tenth_of_one_services_traces_is_kept() {
+        let all = counted(Signal::Traces, "false");
+        let condition =
+            r#"resource.attributes["service.name"] == "checkout" and SHA256(span.trace_id.string) >= "199a""#;
+        let kept = counted(Signal::Traces, condition);
+        assert!((all["checkout"] / 25..all["checkout"] / 6).contains(&kept["checkout"]), "{kept:?}");
+        assert_eq!(kept["shop"], all["shop"]);
     }
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use api::session::Login;
-use api::tokens::NewToken;
-use api::{Client, Trust};
+use api_base::Trust;
+use api_base::session::Login;
+use fleet_api::Client;
+use fleet_api::tokens::NewToken;
 use opamp_proto::wire::{AgentToServer, ComponentHealth};
 use testkit::raw::Connection;
 use testkit::{until, until_async};
@@ -17,10 +18,10 @@ use crate::process::{Sandbox, Server};
 const AGENTS: u8 = 40;
 
 async fn log_in(server: &Server, password: &str) -> Client {
-    let client = Client::new(&server.ready.console, &Trust::System, None).unwrap();
+    let client = api_base::Client::new(&server.ready.console, &Trust::System, None).unwrap();
     let login = Login { username: "admin".to_owned(), password: password.to_owned(), want_token: true };
     let session = client.login(&login).await.unwrap();
-    client.with_token(session.token)
+    client.with_token(session.token).into()
 }
 
 fn report(number: u8, sequence_num: u64, full: bool) -> AgentToServer {
@@ -117,7 +118,7 @@ async fn write_until_killed(client: Client, server: Server) -> BTreeSet<String> 
             let mut written = BTreeSet::new();
             for number in 0.. {
                 let label = format!("token-{number}");
-                let new = NewToken { label: label.clone(), expires_in_seconds: None };
+                let new = NewToken { label: label.clone(), ..Default::default() };
                 match client.create_token(&new).await {
                     Ok(_) => drop(written.insert(label)),
                     Err(_) if stop.load(Ordering::SeqCst) => break,

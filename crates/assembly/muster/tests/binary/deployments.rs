@@ -311,6 +311,16 @@ fn backups_find_a_volume_by_its_service() {
     check_names();
     assert!(run_err(sandbox, &["backups", "create", "cache"], 3).contains("muster volumes list"));
     run_err(sandbox, &["backups", "rm", "vol_1", "--yes"], 2);
+
+    assert!(run_err(sandbox, &["backups", "restore", "shop"], 3).contains("shop has no backup to restore"));
+    assert!(run_ok(sandbox, &["backups", "timeline", "shop"]).contains("muster backups create shop"));
+    for verb in ["cancel", "undo"] {
+        assert!(run_err(sandbox, &["backups", verb, "shop"], 3).contains("has no restore"));
+    }
+    assert!(run_err(sandbox, &["backups", "create", "shop", "--mode", "stop"], 2).contains("shop/VOLUME"));
+    // This host runs no jobs.
+    let (code, _, stderr) = run(sandbox, &["backups", "create", "shop"]);
+    assert!(code == 1 && stderr.contains("3 of 3 volumes of shop are not backed up"), "{stderr}");
     fixture.server.stop();
 }
 

@@ -43,6 +43,12 @@ fn a_host_agent_joins_over_tls_caches_its_desired_state_and_learns_of_its_remova
     let host = || json(&sandbox, &["hosts", "show", "one"]);
     wait_until_some(|| host().to_string(), || (host()["state"] == "online").then_some(()));
     wait_until_some(|| server.log(), || options.cache().exists().then_some(()));
+
+    let scoped = json(&sandbox, &["api-tokens", "create", "team", "--host-selector", "*"]);
+    let mut show = sandbox.command(&["hosts", "show", "one"]);
+    let shown = show.env("MUSTER_TOKEN", scoped["token"].as_str().unwrap()).output().unwrap();
+    assert!(text(&shown.stdout).contains("online"), "a scoped user sees it: {}", text(&shown.stderr));
+
     run_ok(&sandbox, &["hosts", "rm", "one", "--yes"]);
     let status = || host_agent::status(&options).unwrap().running;
     wait_until_some(|| format!("{:?}", status()), || status().filter(|status| status.removed));

@@ -5,6 +5,7 @@
 mod access;
 mod assignments;
 mod backup;
+mod backup_data;
 mod bench;
 mod cli;
 mod complete;
@@ -22,6 +23,7 @@ mod hosting;
 mod init;
 #[cfg(target_os = "linux")]
 mod install_scripts;
+mod older_server;
 mod operations;
 mod operator;
 mod pasted_input;

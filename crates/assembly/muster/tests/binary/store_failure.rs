@@ -66,9 +66,10 @@ fn s7_while_the_store_fails_new_agents_are_unavailable_and_reports_are_kept_unti
         let mut fresh = Connection::websocket(server.opamp(), &headers).await;
         assert!(fresh.round_trip(&report(2, 0, "fresh")).await.error_response.is_none());
         let password = server.ready.admin_password.clone().unwrap();
-        let client = api::Client::new(&server.ready.console, &api::Trust::System, None).unwrap();
-        let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
-        let client = client.clone().with_token(client.login(&login).await.unwrap().token);
+        let client = api_base::Client::new(&server.ready.console, &api_base::Trust::System, None).unwrap();
+        let login = api_base::session::Login { username: "admin".to_owned(), password, want_token: true };
+        let token = client.login(&login).await.unwrap().token;
+        let client = fleet_api::Client::from(client.with_token(token));
         // The first report was in the failed batch; the second arrived while that batch was pending.
         for (uid, status) in [
             ("01010101-0101-0101-0101-010101010101", "meanwhile"),

@@ -1,10 +1,12 @@
 //! What users do with agents: labels, pins, secrets, restarts, forgetting them, and enrolment tokens.
 
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::{AGENTS, Model, USERS, configs, prepare_change, selector, team_of, text, user};
 use crate::api::{Api, TEAMS};
 use crate::operation::{Arguments, Operation};
+use crate::violation::Invariant;
 use crate::world::World;
 
 /// One agent, or all of a team.
@@ -49,7 +51,7 @@ pub(super) static OPERATIONS: [Operation; 8] = [
         weight: 3,
         routes: &["POST /restarts"],
         arguments: &[TARGETS],
-        run: |world, arguments| Box::pin(command(world, "/restarts", arguments[0])),
+        run: |world, arguments| Box::pin(restart(world, arguments[0])),
     },
     Operation {
         name: "forget-agents",
@@ -57,7 +59,7 @@ pub(super) static OPERATIONS: [Operation; 8] = [
         weight: 2,
         routes: &["POST /agents/forget"],
         arguments: &[TARGETS],
-        run: |world, arguments| Box::pin(command(world, "/agents/forget", arguments[0])),
+        run: |world, arguments| Box::pin(forget(world, arguments[0])),
     },
     Operation {
         name: "validate-config",
@@ -151,9 +153,47 @@ pub(super) async fn set_key(world: &mut World, team: &'static str, choice: &str)
     change(world, (team, team), [("POST", &format!("{path}/preview")), ("PUT", &at_once)], body).await;
 }
 
-async fn command(world: &mut World, path: &str, target: &str) {
+async fn forget(world: &mut World, target: &str) {
     let body = select(world, target).await;
-    world.api.call(team_of(target), "POST", path, body).await;
+    world.api.call(team_of(target), "POST", "/agents/forget", body).await;
+}
+
+async fn restart(world: &mut World, target: &str) {
+    let body = select(world, target).await;
+    let requested_at = Instant::now();
+    let (status, restart) = world.api.call(team_of(target), "POST", "/restarts", body).await;
+    if status < 300 {
+        world.fleet.restarts.push((text(&restart["id"]).to_owned(), requested_at, world.faults.rewinds));
+    }
+}
+
+/// An agent that reports results is shown as restarted only if a command has since made it start a Collector.
+pub(super) async fn check_restarts(world: &mut World) {
+    for (id, requested_at, rewinds) in std::mem::take(&mut world.fleet.restarts) {
+        // A restored database reuses the IDs of the restarts that it lost.
+        if rewinds != world.faults.rewinds {
+            continue;
+        }
+        let Some(restart) = world.api.get(&format!("/restarts/{id}")).await else { continue };
+        let rows = restart["agents"].as_array().unwrap();
+        for (name, agent) in &world.fleet.agents {
+            let truth = agent.truth();
+            let uid = truth.installation.uid.to_string();
+            let Some(row) = rows.iter().find(|row| row["instance_uid"] == uid) else { continue };
+            let has_restarted = truth.restarted_at.is_some_and(|at| at >= requested_at);
+            if row["reports_result"] == true && row["state"] == "restarted" && !has_restarted {
+                let evidence = format!("{name}: {row}");
+                world.violations.report(
+                    Invariant::TrueStatus,
+                    "a restart that did not happen is shown",
+                    evidence,
+                );
+            }
+        }
+        if restart["done"] == false {
+            world.fleet.restarts.push((id, requested_at, rewinds));
+        }
+    }
 }
 
 async fn validate(world: &mut World, config: &str, variant: &str) {

@@ -81,6 +81,7 @@ impl Model {
             seed: random.u64(..),
             polls: false,
             gateway: None,
+            trust_anchor: self.trust_anchor.clone().filter(|_| random.bool()),
         });
         self.outage_ends.get(team).inspect(|end| agent.fail_backend_until(**end));
         agent.start();

@@ -31,6 +31,11 @@ pub(super) async fn read_agents(world: &mut World) -> BTreeMap<&'static str, Val
         if world.fleet.subjects.get(name).is_none_or(|(known, _)| *known != subject) {
             world.fleet.subjects.insert(name, (subject, Instant::now()));
         }
+        if row["conditions"].as_array().into_iter().flatten().any(|it| it["reason"] == "held") {
+            world.fleet.held.insert(name);
+        } else {
+            world.fleet.held.remove(name);
+        }
         trace_shown(format_args!("agent {name}"), &row);
         rows.insert(name, row);
     }

@@ -12,7 +12,7 @@ use super::ledger::repository;
 use super::{Model, PROJECTS, list, project_items, project_of, team_of, text};
 use crate::run::trace_shown;
 use crate::violation::Invariant;
-use crate::world::{Breakage, World};
+use crate::world::{Breakage, CHECK_INTERVAL, World};
 
 /// The server may go by an old report until it declares the host offline, after 60 s of silence. A cron job
 /// that was held comes due again within this time, too.
@@ -254,7 +254,8 @@ fn broken_promises(model: &Model, project: &str, rewinds: u32) -> Vec<Suspicion>
         let replicas = model.replicas(project, text(&service["name"]));
         let evidence = format!("{project}/{} after deployment {}", text(&service["name"]), deployment["id"]);
         let is_new = ["new", "changed"].contains(&text(&service["change"]));
-        if service["change"] != "unchanged" && service["replicas_after"] != replicas.active {
+        let is_short = service["change"] != "unchanged" && service["replicas_after"] != replicas.active;
+        if is_short && model.down_after_revert(project).iter().all(|it| it["name"] != service["name"]) {
             return Some((
                 Invariant::TruePlan,
                 "a deployment is done without the replicas of its plan",
@@ -273,6 +274,15 @@ fn broken_promises(model: &Model, project: &str, rewinds: u32) -> Vec<Suspicion>
 }
 
 impl Model {
+    /// The services that are shown as failed after a host has gone back in time. It lacks newer volumes, for which no
+    /// plan is to blame.
+    fn down_after_revert(&self, project: &str) -> Vec<&Value> {
+        if !self.ledger(project).is_reverted {
+            return Vec::new();
+        }
+        self.shown.services.iter().filter(|it| it["project"] == project && it["state"] == "failed").collect()
+    }
+
     /// A release is not blamed while a database of its project is down.
     fn has_working_data(&self, project: &str) -> bool {
         self.hosts_of(project)
@@ -288,8 +298,10 @@ fn vanished_services(model: &Model, project: &'static str) -> Vec<Suspicion> {
                 .any(|it| it.spec.project == project && repository(&it.spec.image.reference) == image)
         })
     };
-    let gone: Vec<_> = model.ledger(project).established.iter().filter(|it| !exists(it)).cloned().collect();
-
+    let mut gone: Vec<String> =
+        model.ledger(project).established.iter().filter(|it| !exists(it)).cloned().collect();
+    let down = model.down_after_revert(project);
+    gone.retain(|image| down.iter().all(|it| repository(text(&it["image"])) != image.as_str()));
     let suspicion =
         |image| (Invariant::TruePlan, "a service is gone without a plan", format!("{image} of {project}"));
     gone.into_iter().filter(|_| !model.shown.is_deploying(project)).map(suspicion).collect()
@@ -377,8 +389,9 @@ pub(super) async fn settle(world: &World, project: &'static str) {
     // A failure that began during the watch is still judged after it.
     let is_bad =
         |it: &Value| it["project"] == project && model.replicas(project, text(&it["name"])).has_bad_image;
-    let is_in_overtime =
-        model.ledger(project).watched_at.is_some_and(|at| at.elapsed() < scheduler::watch::OVERTIME);
+    // The watch may have lasted until just before the first check that no longer saw it.
+    let overtime = scheduler::watch::OVERTIME + CHECK_INTERVAL;
+    let is_in_overtime = model.ledger(project).watched_at.is_some_and(|at| at.elapsed() < overtime);
     let is_watched = is_watched || (is_in_overtime && model.shown.services.iter().any(is_bad));
     let is_behind = |host: &Value| project_of(text(&host["name"])) == project && host["in_sync"] != true;
     if !model.is_under_control(project)

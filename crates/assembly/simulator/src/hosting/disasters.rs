@@ -47,7 +47,7 @@ pub(super) static OPERATIONS: [Operation; 2] = [
 pub(super) struct Database {
     pub(super) host: ModelHost,
     volume: String,
-    rows: Rows,
+    pub(super) rows: Rows,
 }
 
 fn database(world: &World, project: &str) -> Option<Database> {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use control_plane::recovery::Purpose;
-use serde_json::Value;
+use serde_json::{Value, json};
 use server_base::simulation::Simulation;
 use tokio::time::sleep;
 
@@ -13,6 +13,7 @@ use super::compose::CRON_JOB;
 use super::disasters::{BACKUP_TIME, back_up, calm_database, replacement_token, start_backup};
 use super::ledger::SPARE;
 use super::{operation, text};
+use crate::api::Api;
 use crate::bucket::{Kit, TARGET};
 use crate::faults;
 use crate::models::host::{Event, ModelHost, Site};
@@ -36,11 +37,13 @@ async fn drill(world: &mut World, arguments: Arguments<'_>) {
     let project = arguments[0];
     let purpose = if arguments[1] == "declared" { Purpose::Drill } else { Purpose::Replacement };
     let kit = Kit::save(world).await;
-    if calm_database(world, project).await.is_none() {
-        return;
-    }
+    let Some(first) = calm_database(world, project).await else { return };
     let Some(saved) = back_up(world, project).await else { return };
     let Some(database) = calm_database(world, project).await else { return };
+    // After a move, the server's backup may name the other host, which this drill does not replace.
+    if database.host.name != first.host.name {
+        return;
+    }
     world.server.stop().await;
     let simulation = Simulation::current().unwrap();
     let objects = simulation.objects().await;
@@ -72,6 +75,18 @@ fn is_cron_job(event: &Event) -> bool {
     matches!(event, Event::JobStarted(spec) if spec.command.iter().flatten().any(|word| word == CRON_JOB))
 }
 
+/// A server that takes itself for the real one waits for a move's new host, which may have newer data.
+async fn give_up_moves(api: &Api) {
+    let mut moves = api.items("/moves").await;
+    moves.retain(|it| it["state"] == "copying" || it["state"] == "finishing");
+    for it in moves {
+        // Only a move that has noticed its doubt can be forced.
+        sleep(NOTICE_TIME).await;
+        let path = format!("/moves/{}/cancel", text(&it["id"]));
+        api.call("admin", "POST", &path, json!({ "force": true })).await;
+    }
+}
+
 /// Recovers the server and one host, takes a backup there, and returns what has happened on the spare machine.
 async fn run_copy(world: &World, kit: &Kit, purpose: Purpose, host: &str) -> Vec<Event> {
     let mut server = Server::new();
@@ -89,6 +104,9 @@ async fn run_copy(world: &World, kit: &Kit, purpose: Purpose, host: &str) -> Vec
     let (events, mut received) = tokio::sync::mpsc::unbounded_channel();
     let site = Site { server: server.console, events, ..world.hosting.site.clone() };
     let spare = ModelHost::join(SPARE, &replacement_token(&api, host).await, &site, world.seed).await;
+    if purpose == Purpose::Replacement {
+        give_up_moves(&api).await;
+    }
     sleep(DRILL_TIME).await;
     start_backup(&api, super::project_of(host)).await;
     sleep(BACKUP_TIME).await;

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use opamp_attestation::TrustAnchor;
 use opamp_proto::InstanceUid;
 pub use supervisor::Supervisor;
 use tokio::sync::Notify;
@@ -44,6 +45,15 @@ pub struct Installation {
     pub polls: bool,
     /// Where its WebSocket goes instead of the server.
     pub gateway: Option<SocketAddr>,
+    /// The server's root as of the start of the run, which every restart and restore must keep.
+    pub trust_anchor: Option<TrustAnchor>,
+}
+
+impl Installation {
+    /// The root that messages must be signed under.
+    fn required_anchor(&self) -> Option<&TrustAnchor> {
+        self.trust_anchor.as_ref().filter(|_| self.style == Style::Muster)
+    }
 }
 
 /// What an agent did with the server's offers.

@@ -57,11 +57,6 @@ const ENDINGS: [&str; 3] = ["wait 1s", "wait 2m", "wait 8m"];
 type Template = (&'static Operation, Vec<Vec<&'static str>>);
 
 impl Script {
-    /// Whether a step restores the server, moves its clock or causes a disaster.
-    pub fn has_rare_step(&self) -> bool {
-        self.steps.iter().any(|step| RARE_FEATURES.contains(&step.operation.feature))
-    }
-
     /// Generates a seed's script.
     pub fn generate(seed: u64) -> Self {
         let random = &mut Rng::with_seed(seed);

@@ -41,6 +41,8 @@ fn attempt(token: &str, machine: &str, number: u8) -> JoinAttempt {
         agent_version: "0.1.0".to_owned(),
         requested_name: "web".to_owned(),
         new_id: id(number),
+        previous: None,
+        may_take_over: false,
         host_token: TokenHash::of(&format!("host-{number}")),
         mesh: "10.98.0.0/29".parse().unwrap(),
         now: RunningTime(10),

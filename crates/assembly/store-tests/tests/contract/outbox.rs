@@ -38,7 +38,7 @@ async fn a_full_outbox_drops_no_alert_and_takes_more_once_it_drains() {
         assert!(!join_all((0..50).map(|_| queue())).await.contains(&false));
     }
     assert!(!queue().await);
-    store.raise_event(Event::deployment_failed("1", "shop", "", true), NOW).await.unwrap();
+    store.raise_event(Event::deployment_failed("1", "shop", "", "", true), NOW).await.unwrap();
     let due = store.due_deliveries(KEY.to_owned(), NOW).await.unwrap();
     assert_eq!((due.len(), due[0].number, &*due[1_000].event), (1_001, 1, "deployment.failed"));
 

@@ -27,7 +27,7 @@ async fn old_channels_get_events_and_the_alerts_that_were_given_up() {
     let sent = store.sent_alerts("channel/ops".to_owned()).await.unwrap();
     assert_eq!((sent[&1].count, sent[&2].count), (1, 0));
 
-    store.raise_event(Event::deployment_failed("1", "shop", "", true), NOW).await.unwrap();
+    store.raise_event(Event::deployment_failed("1", "shop", "", "", true), NOW).await.unwrap();
     for (key, newest) in [("channel/ops", "deployment.failed"), ("ops", "backup.failed")] {
         assert_eq!(store.deliveries(key.to_owned(), 1).await.unwrap()[0].event, newest);
     }

@@ -5,6 +5,7 @@
 mod backup;
 mod channels;
 mod crash;
+mod deployment_stages;
 mod fixture;
 mod import;
 mod index;

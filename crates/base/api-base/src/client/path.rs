@@ -1,5 +1,10 @@
 //! Builds request paths and query strings, escaping user input.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// All but the unreserved characters of RFC 3986.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
 /// Appends the parameters that have a value to `path`.
 pub fn with_query(path: &str, parameters: &[(&str, Option<String>)]) -> String {
     let pairs = parameters
@@ -13,15 +18,7 @@ pub fn with_query(path: &str, parameters: &[(&str, Option<String>)]) -> String {
 
 /// Percent-encodes user input for use as a path segment or query value.
 pub fn percent_encode(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -159,7 +159,7 @@ fn read_destination(
     Destination { target, from, to, username, secret_stdin, smtp_ca_file }: Destination,
 ) -> Result<ChannelDestination, Failure> {
     let input = |description| {
-        crate::input::secret_text(std::io::stdin(), description)
+        crate::input::text(std::io::stdin(), description)
             .map(|it| it.trim_end_matches(['\r', '\n']).to_owned())
     };
     let mut destination = ChannelDestination {
@@ -252,9 +252,7 @@ fn silence_row(silence: &Silence) -> Vec<String> {
 }
 
 fn rule_row(rule: &AlertRule) -> Vec<String> {
-    let format_duration = |seconds: u64| {
-        if seconds.is_multiple_of(60) { format!("{}m", seconds / 60) } else { format!("{seconds}s") }
-    };
+    let format_duration = |seconds| model::duration::to_text(std::time::Duration::from_secs(seconds));
     let state = if rule.enabled { "enabled" } else { "disabled" }.to_owned();
     let (delay, resolve_after) =
         (format_duration(rule.delay_seconds), format_duration(rule.resolve_after_seconds));

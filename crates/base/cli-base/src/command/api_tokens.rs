@@ -40,7 +40,7 @@ fn row(token: &ApiToken) -> Vec<String> {
         sanitize(&token.label),
         token.role.clone(),
         sanitize(&token.created_by),
-        if token.revoked_at.is_some() { "revoked" } else { "valid" }.to_owned(),
+        token.state.clone(),
         token.created_at.clone(),
         or_never(&token.expires_at),
         or_never(&token.last_used_at),

@@ -6,9 +6,8 @@ use std::time::SystemTime;
 
 use api_base::ClientError;
 use api_base::audit::{AuditFilter, AuditItem, AuditPage};
+use jiff::Timestamp;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::args::Global;
 use crate::args::access::{AuditArgs, ExportFormat};
@@ -52,13 +51,12 @@ pub fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
 /// Converts a duration before now, or any time of [`time_flag`], to an RFC 3339 timestamp.
 pub fn parse_time(flag: &str, text: &str, now: SystemTime) -> Result<String, Failure> {
     if let Some(ago) = model::duration::parse_duration(text) {
-        let then = OffsetDateTime::from(now).checked_sub(ago.try_into().unwrap_or(time::Duration::ZERO));
-        let then =
-            then.and_then(|then| then.replace_nanosecond(0).ok()).and_then(|then| then.format(&Rfc3339).ok());
+        let then = now.checked_sub(ago).and_then(|then| Timestamp::try_from(then).ok());
+        let then = then.map(|then| format!("{then:.0}"));
         return then.ok_or_else(|| Failure::usage(format!("--{flag}: {text} is too far in the past")));
     }
-    if OffsetDateTime::parse(text, &Rfc3339).is_ok() {
-        return Ok(text.to_owned());
+    if let Ok(at) = text.parse::<Timestamp>() {
+        return Ok(at.to_string());
     }
     let start_of_day =
         (flag == "since" && matches!(text, "today" | "yesterday")).then(|| format!("{text} 00:00"));
@@ -116,7 +114,7 @@ fn fields(path: &str, value: &Value) -> BTreeMap<String, String> {
     let child = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
     let plain = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
     let seconds = value.as_i64().filter(|at| path.ends_with("_at") && *at > 0).map(|at| at / 1000);
-    let time = seconds.and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok()?.format(&Rfc3339).ok());
+    let time = seconds.and_then(|at| Timestamp::from_second(at).ok()).map(|at| at.to_string());
     let text = match value {
         Value::Null => String::new(),
         Value::Object(all) => return all.iter().flat_map(|(name, it)| fields(&child(name), it)).collect(),
@@ -201,7 +199,7 @@ mod tests {
         assert_eq!(read("30m").as_deref(), Ok("1970-01-10T23:30:00Z"));
         assert_eq!(read("2h").as_deref(), Ok("1970-01-10T22:00:00Z"));
         assert_eq!(read("7d").as_deref(), Ok("1970-01-04T00:00:00Z"));
-        assert_eq!(read("2026-11-30T03:04:05+01:00").as_deref(), Ok("2026-11-30T03:04:05+01:00"));
+        assert_eq!(read("2026-11-30T03:04:05+01:00").as_deref(), Ok("2026-11-30T02:04:05Z"));
         assert_eq!(read("yesterday 14:00 UTC").as_deref(), Ok("1970-01-10T14:00:00Z"));
         assert_eq!(read("yesterday"), read("yesterday 00:00"));
         assert_eq!(read("someday"), Err("--since: invalid time \"someday\"".to_owned()));

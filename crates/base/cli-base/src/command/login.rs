@@ -10,6 +10,7 @@ use api_base::session::sign_in::{TOTP_REQUIRED, TotpLogin};
 use api_base::session::{Login, Session};
 use api_base::{Client, ClientError, Trust};
 use serde::Serialize;
+use url::Url;
 
 use crate::args::{Connection, Global, LoginArgs, WhoamiArgs};
 use crate::context::{self, Context, Contexts, MakeCurrent, trust};
@@ -25,6 +26,7 @@ pub fn login(args: LoginArgs, global: &Global) -> Result<(), Failure> {
 async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
     let url = args.url.trim_end_matches('/').to_owned();
     let (client, pin) = trusted_client(&url, args.fingerprint.as_deref(), global).await?;
+    let client = client.on_older_server(Some(context::warn_of_older_server));
     let (token, identity, expires_at) = if let Some(rule) = &args.method.ci {
         let issued = ci::log_in(&client, rule, args.method.audience.as_deref()).await?;
         (Some(issued.token), format!("ci:{rule}"), issued.expires_at)
@@ -35,7 +37,7 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
         };
         (session.token, session.user.name, session.expires_at)
     };
-    let name = global.context.clone().unwrap_or_else(|| host_of(&url));
+    let name = global.context.clone().or_else(|| host_of(&url)).unwrap_or_else(|| url.clone());
     let mut contexts = Contexts::load()?;
     let previous = contexts.current.clone();
     let switch = if args.keep_current { MakeCurrent::IfUnset } else { MakeCurrent::Always };
@@ -55,8 +57,7 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn with_password(client: &Client, args: &LoginArgs) -> Result<Session, Failure> {
-    // Older servers do not have this route.
-    if client.sign_in_methods().await.is_ok_and(|methods| !methods.password) {
+    if !client.sign_in_methods().await?.password {
         return Err(Failure::new(Kind::Refused, "password login is off on this server")
             .hint("Add --sso. To recover, run on the server's machine: muster admin reset-login"));
     }
@@ -148,13 +149,8 @@ async fn probe(client: &Client) -> Result<(), ClientError> {
 
 /// Fetches the fingerprint of the CA key that the server presents, without verifying it.
 async fn presented_ca_key(url: &str) -> Result<[u8; 32], Failure> {
-    let parsed = url.strip_prefix("https://").unwrap_or(url);
-    let authority = parsed.split('/').next().unwrap_or_default();
-    let (host, port) = match authority.rsplit_once(':') {
-        Some((host, port)) if !port.contains(']') => (host, port.parse().unwrap_or(443)),
-        _ => (authority, 443),
-    };
-    let keys = presented_keys(host, port).await;
+    let parsed = Url::parse(url).map_err(|error| Failure::of(&error))?;
+    let keys = presented_keys(parsed.host_str().unwrap_or_default(), parsed.port().unwrap_or(443)).await;
     let keys = keys.map_err(|error| Failure::new(Kind::Failed, format!("cannot reach {url}: {error}")))?;
     keys.last().copied().ok_or_else(|| Failure::new(Kind::Failed, format!("{url} presented no certificate")))
 }
@@ -186,8 +182,8 @@ fn confirm_fingerprint(url: &str, key: &[u8; 32]) -> Result<(), Failure> {
 pub fn password(from_stdin: bool, user: &str) -> Result<String, Failure> {
     let failed = |error: io::Error| Failure::new(Kind::Usage, format!("cannot read the password: {error}"));
     if from_stdin {
-        let text = crate::input::secret_text(io::stdin(), "the password")
-            .map_err(|it| Failure::usage(it.to_string()))?;
+        let text =
+            crate::input::text(io::stdin(), "the password").map_err(|it| Failure::usage(it.to_string()))?;
         return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
     }
     if !io::stdin().is_terminal() {
@@ -202,9 +198,9 @@ fn prompt(text: &str) -> Result<(), Failure> {
     err.write_all(text.as_bytes()).and_then(|()| err.flush()).map_err(|error| Failure::of(&error))
 }
 
-fn host_of(url: &str) -> String {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    rest.split('/').next().unwrap_or(rest).to_owned()
+/// The host and port, with the URL's own spelling, which [`Url`] would normalise.
+fn host_of(url: &str) -> Option<String> {
+    Some(url.parse::<http::Uri>().ok()?.authority()?.to_string())
 }
 
 /// Output of `muster whoami`.
@@ -227,11 +223,7 @@ pub fn whoami(args: &WhoamiArgs, global: &Global) -> Result<(), Failure> {
     let client = context::client(&args.connection, global)?;
     let runtime = runtime()?;
     let session = runtime.block_on(client.session())?;
-    let scope = match runtime.block_on(client.session_scope()) {
-        // Older servers have no scopes.
-        Err(error) if error.status() == Some(404) => None,
-        response => response?.scope,
-    };
+    let scope = runtime.block_on(client.session_scope())?.scope;
     let context_name = context::stored(&contexts, &args.connection, global)?.map(|(name, _)| name);
     // A token that does not expire has the maximum timestamp.
     let expiry = Some(session.expires_at.as_str()).filter(|at| !at.starts_with("9999-"));

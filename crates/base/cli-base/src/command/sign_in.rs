@@ -72,8 +72,7 @@ async fn configure(args: SsoConfigure, global: &Global) -> Result<(), Failure> {
     let stored = client.sign_in_settings().await?.provider;
     let has_other_issuer = |it: &SsoProvider| args.issuer.as_ref().is_some_and(|issuer| *issuer != it.issuer);
     let old = stored.filter(|it| !has_other_issuer(it)).unwrap_or_default();
-    let secret =
-        args.client_secret_stdin.then(|| crate::input::secret_text(std::io::stdin(), "the client secret"));
+    let secret = args.client_secret_stdin.then(|| crate::input::text(std::io::stdin(), "the client secret"));
     let mut parameters = old.parameters;
     parameters.extend(args.parameters);
     parameters.retain(|_, value| !value.is_empty());

@@ -208,8 +208,8 @@ fn prompt_password_change() -> Result<PasswordChange, Failure> {
 
 /// Reads exactly `count` non-empty lines from standard input.
 fn read_stdin_lines(count: usize) -> Result<Vec<String>, Failure> {
-    let text = crate::input::secret_text(io::stdin(), "the password")
-        .map_err(|it| Failure::usage(it.to_string()))?;
+    let text =
+        crate::input::text(io::stdin(), "the password").map_err(|it| Failure::usage(it.to_string()))?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     if lines.len() != count || lines.iter().any(String::is_empty) {
         let expected = if count == 1 { "one line" } else { "two lines, the current and the new password," };

@@ -30,7 +30,7 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
         }
         WebhooksVerb::Create { name, target, events, output, connection } => {
             let url = match target.as_str() {
-                "-" => crate::input::secret_text(std::io::stdin(), "the URL")?,
+                "-" => crate::input::text(std::io::stdin(), "the URL")?,
                 _ => target,
             };
             let new = NewWebhook { name, url: url.trim().to_owned(), events };

@@ -135,8 +135,10 @@ mod tests {
 
     #[test]
     fn events_follow_the_kind_severity_scope_and_choice_of_a_channel() {
-        let events =
-            [Event::deployment_failed("1", "shop", "", true), Event::host_offline("id", "h1", Labels::new())];
+        let events = [
+            Event::deployment_failed("1", "shop", "", "", true),
+            Event::host_offline("id", "h1", Labels::new()),
+        ];
         for (kind, route, expected) in [
             // As stored by a release whose channels had no events.
             ("slack", r#""warning", "scope": null"#, [true, false]),
@@ -154,7 +156,13 @@ mod tests {
 
     #[test]
     fn chat_gets_the_cause_of_a_rollback_without_the_output_of_a_program() {
-        let event = Event::deployment_failed("1", "shop", "web: it is unhealthy: output\nlog line", true);
+        let event = Event::deployment_failed(
+            "1",
+            "shop",
+            "web: it is unhealthy: output",
+            "web: it is unhealthy",
+            true,
+        );
         assert_eq!(event.notice.line, "Cause: web: it is unhealthy");
         assert_eq!(event.data["reason"], "web: it is unhealthy: output");
     }

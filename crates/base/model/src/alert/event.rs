@@ -64,51 +64,6 @@ pub struct Rollout<'a> {
     pub owner: Owner,
 }
 
-/// A note in a deployment's reason, which says what a rollback cannot undo.
-///
-/// The reason is stored and published as text: `SERVICE: CAUSE`, then optionally `: ` and a program's output, then the
-/// notes, then lines of logs. Each note begins with `; ` and its marker, so the markers are part of the stored format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReasonNote {
-    NotRolledBack,
-    PreDeployJob,
-    OneShotService,
-}
-
-impl ReasonNote {
-    const ALL: [Self; 3] = [Self::NotRolledBack, Self::PreDeployJob, Self::OneShotService];
-
-    pub fn marker(self) -> &'static str {
-        match self {
-            Self::NotRolledBack => "not rolled back, because",
-            Self::PreDeployJob => "the pre-deploy job",
-            Self::OneShotService => "the one-shot service",
-        }
-    }
-
-    /// Adds the note to the first line of a reason. Events and logs omit the other lines, which are container output.
-    pub fn append(self, reason: &mut String, text: &str) {
-        let end_of_line = reason.find('\n').unwrap_or(reason.len());
-        reason.insert_str(end_of_line, &format!("; {} {text}", self.marker()));
-    }
-
-    /// Adds a note about the job `name`, unless the reason has one. A rollback passes through several states, and each
-    /// continues the reason of the last.
-    pub fn append_once(self, reason: &mut String, name: &str, text: &str) {
-        if !reason.contains(&format!("{} {name} ", self.marker())) {
-            self.append(reason, &format!("{name} {text}"));
-        }
-    }
-}
-
-/// The first line of a stored reason, without the program's output.
-fn without_output(line: &str) -> String {
-    let note_starts = ReasonNote::ALL.iter().filter_map(|note| line.rfind(&format!("; {} ", note.marker())));
-    let (failure, notes) = line.split_at(note_starts.min().unwrap_or(line.len()));
-    let service_and_cause: Vec<_> = failure.split(": ").take(2).collect();
-    service_and_cause.join(": ") + notes
-}
-
 impl Event {
     /// A gate stopped a rollout. `detail` may quote an agent.
     pub fn rollout_stopped(rollout: Rollout<'_>, is_rolled_back: bool, gate: &str, detail: &str) -> Self {
@@ -150,9 +105,14 @@ impl Event {
         }
     }
 
-    /// `reason` is in the stored format that [`ReasonNote`] describes.
-    pub fn deployment_failed(id: &str, project: &str, reason: &str, is_rolling_back: bool) -> Self {
-        let reason = reason.lines().next().unwrap_or_default();
+    /// `reason` may quote a program, and `cause` must not.
+    pub fn deployment_failed(
+        id: &str,
+        project: &str,
+        reason: &str,
+        cause: &str,
+        is_rolling_back: bool,
+    ) -> Self {
         let outcome = if is_rolling_back { "failed and is rolling back" } else { "failed" };
         let title = format!("Deployment {id} of {project} {outcome}");
         Self {
@@ -162,7 +122,7 @@ impl Event {
             data: json!({"deployment": id, "project": project, "reason": reason}),
             notice: Notice {
                 title,
-                line: format!("Cause: {}", without_output(reason)),
+                line: format!("Cause: {cause}"),
                 next_step: format!("muster deployments show {id}"),
                 path: format!("/deployments/{id}"),
             },
@@ -248,22 +208,6 @@ impl Event {
                 next_step: "muster audit".to_owned(),
                 path: "/activity".to_owned(),
             },
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_note_reaches_chat_once_without_the_output_before_it() {
-        for note in ReasonNote::ALL {
-            let mut reason = "web: it is unhealthy: output\nlog line".to_owned();
-            note.append_once(&mut reason, "migrate", "was started");
-            note.append_once(&mut reason, "migrate", "has run");
-            let line = Event::deployment_failed("1", "shop", &reason, true).notice.line;
-            assert_eq!(line, format!("Cause: web: it is unhealthy; {} migrate was started", note.marker()));
         }
     }
 }

@@ -229,6 +229,19 @@ fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
 }
 
 #[test]
+fn a_final_star_in_a_silence_matches_any_ending() {
+    let silences = |project: Option<&str>, subject: Option<&str>| {
+        let (project, subject) = (project.map(str::to_owned), subject.map(str::to_owned));
+        let silence = Silence { project, subject, until: RunningTime(1), ..Silence::default() };
+        [service("web"), host("h1")].map(|condition| silence.matches(&condition, RunningTime(0)))
+    };
+    assert_eq!(silences(Some("sh*"), None), [true, false]);
+    assert_eq!(silences(Some("sh"), None), [false, false]);
+    assert_eq!(silences(Some("pay*"), None), [false, false]);
+    assert_eq!(silences(None, Some("h*")), [false, true]);
+}
+
+#[test]
 fn a_teams_silence_of_a_shared_host_hides_nothing_from_another_team() {
     let team = |project: &str| Scope::parse(&[project.to_owned()], &["*".to_owned()], &[], &[]).ok();
     let titles = |silenced_in, receiver| {

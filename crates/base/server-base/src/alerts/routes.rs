@@ -149,6 +149,14 @@ async fn create_silence(
     if new.project.as_ref().is_some_and(|it| !caller.can_access_project(it)) {
         return Err(ApiError::forbidden("the project is outside your scope; `muster whoami` shows it"));
     }
+    // Such a silence would match nothing.
+    if new
+        .project
+        .as_ref()
+        .is_some_and(|project| project.strip_suffix('*').unwrap_or(project).contains(['*', '?', ',', ' ']))
+    {
+        return Err(invalid("project", "give one project, or the start of their names followed by *"));
+    }
     let rule = new.rule.map(|name| Rule::of(&name).ok_or_else(|| invalid("rule", unknown_rule(&name))));
     if !(1..=366 * DAY).contains(&new.duration_seconds) {
         return Err(invalid("duration_seconds", "a silence must last between 1 second and 366 days"));

@@ -1,7 +1,8 @@
 //! Cross-origin request detection, from headers that browsers set and pages cannot forge. A cross-site write is
 //! rejected even with a valid cookie and CSRF token.
 
-use axum::http::{HeaderMap, header};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, Uri, header};
 
 /// The Fetch Metadata header that relates a request's initiator to its target.
 const FETCH_SITE: &str = "sec-fetch-site";
@@ -15,14 +16,14 @@ pub fn is_cross_origin(headers: &HeaderMap, public_url: &str) -> bool {
     }
     let Some(origin) = headers.get(header::ORIGIN).map(text) else { return false };
     let host = headers.get(header::HOST).map(text).unwrap_or_default();
-    let authority = authority(&origin);
-    authority.is_empty()
-        || (authority != host && authority != self::authority(&public_url.to_ascii_lowercase()))
+    let Some(origin) = authority(&origin) else { return true };
+    origin != host && Some(origin) != authority(public_url)
 }
 
-/// The host and port of a URL; empty if it has none, as in the origin `null`.
-fn authority(url: &str) -> &str {
-    url.split_once("://").map_or("", |(_, rest)| rest.split(['/', '?', '#']).next().unwrap_or(""))
+/// The host and port of a URL, as written. The origin `null` has none.
+fn authority(url: &str) -> Option<Authority> {
+    let parts = url.parse::<Uri>().ok()?.into_parts();
+    parts.scheme.and(parts.authority)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod invites;
 mod passwords;
 pub(super) mod scope;
 pub(super) mod session;
+pub(super) mod user_sessions;
 mod users;
 
 use utoipa_axum::router::OpenApiRouter;
@@ -22,6 +23,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(users::show, users::change, users::delete))
         .routes(routes!(users::created_access))
         .routes(routes!(users::take_over))
+        .routes(routes!(user_sessions::list))
+        .routes(routes!(user_sessions::revoke))
         .routes(routes!(api_tokens::list, api_tokens::create))
         .routes(routes!(api_tokens::revoke))
         .merge(super::sign_in::router())

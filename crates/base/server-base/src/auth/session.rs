@@ -2,6 +2,7 @@
 //! CSRF token is derived from the secret, which page scripts cannot read.
 
 use axum::http::{HeaderMap, header};
+use cookie::Cookie;
 use model::TokenHash;
 use model::hash::sha256;
 use subtle::ConstantTimeEq;
@@ -93,9 +94,13 @@ fn bearer(headers: &HeaderMap) -> Option<SessionSecret> {
 }
 
 fn cookie(headers: &HeaderMap) -> Option<SessionSecret> {
+    secret(cookies(headers).find(|cookie| cookie.name() == COOKIE)?.value())
+}
+
+/// The well-formed cookies of a request.
+pub(super) fn cookies(headers: &HeaderMap) -> impl Iterator<Item = Cookie<'_>> {
     let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
-    let mut pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    pairs.find(|(name, _)| *name == COOKIE).and_then(|(_, value)| secret(value))
+    lines.flat_map(Cookie::split_parse).flatten()
 }
 
 #[cfg(test)]

@@ -96,16 +96,8 @@ fn parse_grant(
 fn parse_duration_field(field: &str, text: &str, max: Duration) -> Result<Duration, ApiError> {
     let parsed = model::duration::parse_duration(text).filter(|it| !it.is_zero() && *it <= max);
     parsed.ok_or_else(|| {
-        invalid(field, format!("{field} must be a duration from 1s to {}", duration_text(max)))
+        invalid(field, format!("{field} must be a duration from 1s to {}", model::duration::to_text(max)))
     })
-}
-
-fn duration_text(duration: Duration) -> String {
-    match duration.as_secs() {
-        seconds if seconds % 3600 == 0 => format!("{}h", seconds / 3600),
-        seconds if seconds % 60 == 0 => format!("{}m", seconds / 60),
-        seconds => format!("{seconds}s"),
-    }
 }
 
 /// Validates a field that holds a single line of text.

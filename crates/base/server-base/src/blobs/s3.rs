@@ -248,12 +248,12 @@ impl Object {
         Ok(self.client.s3.head(&self.path).await.map_err(io_error)?.version)
     }
 
-    /// Like [`Self::list`], without the requests for one directory directly under this key.
-    pub async fn list_except(&self, skipped: &str) -> io::Result<Vec<(String, u64)>> {
+    /// Like [`Self::list`], without the requests for some directories directly under this key.
+    pub async fn list_except(&self, skipped: &[&str]) -> io::Result<Vec<(String, u64)>> {
         let top = self.client.s3.list_with_delimiter(Some(&self.path)).await.map_err(io_error)?;
         let mut all: Vec<_> = top.objects.iter().filter_map(|it| self.relative(it)).collect();
         let names = top.common_prefixes.iter().filter_map(|it| it.filename().map(str::to_owned));
-        let names: Vec<_> = names.filter(|it| it != skipped).collect();
+        let names: Vec<_> = names.filter(|it| !skipped.contains(&it.as_str())).collect();
         let list = |name: String| async move { self.child(&name).list().await.map(|found| (name, found)) };
         let mut lists = stream::iter(names).map(list).buffered(8);
         while let Some((name, found)) = lists.try_next().await? {
@@ -264,6 +264,11 @@ impl Object {
 
     /// Uploads bytes in one request.
     pub async fn put(&self, content: Vec<u8>) -> io::Result<()> {
+        self.put_bytes(content.into()).await
+    }
+
+    /// Like [`Self::put`], for bytes that the caller still needs.
+    pub async fn put_bytes(&self, content: Bytes) -> io::Result<()> {
         self.require_writable()?;
         let content = &PutPayload::from(content);
         let put = |s3: Arc<dyn Service>| async move {
@@ -323,6 +328,18 @@ impl Object {
     pub async fn list(&self) -> io::Result<Vec<(String, u64)>> {
         let listed = self.client.s3.list(Some(&self.path)).map_err(io_error);
         listed.try_filter_map(|it| std::future::ready(Ok(self.relative(&it)))).try_collect().await
+    }
+
+    /// Like [`Self::list`], with a text for each object that changes when it is rewritten.
+    pub async fn list_with_versions(&self) -> io::Result<Vec<(String, u64, String)>> {
+        let mut listed = self.client.s3.list(Some(&self.path));
+        let mut all = Vec::new();
+        while let Some(found) = listed.try_next().await.map_err(io_error)? {
+            let etag = found.e_tag.as_deref().unwrap_or_default();
+            let version = format!("{} {etag}", found.last_modified.timestamp_millis());
+            all.extend(self.relative(&found).map(|(key, size)| (key, size, version)));
+        }
+        Ok(all)
     }
 
     fn relative(&self, found: &object_store::ObjectMeta) -> Option<(String, u64)> {

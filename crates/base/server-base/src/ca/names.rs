@@ -4,21 +4,45 @@
 use std::net::IpAddr;
 
 use rcgen::SanType;
+use x509_parser::prelude::GeneralName;
 
-/// Returns localhost, the loopback addresses, the hostname, the listen addresses and the host of the public URL. Names
-/// that are invalid in a certificate are skipped.
-pub fn server_names(public_host: Option<&str>, listening: &[IpAddr]) -> Vec<SanType> {
+/// Returns localhost, the loopback addresses, the hostname, the listen addresses and the host of the public URL.
+pub fn server_hosts(public_host: Option<&str>, listening: &[IpAddr]) -> Vec<String> {
     let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
     hosts.extend(hostname());
     hosts.extend(listening.iter().filter(|ip| !ip.is_unspecified()).map(IpAddr::to_string));
     hosts.extend(public_host.map(|host| host.trim_matches(['[', ']']).to_owned()));
+    hosts
+}
+
+/// The [`server_hosts`] as subject alternative names. Names that are invalid in a certificate are skipped.
+pub fn server_names(public_host: Option<&str>, listening: &[IpAddr]) -> Vec<SanType> {
     let mut names: Vec<SanType> = Vec::new();
-    for host in hosts {
+    for host in server_hosts(public_host, listening) {
         let name = match host.parse::<IpAddr>() {
             Ok(ip) => Some(SanType::IpAddress(ip)),
             Err(_) => host.try_into().ok().map(SanType::DnsName),
         };
         names.extend(name.filter(|name| !names.contains(name)));
+    }
+    names
+}
+
+/// The DNS names and IP addresses of a certificate in DER.
+pub fn certificate_names(der: &[u8]) -> Vec<String> {
+    let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else { return Vec::new() };
+    let Ok(Some(extension)) = certificate.subject_alternative_name() else { return Vec::new() };
+    let mut names = Vec::new();
+    for name in &extension.value.general_names {
+        match name {
+            GeneralName::DNSName(name) => names.push((*name).to_owned()),
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                let address = v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+                names.extend(address.ok().map(|address| address.to_string()));
+            }
+            _ => {}
+        }
     }
     names
 }

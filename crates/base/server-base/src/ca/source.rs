@@ -99,6 +99,11 @@ impl CertificateSource {
         Some(leaf.validity().not_after.timestamp())
     }
 
+    /// The DNS names and IP addresses of the current certificate.
+    pub fn names(&self) -> Vec<String> {
+        self.current.0.load().cert.first().map(|leaf| super::certificate_names(leaf)).unwrap_or_default()
+    }
+
     /// Returns a TLS configuration that resolves its certificate from this source on each handshake.
     pub fn server_config(&self, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, rustls::Error> {
         self.config_with(protocols, Arc::new(NoClientAuth))

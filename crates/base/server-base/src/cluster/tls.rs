@@ -13,14 +13,12 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use zeroize::Zeroizing;
 
+use crate::ca::derived_key;
 use crate::secrets::Sealer;
 
 /// The name in every member's certificate.
 const NAME: &str = "muster-cluster";
-/// What precedes the 32 key bytes in an Ed25519 private key (RFC 8410, section 7).
-const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shorter than the listener's idle timeout.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,11 +40,10 @@ impl Transport {
     }
 
     fn try_new(sealer: &Sealer) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let ca_key = Zeroizing::new([PKCS8_PREFIX, &sealer.fingerprint("cluster-ca", b"")].concat());
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.distinguished_name.push(DnType::CommonName, "Muster cluster CA");
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::try_from(&ca_key[..])?)?;
+        let ca = CertifiedIssuer::self_signed(params, derived_key(sealer, "cluster-ca")?)?;
         let key = KeyPair::generate()?;
         let chain = vec![CertificateParams::new([NAME.to_owned()])?.signed_by(&key, &ca)?.der().clone()];
         let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());

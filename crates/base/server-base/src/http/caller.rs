@@ -3,14 +3,15 @@
 
 use std::net::IpAddr;
 
-use axum::extract::FromRequestParts;
-use axum::http::Method;
+use axum::extract::{FromRequestParts, MatchedPath};
 use axum::http::request::Parts;
+use axum::http::{Method, header};
 use model::{ApiToken, Labels, Role, Scope, Session, UserId};
 use store::{Actor, ActorKind, AuditEntry};
 
 use super::client_address::Client;
 use super::context::Context;
+use super::openapi::BASE;
 use super::problem::ApiError;
 use crate::auth::{Access, PresentedSecret, is_cross_origin};
 use crate::clock;
@@ -226,7 +227,7 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
         let access = access.ok_or_else(ApiError::not_logged_in)?;
         access.require_second_factor(parts)?;
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
-        if !is_read && !presented.may_write(&parts.headers) {
+        if !is_read && !presented.may_write(&parts.headers) && !is_browser_sign_out(parts) {
             return Err(ApiError::csrf());
         }
         let is_cookie = matches!(presented, PresentedSecret::Cookie(_));
@@ -240,4 +241,11 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
         parts.extensions.insert(caller.clone());
         Ok(caller)
     }
+}
+
+/// A tab's CSRF token is outdated once another tab has signed in, and it must still be able to sign out. The origin
+/// that the browser sends is checked in any case.
+fn is_browser_sign_out(parts: &Parts) -> bool {
+    let route = parts.extensions.get::<MatchedPath>().and_then(|path| path.as_str().strip_prefix(BASE));
+    parts.method == Method::DELETE && route == Some("/session") && parts.headers.contains_key(header::ORIGIN)
 }

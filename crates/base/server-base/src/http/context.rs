@@ -105,6 +105,12 @@ impl Context {
         Self(Arc::new(inner))
     }
 
+    /// The host and port of the public URL, as written, because image references contain them.
+    pub fn public_authority(&self) -> String {
+        let url = self.info.public_url.parse::<http::Uri>().unwrap_or_default();
+        url.authority().map(ToString::to_string).unwrap_or_default()
+    }
+
     /// The URL for browsers and other clients that trust only public CAs.
     pub fn console_url(&self) -> &str {
         self.acme_url.get().unwrap_or(&self.info.public_url)

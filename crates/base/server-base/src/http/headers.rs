@@ -1,10 +1,11 @@
 //! Security headers for every response: no external content in the console, no framing, and no caching of API
-//! responses.
+//! responses. Those also state the version of the server.
 
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::Response;
+use model::release;
 
 /// Allows only the assets embedded in the binary; no inline script or style (console rule 12).
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; font-src 'self'; \
@@ -19,7 +20,7 @@ const SECURITY_HEADERS: [(HeaderName, &str); 6] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// Middleware that adds the security headers.
+/// Middleware that adds the security headers, and the version.
 pub async fn add_security_headers(request: Request, next: Next) -> Response {
     let first_segment = request.uri().path().trim_start_matches('/').split('/').next();
     let is_api = first_segment.is_some_and(|first_segment| first_segment.eq_ignore_ascii_case("api"));
@@ -30,6 +31,7 @@ pub async fn add_security_headers(request: Request, next: Next) -> Response {
     }
     if is_api {
         headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+        headers.entry(release::HEADER).or_insert(HeaderValue::from_static(release::CURRENT));
     }
     response
 }

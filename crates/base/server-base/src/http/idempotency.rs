@@ -80,6 +80,8 @@ async fn classify(context: &Context, request: Request) -> Result<Classified, Api
     // A response given under another scope is never replayed.
     let scope = caller.scope().map(|scope| serde_json::json!(scope).to_string()).unwrap_or_default();
     let hash = fingerprint(&format!("{target}{scope}"), &parts.headers, &body);
+    // The hash is stored, and a password in the body must not be guessed from it.
+    let hash = context.sealer.fingerprint("idempotent-request", &hash);
     let request = Request::from_parts(parts, Body::from(body));
     Ok(Classified::Authenticated(KeyedRequest { actor, key, hash }, request))
 }

@@ -7,11 +7,14 @@ use axum::body::Bytes;
 use axum::http::header;
 use axum::response::IntoResponse;
 use utoipa::openapi::path::{HttpMethod, Operation, Parameter, ParameterBuilder, ParameterIn, PathItem};
-use utoipa::openapi::schema::{ObjectBuilder, Type};
+use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityScheme};
-use utoipa::openapi::{ContentBuilder, OpenApi as Document, Ref, ResponseBuilder, SecurityRequirement};
+use utoipa::openapi::{
+    ContentBuilder, Header, OpenApi as Document, Ref, RefOr, ResponseBuilder, SecurityRequirement,
+};
 use utoipa::{OpenApi, ToSchema};
 
+use super::editable::Resource;
 use super::idempotency::KEY;
 use super::preconditions::VERSIONED;
 use crate::auth::{COOKIE, CSRF_HEADER};
@@ -53,15 +56,22 @@ pub fn base_document() -> Document {
 }
 
 /// Adds the parameters and error response that operations share.
-pub fn add_common_definitions(mut document: Document) -> Document {
-    for item in document.paths.paths.values_mut() {
+pub fn add_common_definitions(mut document: Document, editable: &[Resource]) -> Document {
+    for listing in editable.iter().filter_map(|resource| resource.listing) {
+        let schema = document.components.as_mut().and_then(|all| all.schemas.get_mut(listing.schema));
+        if let Some(RefOr::T(Schema::Object(item))) = schema {
+            let description =
+                "The version of what can be edited, for `If-Match`. Present where the item is listed.";
+            let etag = ObjectBuilder::new().schema_type(Type::String).description(Some(description));
+            item.properties.insert("etag".to_owned(), RefOr::T(Schema::Object(etag.build())));
+        }
+    }
+    for (path, item) in &mut document.paths.paths {
         for (method, operation) in operations(item) {
+            add_preconditions(operation, &route_name(&method, path), editable);
             // A login has no caller yet to scope the key to.
             if method == HttpMethod::Post && operation.operation_id.as_deref() != Some("log_in") {
                 operation.parameters.get_or_insert_default().push(idempotency_key_parameter().into());
-            }
-            if operation.operation_id.as_deref().is_some_and(|id| VERSIONED.contains(&id)) {
-                operation.parameters.get_or_insert_default().push(if_match_parameter().into());
             }
             let content = ContentBuilder::new().schema(Some(Ref::from_schema_name(Problem::name())));
             let problem = ResponseBuilder::new()
@@ -73,11 +83,44 @@ pub fn add_common_definitions(mut document: Document) -> Document {
     document
 }
 
-fn if_match_parameter() -> Parameter {
+fn add_preconditions(operation: &mut Operation, route: &str, editable: &[Resource]) {
+    let written = editable.iter().find(|resource| resource.writes.contains(&route));
+    if written.is_some() || operation.operation_id.as_deref().is_some_and(|id| VERSIONED.contains(&id)) {
+        let description = "ETag of the version to modify. Returns 412 if the current version differs.";
+        operation.parameters.get_or_insert_default().push(header_parameter("if-match", description).into());
+    }
+    if let Some(resource) = written.filter(|_| !route.starts_with("DELETE")) {
+        let description = format!("`*` to create only. Returns 412 if the {} exists.", resource.noun);
+        operation
+            .parameters
+            .get_or_insert_default()
+            .push(header_parameter("if-none-match", &description).into());
+    }
+    let Some(path) = route.strip_prefix("GET ") else { return };
+    let Some(resource) = editable.iter().find(|resource| resource.read == Some(path)) else { return };
+    if let Some(RefOr::T(response)) = operation.responses.responses.get_mut("200") {
+        let mut etag = Header::default();
+        etag.description = Some(format!("The version of the {}, for `If-Match`.", resource.noun));
+        response.headers.insert("etag".to_owned(), etag.into());
+    }
+}
+
+/// A method and a path of the document, such as `PUT /sources/{name}`.
+pub fn route_name(method: &HttpMethod, path: &str) -> String {
+    let method = match method {
+        HttpMethod::Put => "PUT",
+        HttpMethod::Post => "POST",
+        HttpMethod::Patch => "PATCH",
+        HttpMethod::Delete => "DELETE",
+        _ => "GET",
+    };
+    format!("{method} {}", path.strip_prefix(BASE).unwrap_or(path))
+}
+
+fn header_parameter(name: &str, description: &str) -> Parameter {
     let text = ObjectBuilder::new().schema_type(Type::String);
-    let description = "ETag of the version to modify. Returns 412 if the current version differs.";
     ParameterBuilder::new()
-        .name("if-match")
+        .name(name)
         .parameter_in(ParameterIn::Header)
         .description(Some(description))
         .schema(Some(text.build()))

@@ -97,6 +97,11 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, "not-found", detail.into())
     }
 
+    /// 404, for something that can be restored from the trash.
+    pub fn in_trash(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "in-trash", detail.into())
+    }
+
     /// 405.
     pub fn method_not_allowed() -> Self {
         let detail = "method not allowed for this resource";
@@ -130,6 +135,19 @@ impl ApiError {
     /// 412: `If-Match` names another version.
     pub fn changed(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::PRECONDITION_FAILED, "changed-meanwhile", detail.into())
+    }
+
+    /// 412: the route cannot check the condition in this header.
+    pub fn unsupported_condition(header: &str) -> Self {
+        let detail = format!("this route does not support {header}; remove the header");
+        Self::new(StatusCode::PRECONDITION_FAILED, "unsupported-condition", detail)
+    }
+
+    /// 412: a request that only creates names a resource that exists.
+    pub fn exists(field: &str, noun: &str) -> Self {
+        let detail = format!("That name exists; choose another, or edit the existing {noun}");
+        let error = Self::new(StatusCode::PRECONDITION_FAILED, "exists", detail);
+        Self { field: Some(field.to_owned()), ..error }
     }
 
     /// 413.

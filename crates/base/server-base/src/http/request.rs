@@ -120,9 +120,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
 
 /// Parses a JSON body. An error names the key, and omits the value, which may be a secret.
 pub fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
-    let text =
-        model::text::decode(bytes).map_err(|error| ApiError::malformed(format!("the body is {error}")))?;
-    let mut reader = serde_json::Deserializer::from_str(&text);
+    let mut reader = serde_json::Deserializer::from_slice(bytes);
     let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
         let path = error.path().iter().next().map(|_| error.path().to_string());
         json_error(error.inner(), path)

@@ -1,12 +1,14 @@
 //! The key file: one line, `muster-key-1 <key id> <64 hexadecimal digits>`, with mode 0600. The id is derived from the
 //! key, so corruption is detected and errors can name a wrong key.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use model::text::InvalidText;
 use sha2::{Digest, Sha256};
+use tempfile::NamedTempFile;
 use zeroize::{Zeroize, Zeroizing};
 
 const FORMAT: &str = "muster-key-1";
@@ -51,6 +53,8 @@ pub enum KeyError {
     /// The file is corrupt or not a key file.
     #[error("the key file {} is corrupt or not a key file", path.display())]
     Corrupt { path: PathBuf },
+    #[error("the key file {} is {cause}", path.display())]
+    NotText { path: PathBuf, cause: InvalidText },
     /// The path is not a regular file.
     #[error("the key file {} is not a file; pass a file path, such as {}",
         path.display(), path.join("master.key").display())]
@@ -116,6 +120,11 @@ impl MasterKey {
         Self::read(path)?.ok_or_else(|| KeyError::NotFound { path: path.to_owned() })
     }
 
+    /// Reads the content of a key file.
+    pub fn from_file_content(bytes: &[u8]) -> Option<Self> {
+        parse(&Zeroizing::new(model::text::decode(bytes).ok()?))
+    }
+
     /// Returns this key, read from `path`, if it has the id `expected`.
     pub fn require(self, path: &Path, expected: &str) -> Result<Self, KeyError> {
         match self.id == expected {
@@ -148,7 +157,8 @@ impl MasterKey {
             return Err(KeyError::Exposed { path: path.to_owned(), mode });
         }
         let bytes = Zeroizing::new(fs::read(path).map_err(io_error)?);
-        let text = Zeroizing::new(model::text::decode(&bytes).unwrap_or_default());
+        let text = model::text::decode(&bytes).map(Zeroizing::new);
+        let text = text.map_err(|cause| KeyError::NotText { path: path.to_owned(), cause })?;
         parse(&text).map(Some).ok_or_else(|| KeyError::Corrupt { path: path.to_owned() })
     }
 
@@ -159,27 +169,21 @@ impl MasterKey {
         let mut digits = hex::encode(key.bytes);
         let line = Zeroizing::new(format!("{FORMAT} {} {digits}\n", key.id));
         digits.zeroize();
-        let mut temporary = path.as_os_str().to_owned();
-        temporary.push(".new");
-        match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(error)),
-            _ => {}
-        }
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary).map_err(io_error)?;
-        file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(io_error)?;
-        // Unlike a rename, a link never replaces a key that another process created concurrently.
-        fs::hard_link(&temporary, path).and_then(|()| fs::remove_file(&temporary)).map_err(io_error)?;
-        if let Some(directory) = std::path::absolute(path).map_err(io_error)?.parent() {
-            // Sync the directory: losing the key in a power failure would lose every secret.
-            fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(io_error)?;
-        }
+        let absolute = std::path::absolute(path).map_err(io_error)?;
+        let directory = absolute.parent().unwrap_or(&absolute);
+        // A temporary file has mode 0600.
+        let mut file = NamedTempFile::new_in(directory).map_err(io_error)?;
+        file.write_all(line.as_bytes()).and_then(|()| file.as_file().sync_all()).map_err(io_error)?;
+        // Another process may have created a key in the meantime.
+        file.persist_noclobber(path).map_err(|error| io_error(error.error))?;
+        // Losing the key in a power failure would lose every secret.
+        fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(io_error)?;
         Ok(key)
     }
 }
 
 fn parse(text: &str) -> Option<MasterKey> {
-    let mut fields = text.trim_start_matches('\u{feff}').split_ascii_whitespace();
+    let mut fields = text.split_ascii_whitespace();
     let (format, id, digits) = (fields.next()?, fields.next()?, fields.next()?);
     let mut bytes = [0; 32];
     hex::decode_to_slice(digits, &mut bytes).ok()?;
@@ -206,14 +210,27 @@ mod tests {
     }
 
     #[test]
-    fn interrupted_key_creation_is_retried() {
+    fn creation_replaces_no_key_and_leaves_no_other_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("master.key");
-        fs::write(dir.path().join("master.key.new"), "muster-ke").unwrap();
-        let created = MasterKey::load_or_create(&path, None).unwrap();
+        let created = MasterKey::create(&path).unwrap();
+        assert!(matches!(MasterKey::create(&path), Err(KeyError::File { .. })));
         assert_eq!(MasterKey::load_or_create(&path, Some(created.id())).unwrap().bytes(), created.bytes());
-        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
-        assert!(!dir.path().join("master.key.new").exists());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn key_saved_as_utf16_needs_its_byte_order_mark() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("master.key");
+        let created = MasterKey::load_or_create(&path, None).unwrap();
+        let text = format!("\u{feff}{}", fs::read_to_string(&path).unwrap());
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(&path, &utf16).unwrap();
+        assert_eq!(MasterKey::load_or_create(&path, None).unwrap().bytes(), created.bytes());
+        fs::write(&path, &utf16[2..]).unwrap();
+        let error = MasterKey::load_or_create(&path, None).unwrap_err().to_string();
+        assert!(error.contains("UTF-16 without a byte order mark"), "{error}");
     }
 
     #[test]

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use model::AttributeValue;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use redact::MASK;
 
 use super::scalars::{self, escape};
@@ -129,15 +130,13 @@ fn quoted_forms(value: &str) -> BTreeSet<String> {
 
 /// The lines of a value, and its base64 and URL encodings.
 fn derived_forms(value: &str) -> BTreeSet<String> {
-    let percent = |unreserved: &[u8]| -> String {
-        let encode = |byte: u8| match byte.is_ascii_alphanumeric() || unreserved.contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        };
-        value.bytes().map(encode).collect()
-    };
-    let base64 = AttributeValue::Bytes(value.as_bytes().to_vec().into()).to_string();
-    let (query, userinfo, path) = (percent(b"-._~"), percent(b"-._~$&+,;="), percent(b"-._~$&+,;=:@/"));
+    const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    const USERINFO: &AsciiSet =
+        &QUERY.remove(b'$').remove(b'&').remove(b'+').remove(b',').remove(b';').remove(b'=');
+    const PATH: &AsciiSet = &USERINFO.remove(b':').remove(b'@').remove(b'/');
+    let [query, userinfo, path] =
+        [QUERY, USERINFO, PATH].map(|set| utf8_percent_encode(value, set).to_string());
+    let base64 = BASE64_STANDARD.encode(value);
     let lines = value.lines().map(str::trim).filter(|line| !line.starts_with("-----")).flat_map(quoted_forms);
     let all = lines.chain([base64, query.replace("%20", "+"), query, userinfo, path]);
     all.filter(|text| text.len() >= MIN_FRAGMENT).chain([value.trim().to_owned()]).collect()

@@ -17,6 +17,7 @@ use fleet_api::agents::{AgentQuery, ForgetAgents};
 use fleet_api::commands::{
     AgentRestart, CustomMessage, MAX_CUSTOM_DATA_BYTES, NewAgentRestart, NewCustomMessage,
 };
+use fleet_model::restart::OPEN;
 
 use super::agents::resolve_uid;
 use super::selection;
@@ -124,7 +125,7 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
     let mut restart = client.restart_agents(&new).await?;
     let mut last_waiting = 0;
     while !restart.done && !args.no_wait {
-        let waiting = restart.agents.iter().filter(|agent| agent.state == "requested").count();
+        let waiting = restart.agents.iter().filter(|agent| OPEN.contains(&agent.state.as_str())).count();
         if std::mem::replace(&mut last_waiting, waiting) != waiting {
             output::note(&format!("Waiting for {}...", pluralize(waiting, "agent", "agents")));
         }
@@ -132,25 +133,30 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
         restart = client.agent_restart(&restart.id).await?;
     }
     let rows = restart.agents.iter().map(|agent| {
-        vec![cell(&agent.name), cell(&agent.host), agent.state.clone(), agent.instance_uid.clone()]
+        vec![
+            cell(&agent.name),
+            cell(&agent.host),
+            agent.state.clone(),
+            agent.instance_uid.clone(),
+            cell(&agent.detail),
+        ]
     });
-    let table = || output::table(&["name", "host", "outcome", "instance_uid"], rows);
+    let table = || output::table(&["name", "host", "outcome", "instance_uid", "detail"], rows);
     output::value(args.output.format, &restart, table, || vec![restart.id.clone()])?;
     check_outcome(&restart)
 }
 
 fn check_outcome(restart: &AgentRestart) -> Result<(), Failure> {
     let states = restart.agents.iter().map(|agent| agent.state.as_str());
-    let failed: Vec<_> =
-        states.filter(|state| !["requested", "restarted", "reconnected"].contains(state)).collect();
+    let failed: Vec<_> = states
+        .filter(|state| !["requested", "executing", "restarted", "reconnected"].contains(state))
+        .collect();
     let (kind, hint) = match failed.first().copied() {
         None => return Ok(()),
         Some("offline") => (Kind::Conflict, "Only connected agents can be restarted."),
         Some("unsupported") => (Kind::Conflict, "The agent needs the AcceptsRestartCommand capability."),
         Some("unapproved") => (Kind::Conflict, "See `muster certificates pending`."),
-        Some("timed out") => {
-            (Kind::TimedOut, "No new start time was reported; see `muster agents timeline`.")
-        }
+        Some("timed out") => (Kind::TimedOut, "The agent may still restart; see `muster agents timeline`."),
         Some(_) => (Kind::Failed, "See the agent's health in `muster agents show`."),
     };
     let (failed, all) = (failed.len(), restart.agents.len());

@@ -221,6 +221,7 @@ fn detail_text(agent: &AgentDetail) -> String {
         add("delivery", Some("not measured: no own metrics show exported data".to_owned()));
     }
     add("transport", summary.transport.clone());
+    add("messages", Some(if agent.signed_messages { "signed" } else { "not signed" }.to_owned()));
     add("address", summary.peer_address.clone());
     add("connected since", summary.connected_since.clone());
     add("last seen", summary.last_seen.clone());

@@ -204,13 +204,13 @@ pub(super) async fn set_revision(
     let assignment = find(&client, &args.id).await?.value;
     let is_clearing = assignment.state == AssignmentState::Clearing.as_str();
     let removes_again = matches!(target, TargetRevision::Current(_) | TargetRevision::Previous);
-    if is_clearing && removes_again && assignment.allows(Action::Retry) == Some(true) {
+    if is_clearing && removes_again && assignment.allows(Action::Retry) {
         let retried = client.retry_assignment(&assignment.id, &Retry::default()).await?;
         return finish_withdrawal(&client, &args, retried).await;
     }
     let assignment = ensure_changeable(assignment)?;
     let versions = versions(&client, &assignment.config).await?;
-    if target == TargetRevision::Previous && assignment.allows(Action::Withdraw) == Some(true) {
+    if target == TargetRevision::Previous && assignment.allows(Action::Withdraw) {
         return withdraw(&client, &args, &label(&versions, assignment.revision), assignment).await;
     }
     let revision = target.resolve(&assignment)?;
@@ -250,7 +250,7 @@ pub(super) async fn set_revision(
     let strategy = preview_request.strategy;
     // No `If-Match`: a running rollout changes the version with each batch, and a rollback must not wait.
     let changed = match target {
-        // Older servers lack this route, and can retry without it.
+        // Only this route accepts drops.
         TargetRevision::Current(accept_drop) if !accept_drop.is_empty() => {
             let retry = Retry {
                 revision: Some(revision),
@@ -348,7 +348,7 @@ fn preview_request_for(assignment: &Assignment) -> PreviewRequest {
 }
 
 fn ensure_changeable(assignment: Assignment) -> Result<Assignment, Failure> {
-    if assignment.allows(Action::RollOut) == Some(false) {
+    if !assignment.allows(Action::RollOut) {
         let text = format!("rollout {} is being cleared and can no longer be changed", assignment.id);
         return Err(Failure::new(Kind::Conflict, text).hint("Create a new one: muster rollouts create"));
     }

@@ -162,8 +162,7 @@ fn row(assignment: &Assignment) -> Vec<String> {
 async fn show(args: AssignmentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let assignment = client.assignment_status(&find(&client, &args.id).await?.value.id).await?;
-    // An older server has no usage.
-    let usage = client.assignment_usage(&assignment.id).await.unwrap_or_default().rollout;
+    let usage = client.assignment_usage(&assignment.id).await?.rollout;
     let effect =
         usage.filter(|it| it.is_measuring || it.savings.is_some()).map(|it| super::usage::effect(&it));
     output::value(
@@ -177,7 +176,7 @@ async fn show(args: AssignmentsShow, global: &Global) -> Result<(), Failure> {
 fn rollback_text(assignment: &Assignment) -> String {
     match assignment.rollback_revision {
         Some(revision) => format!("to revision {revision}"),
-        None if assignment.allows(Action::Withdraw) == Some(true) => "takes it off its agents".to_owned(),
+        None if assignment.allows(Action::Withdraw) => "takes it off its agents".to_owned(),
         None => "-".to_owned(),
     }
 }

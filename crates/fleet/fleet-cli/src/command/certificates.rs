@@ -169,15 +169,12 @@ async fn add_rule(args: RuleArgs, global: &Global) -> Result<(), Failure> {
 fn print_status(common: &CommonArgs, status: &TrustStatus) -> Result<(), Failure> {
     let TrustStatus { policy, rules, authorities, pending, registered, on_old_credential } = status;
     let switch = |on: bool| if on { "on" } else { "off" }.to_owned();
-    let mut units = [(86_400, 'd'), (3600, 'h'), (60, 'm')].into_iter();
-    let (size, unit) =
-        units.find(|(size, _)| policy.lifetime_seconds.is_multiple_of(*size)).unwrap_or((1, 's'));
     let mut parts = vec![fields(&[
         ("Trust on first use", switch(policy.trust_on_first_use)),
         ("Require approval", switch(policy.require_approval)),
         ("Bootstrap CA", switch(!policy.bootstrap_ca.is_empty())),
         ("Issue", policy.issue.clone()),
-        ("Lifetime", format!("{}{unit}", policy.lifetime_seconds / size)),
+        ("Lifetime", model::duration::to_text(std::time::Duration::from_secs(policy.lifetime_seconds))),
         ("Pending approval", pending.to_string()),
         ("Own credential", format!("{registered} ({on_old_credential} still on the old one)")),
     ])];
@@ -197,7 +194,7 @@ fn print_status(common: &CommonArgs, status: &TrustStatus) -> Result<(), Failure
     output::value(common.output.format, status, || parts.join("\n\n"), Vec::new)
 }
 
-fn fields(pairs: &[(&str, String)]) -> String {
+pub(super) fn fields(pairs: &[(&str, String)]) -> String {
     pairs.iter().map(|(name, value)| format!("{name:20}{value}")).collect::<Vec<_>>().join("\n")
 }
 

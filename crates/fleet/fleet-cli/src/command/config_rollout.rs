@@ -91,7 +91,7 @@ fn only_selector(name: &str, assignments: &[Assignment]) -> Result<SelectorArgs,
         several => {
             let flag = |assignment: &Assignment| match assignment.selector.as_str() {
                 "" => "--all".to_owned(),
-                selector => format!("-l '{}'", sanitize(selector)),
+                selector => format!("-l {}", model::shell::quote(&sanitize(selector))),
             };
             let flags: Vec<_> = several.iter().map(flag).collect();
             Err(Failure::usage(format!("{name} has {} rollouts", several.len()))

@@ -38,7 +38,7 @@ pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), 
             let limit = rollout::wait_timeout(&waiting)?;
             let new = request(&read_secret(&name, from_file.as_deref())?)?;
             let confirmation = ConfirmFlags { yes: true, dry_run };
-            let preview = impact::or_empty(client.preview_config_secret(&name, &new).await)?;
+            let preview = client.preview_config_secret(&name, &new).await?;
             let plan = impact::plan(&preview, confirmation, &format!("Set secret {name}."));
             if !confirm_changes_as(confirmation, output.format, &preview, &plan)? {
                 return Ok(());
@@ -75,7 +75,7 @@ async fn list(client: &Client, format: Format) -> Result<(), Failure> {
 }
 
 fn request(value: &[u8]) -> Result<SetSecret, Failure> {
-    let value = cli_base::input::secret_text(value, "the secret")?;
+    let value = cli_base::input::text(value, "the secret")?;
     let value = value.as_bytes();
     // `echo` and editors end a one-line value with a newline that would break an HTTP header.
     let line = value.strip_suffix(b"\r\n").or_else(|| value.strip_suffix(b"\n"));

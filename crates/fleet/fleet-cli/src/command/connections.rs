@@ -141,7 +141,7 @@ fn from_flags(args: &ConnectionsSet) -> Result<ConnectionSettings, Failure> {
 fn from_file(path: &Path) -> Result<ConnectionSettings, Failure> {
     let invalid = |reason: String| Failure::usage(format!("{}: {}", path.display(), sanitize(&reason)));
     let text = if path == Path::new("-") {
-        cli_base::input::read_stdin()?
+        cli_base::input::text(std::io::stdin().lock(), "standard input")?
     } else {
         files::read_file(path, "")?.body
     };

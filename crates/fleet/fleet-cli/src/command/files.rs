@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use agent_config::Format;
 use agent_config::layers::VARIABLES_FILE;
 use cli_base::failure::Failure;
-use cli_base::input::{read_failure, read_stdin, text};
+use cli_base::input::{config_text, read_failure};
 use fleet_api::configs::{File, NewFile};
 
 /// Maximum directory nesting depth.
@@ -92,7 +92,8 @@ pub(super) fn read_all(paths: &[PathBuf]) -> Result<LocalFiles, Failure> {
     let mut files = Vec::new();
     for path in paths {
         if path.as_os_str() == "-" {
-            files.push(NewFile { name: String::new(), content_type: None, body: read_stdin()? });
+            let body = config_text(std::io::stdin().lock(), "standard input")?;
+            files.push(NewFile { name: String::new(), content_type: None, body });
         } else if path.is_dir() {
             read_directory(path, "", 0, &mut files)?;
         } else {
@@ -166,7 +167,7 @@ pub(super) fn read_file(path: &Path, name: &str) -> Result<NewFile, Failure> {
     Ok(NewFile {
         name: name.to_owned(),
         content_type: None,
-        body: text(opened, &path.display().to_string())?,
+        body: config_text(opened, &path.display().to_string())?,
     })
 }
 

@@ -1,8 +1,6 @@
 //! The first part of a plan that changes agents' configurations: what it deletes, stops or withholds.
 
-use api_base::ClientError;
 use cli_base::args::ConfirmFlags;
-use cli_base::failure::Failure;
 use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
 use fleet_api::impact::{Impact, ImpactItem, PlannedEffect};
@@ -71,12 +69,4 @@ pub(super) fn with_impact(impact: &Impact, confirmation: ConfirmFlags, plan: &st
 /// Formats the server's plan of a change, under a heading that repeats the request.
 pub(super) fn plan(impact: &Impact, confirmation: ConfirmFlags, heading: &str) -> String {
     with_impact(impact, confirmation, format!("{heading} {}", sanitize(&impact.summary)).trim_end())
-}
-
-/// Returns an empty impact if an older server lacks the route.
-pub(super) fn or_empty(result: Result<Impact, ClientError>) -> Result<Impact, Failure> {
-    match result {
-        Err(error) if error.status() == Some(404) => Ok(Impact::default()),
-        other => Ok(other?),
-    }
 }

@@ -79,7 +79,7 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
         );
     }
     let heading = format!("On {total} agents ({}): {}.", selector_text(&selector), describe_change(&change));
-    let preview = impact::or_empty(client.preview_labels(&change).await)?;
+    let preview = client.preview_labels(&change).await?;
     let plan = impact::plan(&preview, args.confirmation, &heading);
     if !confirm_changes_as(
         args.confirmation,
@@ -108,7 +108,7 @@ pub(super) async fn label(args: AgentsLabel, global: &Global) -> Result<(), Fail
     let before = client.agent(&uid).await?.summary.labels;
     let current = if before.is_empty() { "no labels".to_owned() } else { labels_text(&before) };
     let heading = format!("On agent {uid} ({current}): {}.", describe_change(&change));
-    let preview = impact::or_empty(client.preview_labels(&change).await)?;
+    let preview = client.preview_labels(&change).await?;
     let confirmation = cli_base::confirmation::unless_harmless(args.confirmation, preview.is_harmless());
     if !confirm_changes(confirmation, &impact::plan(&preview, confirmation, &heading))? {
         return Ok(());
@@ -140,11 +140,7 @@ pub(super) async fn pin(args: AgentsOverride, global: &Global) -> Result<(), Fai
         describe_config(&agent.config)
     );
     let new_override = NewOverride { config: args.config, revision: Some(revision) };
-    let plan = impact::plan(
-        &impact::or_empty(client.preview_pin(&uid, &new_override).await)?,
-        args.confirmation,
-        &plan,
-    );
+    let plan = impact::plan(&client.preview_pin(&uid, &new_override).await?, args.confirmation, &plan);
     if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
@@ -165,8 +161,7 @@ pub(super) async fn unpin(args: AgentsUnset, global: &Global) -> Result<(), Fail
         return Err(Failure::new(Kind::NotFound, format!("agent {uid} is not pinned")));
     }
     let heading = format!("Unpin agent {uid}; it currently has {}.", describe_config(&agent.config));
-    let plan =
-        impact::plan(&impact::or_empty(client.preview_unpin(&uid).await)?, args.confirmation, &heading);
+    let plan = impact::plan(&client.preview_unpin(&uid).await?, args.confirmation, &heading);
     if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }

@@ -52,9 +52,7 @@ pub(super) fn read_text(path: &Path, limit: usize) -> Result<String, Failure> {
     if read.map_err(|error| read_failure(&name, &error))? > limit {
         return Err(Failure::new(Kind::Content, format!("{name} exceeds {} MiB", limit >> 20)));
     }
-    let text = model::text::decode(&bytes)
-        .map_err(|error| Failure::new(Kind::Content, format!("{name} is {error}")))?;
-    Ok(text.to_string())
+    model::text::decode(&bytes).map_err(|error| Failure::new(Kind::Content, format!("{name} is {error}")))
 }
 
 fn describe(diff: &DataDiff, show: usize) -> String {

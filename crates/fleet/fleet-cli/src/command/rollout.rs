@@ -80,8 +80,6 @@ pub(super) fn pause_text(pause: &Pause) -> String {
 pub(super) fn findings(assignment: &Assignment) -> Vec<String> {
     let findings = assignment.stage.findings.iter().map(|finding| match finding.accepted {
         true => format!("Expected: {}", finding.detail),
-        // An older server sends no ID.
-        false if finding.id.is_empty() => format!("! {}", finding.detail),
         false => format!("! {} [{}]", finding.detail, finding.id),
     });
     findings.chain(assignment.stage.data_notes.iter().cloned()).map(|line| sanitize(&line)).collect()
@@ -90,7 +88,7 @@ pub(super) fn findings(assignment: &Assignment) -> Vec<String> {
 /// The two ways on for a rollout that its findings have stopped.
 pub(super) fn choice(assignment: &Assignment) -> Option<String> {
     let id = &assignment.id;
-    let back = if assignment.allows(Action::Dismiss) == Some(true) { "dismiss" } else { "rollback" };
+    let back = if assignment.allows(Action::Dismiss) { "dismiss" } else { "rollback" };
     (assignment.pause.is_some() && assignment.stage.findings.iter().any(|it| !it.accepted)).then(|| {
         format!(
             "If that is intended, run `muster rollouts accept {id}`; if not, `muster rollouts {back} {id}`."

@@ -22,9 +22,9 @@ use crate::client;
 /// Maximum number of agents listed in the plan for `--clear`.
 const MAX_LISTED_AGENTS: u32 = 20;
 
-/// Fails if the server rules an action out. An older server refuses it when it is sent.
+/// Fails if the server rules an action out.
 fn require(assignment: &Assignment, action: Action, rule: &str) -> Result<(), Failure> {
-    if assignment.allows(action) != Some(false) {
+    if assignment.allows(action) {
         return Ok(());
     }
     let text = format!(
@@ -73,7 +73,7 @@ pub(super) async fn accept(args: AssignmentsResume, global: &Global) -> Result<(
     let limit = rollout::wait_timeout(&args.waiting)?;
     let assignment = find(&client, &args.id).await?.value;
     let mut lines = rollout::findings(&assignment);
-    if !assignment.allows(Action::Accept).unwrap_or(assignment.pause.is_some()) {
+    if !assignment.allows(Action::Accept) {
         let text = format!("rollout {} has not stopped for a change in the data", assignment.id);
         return Err(
             Failure::new(Kind::Conflict, text).hint(format!("Run `muster rollouts show {}`.", assignment.id))
@@ -110,7 +110,7 @@ pub(super) async fn approve(args: AssignmentsResume, global: &Global) -> Result<
     let limit = rollout::wait_timeout(&args.waiting)?;
     let found = find(&client, &args.id).await?;
     let assignment = client.assignment_status(&found.value.id).await?;
-    if assignment.allows(Action::Approve) == Some(false) {
+    if !assignment.allows(Action::Approve) {
         let state = assignment.stage.phase.as_ref().unwrap_or(&assignment.state);
         let text = format!(
             "rollout {} ({}) is {state}, not awaiting approval",
@@ -174,7 +174,7 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
         sanitize(&assignment.config),
         selector_text(&assignment.selector)
     );
-    let mut question = impact::plan(&impact::or_empty(preview)?, args.confirmation, &heading);
+    let mut question = impact::plan(&preview?, args.confirmation, &heading);
     if args.clear {
         question.push_str(&agent_list(&client, &assignment.id).await?);
     }

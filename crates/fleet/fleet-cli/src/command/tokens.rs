@@ -106,7 +106,7 @@ async fn revoke(args: TokensRevoke, global: &Global) -> Result<(), Failure> {
     client.revoke_token(&args.id).await?;
     let held = match client.preview_revoke_token(&args.id).await {
         Ok(preview) => super::certificates::held_credentials(&preview.destinations),
-        // An older server has them only in its audit log.
+        // The token is revoked, so the command has not failed.
         Err(_) => {
             "\nThe audit log names the credentials that its agents hold for other destinations.".to_owned()
         }

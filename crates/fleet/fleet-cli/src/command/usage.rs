@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use bytesize::ByteSize;
 use cli_base::args::Global;
 use cli_base::command::audit::parse_time;
 use cli_base::failure::Failure;
@@ -54,7 +55,7 @@ fn text(usage: &TelemetryUsage, is_filtered: bool, names_hosts: bool, now: Syste
         0 => String::new(),
         count => format!(", with {} (see --limit)", output::pluralize(count, "smaller row", "smaller rows")),
     };
-    let counted = time_flag::describe_length(usage.counted_seconds);
+    let counted = model::duration::describe(std::time::Duration::from_secs(usage.counted_seconds));
     lines.push(format!(
         "In all {} a day{omitted}, from {counted} of counts.",
         bytes(usage.total.bytes_per_day)
@@ -130,6 +131,7 @@ fn describe(change: &UsageChange, now: SystemTime) -> String {
 pub(super) fn effect(rollout: &UsageRollout) -> String {
     let Some(savings) = &rollout.savings else {
         let reason = match rollout.ended_at {
+            _ if rollout.is_removed => "removed",
             None => "in progress",
             Some(_) if rollout.is_rolled_back => "rolled back",
             Some(_) if rollout.is_measuring => "measuring; this takes about three minutes",
@@ -149,10 +151,8 @@ pub(super) fn effect(rollout: &UsageRollout) -> String {
 
 /// An estimate with two digits, in the decimal units that backends bill.
 fn bytes(count: f64) -> String {
-    let units = [("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("kB", 1e3), ("B", 1.0)];
-    match units.into_iter().find(|(_, size)| count >= *size) {
-        Some((unit, size)) if count < 10.0 * size => format!("~{:.1} {unit}", count / size),
-        Some((unit, size)) => format!("~{:.0} {unit}", count / size),
-        None => "0".to_owned(),
-    }
+    let count = count as u64;
+    let Some(magnitude) = count.checked_ilog10() else { return "0".to_owned() };
+    let decimals = usize::from(magnitude.is_multiple_of(3));
+    format!("~{:.decimals$}", ByteSize(count).display().si())
 }

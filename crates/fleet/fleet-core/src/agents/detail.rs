@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use agent_config::secret::Scrubber;
 use bytes::Bytes;
 use fleet_api::agents::{
     AgentDetail, Attribute, Components, ConfigFile, CredentialRef, Description, EffectiveConfig, Health,
@@ -35,6 +36,7 @@ pub(super) fn detail(row: fleet_model::AgentDetail, live: Option<&Session>) -> A
         description: decode_part(&parts, Part::Description).map(description).unwrap_or_default(),
         capability_bits: capabilities.bits().to_string(),
         unknown_capability_bits: capabilities.unknown_bits().to_string(),
+        signed_messages: capabilities.has(wire::AgentCapabilities::RequiresPayloadTrustVerification),
         health: decode_part::<wire::ComponentHealth>(&parts, Part::Health).map(|tree| health(tree.into())),
         effective_config: parts.get(Part::EffectiveConfig).and_then(effective_config),
         components: decode_part(&parts, Part::AvailableComponents).map(components),
@@ -208,6 +210,15 @@ pub fn connection_settings_status(status: wire::ConnectionSettingsStatus) -> Val
         "hash": non_empty(hex::encode(last_connection_settings_hash)),
         "status": enum_name::<wire::ConnectionSettingsStatuses>(status, prefix, |known| known.as_str_name()),
         "error": non_empty(redact_message(&error_message)),
+    })
+}
+
+pub fn command_status(status: &wire::CommandStatus, scrubber: &Scrubber) -> Value {
+    json!({
+        "command_id": non_empty(hex::encode(&status.command_id)),
+        "type": enum_name::<wire::CommandType>(status.r#type, "CommandType_", |known| known.as_str_name()),
+        "status": enum_name::<wire::CommandStatuses>(status.status, "CommandStatuses_", |known| known.as_str_name()),
+        "error": non_empty(redact_message(&scrubber.scrub_text(&status.error_message))),
     })
 }
 

@@ -85,8 +85,8 @@ async fn metrics(State(server): ServerState, Json((uid, body)): Json<(Uid, Strin
     Json(())
 }
 
-async fn restart(State(server): ServerState, Json(uids): Json<Vec<Uid>>) -> Json<()> {
-    restarts::send(&server, uids);
+async fn restart(State(server): ServerState, Json(commands): Json<Vec<restarts::Command>>) -> Json<()> {
+    restarts::send(&server, &commands);
     Json(())
 }
 

@@ -12,7 +12,7 @@ use store::{AuditEntry, StoreError};
 
 use crate::opamp::{Endpoint, end_session};
 use crate::peers::Notice;
-use crate::{enrolment, trust};
+use crate::{attestation, enrolment, trust};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How far back a reload rereads trust decisions: the lease lifetime plus a margin for clock skew.
@@ -80,6 +80,9 @@ async fn apply(
     if is_reload || notices.contains(&Notice::TrustSettings) {
         trust::remote::reload_settings(server).await?;
     }
+    if is_reload || notices.contains(&Notice::Attestation) {
+        attestation::reload(server).await?;
+    }
     if let Some(since) = reload_since {
         let changed = endpoint.store.trust_changed_since(since).await?;
         trust::remote::apply_decision(server, changed.into_iter().map(|uid| (uid, false)).collect(), false);
@@ -90,7 +93,8 @@ async fn apply(
     let mut plan_changed = is_reload || notices.contains(&Notice::Plan);
     for notice in notices {
         match notice {
-            Notice::Plan | Notice::Tokens | Notice::TrustSettings | Notice::Unknown => {}
+            Notice::Plan | Notice::Tokens | Notice::TrustSettings | Notice::Attestation | Notice::Unknown => {
+            }
             Notice::Stage(id, version) => {
                 plan_changed = plan_changed || !endpoint.configs.load_stage(server, id, version).await?;
             }

@@ -165,7 +165,11 @@ impl ConfigTracker {
         if self.hash.as_deref() != Some(&last_remote_config_hash[..]) {
             self.hash = Some(last_remote_config_hash[..].into());
         }
-        self.status = RemoteConfigStatus::from_wire(status);
+        self.status = match opamp_proto::wire::RemoteConfigStatuses::try_from(status) {
+            Ok(_) => RemoteConfigStatus::from_wire(status),
+            // A status of a later version is no answer to an offer.
+            Err(_) => RemoteConfigStatus::Applying,
+        };
         self.error = sanitize_text(&scrubber.scrub_text(&error_message));
     }
 
@@ -198,9 +202,12 @@ impl ConfigTracker {
             Some(Some(status)) => self.set_status(status, scrubber),
             Some(None) => {
                 self.hash = session.config_hash().map(Into::into);
-                self.status = match session.config_failed() {
-                    true => RemoteConfigStatus::Failed,
-                    false => RemoteConfigStatus::Applied,
+                self.status = if session.config_applied() {
+                    RemoteConfigStatus::Applied
+                } else if session.config_failed() {
+                    RemoteConfigStatus::Failed
+                } else {
+                    RemoteConfigStatus::Applying
                 };
             }
             None => {}

@@ -16,7 +16,7 @@ use opamp_proto::server::OfferState;
 use opamp_server::StatusReport;
 use server_base::lock;
 
-use super::{AgentUpdate, ConfigTracker, Configs};
+use super::{AgentUpdate, ConfigTracker, Configs, late_statuses};
 use crate::opamp::LiveAgent;
 
 /// What is known about the layers that an agent had.
@@ -30,6 +30,7 @@ enum FormerLayers {
 impl Configs {
     /// Handles an agent's status report.
     pub(crate) fn reported(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
+        late_statuses::note_report(agent, report);
         if let Some(health) = report.raw(Part::Health) {
             agent.data().set_health(health);
         }

@@ -21,7 +21,7 @@ pub(super) use pods::Pods;
 pub(super) use withheld::Withheld;
 use withheld::{Pending, Unsuitable};
 
-use super::{ConfigTracker, Configs, Plan};
+use super::{ConfigTracker, Configs, Plan, late_statuses};
 use crate::opamp::LiveAgent;
 
 /// The offer to give the session, or the reason for withholding it.
@@ -90,6 +90,10 @@ impl Configs {
             }));
         }
         let desired = tracker.effective_desired();
+        if depends_on_status(plan, tracker) && late_statuses::may_follow(agent, Part::RemoteConfigStatus) {
+            self.wait_for_state(agent);
+            return Err(Withheld::Pending(Pending::AwaitingStatus));
+        }
         if let Some(state) = &mut tracker.bridge {
             let intent = bridge::Intent { desired, stack: tracker.stack.as_deref(), offer: desired_offer };
             return self.guard_bridge(agent, plan, state, intent, report);
@@ -99,7 +103,7 @@ impl Configs {
             Some(offer) => self.check_effects(agent, plan, tracker, offer),
             None => Ok(()),
         };
-        if is_clearing(plan, desired) && !tracker.was_offered && agent.read(runs_nothing_remote) {
+        if is_clearing(plan, desired) && !tracker.was_offered && runs_nothing_remote(agent) {
             return Err(Withheld::Unneeded);
         }
         checked?;
@@ -148,8 +152,17 @@ fn is_clearing(plan: &Plan, desired: Desired) -> bool {
 }
 
 /// Whether an agent is known to have no remote configuration.
-fn runs_nothing_remote(session: &ServerSession) -> bool {
-    session.config_hash().unwrap_or_default().is_empty()
-        && session.is_complete()
-        && session.capabilities().has(Bit::ReportsRemoteConfig)
+fn runs_nothing_remote(agent: &LiveAgent) -> bool {
+    let reports_no_hash = agent.read(|session| {
+        session.config_hash().unwrap_or_default().is_empty()
+            && session.capabilities().has(Bit::ReportsRemoteConfig)
+    });
+    reports_no_hash && late_statuses::is_known(agent, Part::RemoteConfigStatus)
+}
+
+/// Whether the configuration that an agent reports decides what it is offered: only what it got is cleared, and layers
+/// without a base must replace nothing.
+fn depends_on_status(plan: &Plan, tracker: &ConfigTracker) -> bool {
+    let lacks_base = tracker.stack.as_ref().is_some_and(|stack| stack.base().revision.is_none());
+    tracker.offer.is_some() && (lacks_base || is_clearing(plan, tracker.effective_desired()))
 }

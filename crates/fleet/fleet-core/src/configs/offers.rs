@@ -18,6 +18,7 @@ use opamp_proto::Part;
 use opamp_proto::server::{ConnectionOffer, PackagesOffer};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::StatusReport;
+use store::StoreError;
 
 use super::gate_metrics::MetricsRequest;
 use super::{AgentUpdate, ConfigTracker, Configs, Plan};
@@ -95,6 +96,19 @@ impl Offers {
 }
 
 impl Configs {
+    /// Loads the packages of a known agent whose first message does not list them, so that no offer omits one however
+    /// late it does. Call it before that message is handled.
+    pub(crate) async fn recall_packages(&self, agent: &LiveAgent) -> Result<(), StoreError> {
+        let is_unreported = agent.read(|session| {
+            session.capabilities().has(Bit::ReportsPackageStatuses)
+                && session.part(Part::PackageStatuses).is_none()
+        });
+        if is_unreported && let Some(stored) = self.store.package_statuses(agent.instance_uid()).await? {
+            agent.data().offers().get_or_insert_default().packages.recall(&stored);
+        }
+        Ok(())
+    }
+
     /// Applies a report's statuses and updates the agent's offers. Set `rematch` if selectors may match differently.
     /// The plan is read under the agent's lock, so an older plan never overwrites a newer one.
     pub(super) fn update_offers(&self, agent: &LiveAgent, report: Option<&StatusReport<'_>>, rematch: bool) {
@@ -110,7 +124,9 @@ impl Configs {
         if let Some(status) = settings {
             offers.settings = connection::Status::decode(status, &plan);
         }
-        if let Some(statuses) = packages {
+        if report.is_some_and(|report| report.is_presumed(Part::PackageStatuses)) {
+            offers.packages.restarted();
+        } else if let Some(statuses) = packages {
             offers.packages.update(statuses, agent, &plan);
         }
         // Without its attributes an agent would be offered a set that lacks most of its packages.

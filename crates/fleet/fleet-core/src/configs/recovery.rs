@@ -2,13 +2,12 @@
 //! `fleet_model::assignment::recovery`. A part of an agent that was found to follow the database is stored, and is not
 //! compared again.
 
-use std::collections::HashSet;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
 use agent_config::outline::Outline;
 use fleet_model::Slot;
-use fleet_model::assignment::recovery::{Evidence, Recovery, Verdict, part};
+use fleet_model::assignment::recovery::{Evidence, OfferVerdict, Recovery, part};
 use model::{AssignmentId, RunningTime};
 use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig};
 use opamp_proto::{InstanceUid, Part};
@@ -17,7 +16,7 @@ use server_base::history::History;
 use server_base::{clock, lock};
 use store::StoreError;
 
-use super::{ConfigTracker, Configs, Plan};
+use super::{ConfigTracker, Configs, Plan, late_statuses};
 use crate::opamp::{Endpoint, LiveAgent};
 
 /// The state of one server.
@@ -27,14 +26,12 @@ pub(super) struct Comparisons {
     /// The state that the connected agents were last evaluated for.
     applied: Mutex<Recovery>,
     unsaved: Mutex<Vec<(InstanceUid, i64, RunningTime)>>,
-    /// Agents whose full state is awaited. A full state with no news does not reach the handler.
-    awaited: Mutex<HashSet<InstanceUid>>,
 }
 
 impl Comparisons {
     pub(super) fn new(history: History) -> Self {
         let applied = Mutex::new(recovery(&history));
-        Self { history, applied, unsaved: Mutex::default(), awaited: Mutex::default() }
+        Self { history, applied, unsaved: Mutex::default() }
     }
 }
 
@@ -42,11 +39,11 @@ fn recovery(history: &History) -> Recovery {
     Recovery { lost_at: history.lost_at(), frozen_since: history.frozen_since() }
 }
 
-/// The evidence of an agent that does not report its offer. `has_other` is whether it reports another one.
-pub(super) fn mismatch(agent: &LiveAgent, has_other: bool) -> Evidence {
+/// The evidence of an agent that does not report its offer. `has_other` is whether it reports another one in `status`.
+pub(super) fn mismatch(agent: &LiveAgent, status: Part, has_other: bool) -> Evidence {
     match has_other {
         true => Evidence::Other,
-        false if agent.read(|session| session.is_complete()) => Evidence::Nothing,
+        false if late_statuses::is_known(agent, status) => Evidence::Nothing,
         false => Evidence::Awaited,
     }
 }
@@ -79,7 +76,8 @@ impl Configs {
         let recovery = self.recovery();
         if let Some(lost_at) = recovery.lost_at
             && !lock(&agent.data().recovered).contains(&(part(Slot::Config), lost_at))
-            && recovery.verdict(Evidence::Other, agent.data().was_enrolled(), clock::now()) == Verdict::Keep
+            && recovery.verdict(Evidence::Other, agent.data().was_enrolled(), clock::now())
+                == OfferVerdict::Keep
             && (self.may_run_remote(agent)
                 || !agent.read(|it| it.capabilities().has(Bit::ReportsRemoteConfig)))
             && let Some(effective) = report.part::<EffectiveConfig>(Part::EffectiveConfig)
@@ -96,30 +94,30 @@ impl Configs {
         plan: &Plan,
         (slot, evidence): (Slot, Evidence),
         assignments: impl Iterator<Item = AssignmentId>,
-    ) -> Verdict {
+    ) -> OfferVerdict {
         let (recovery, uid) = (self.recovery(), agent.instance_uid());
-        let Some(key) = recovery.lost_at.map(|lost_at| (part(slot), lost_at)) else { return Verdict::Offer };
+        let Some(key) = recovery.lost_at.map(|lost_at| (part(slot), lost_at)) else {
+            return OfferVerdict::Offer;
+        };
         if lock(&agent.data().recovered).contains(&key) {
-            return Verdict::Offer;
+            return OfferVerdict::Offer;
         }
         let is_released = plan.pinned(uid).is_some_and(|pin| slot.is_config() && pin.created_at >= key.1)
             || assignments
                 .filter_map(|id| plan.assignment(id))
                 .any(|assignment| recovery.releases(assignment, plan.grant(assignment.id, uid)));
         let verdict = match is_released && evidence != Evidence::Awaited {
-            true => Verdict::Offer,
+            true => OfferVerdict::Offer,
             false => recovery.verdict(evidence, agent.data().was_enrolled(), clock::now()),
         };
         match verdict {
-            Verdict::Offer => {
+            OfferVerdict::Offer => {
                 let mut recovered = lock(&agent.data().recovered);
                 *recovered = recovered.iter().copied().chain([key]).collect();
                 lock(&self.comparisons.unsaved).push((uid, key.0, key.1));
             }
-            Verdict::Wait if !agent.read(|session| session.is_complete()) => {
-                lock(&self.comparisons.awaited).insert(uid);
-            }
-            Verdict::Wait | Verdict::Keep => {}
+            OfferVerdict::Wait => self.wait_for_state(agent),
+            OfferVerdict::Keep => {}
         }
         verdict
     }
@@ -134,12 +132,12 @@ impl Configs {
         if self.comparisons.history.lost_at().is_none() {
             return true;
         }
-        let verdict = config_evidence(self, agent, tracker).map_or(Verdict::Offer, |evidence| {
+        let verdict = config_evidence(self, agent, tracker).map_or(OfferVerdict::Offer, |evidence| {
             let layers = tracker.stack.iter().flat_map(|stack| stack.layers()).map(|part| part.desired);
             let assignments = layers.chain([tracker.desired]).filter_map(|desired| desired.assignment());
             self.compare(agent, plan, (Slot::Config, evidence), assignments)
         });
-        let keeps = verdict == Verdict::Keep;
+        let keeps = verdict == OfferVerdict::Keep;
         if keeps {
             // Its hold covers the difference.
             self.ledger.lock().hashes_at_start.remove(&agent.instance_uid());
@@ -149,19 +147,15 @@ impl Configs {
             let parts = tracker.stack.iter_mut().flat_map(|stack| &mut stack.parts);
             parts.for_each(|part| part.last_reported = None);
         }
-        verdict == Verdict::Offer
+        verdict == OfferVerdict::Offer
     }
 
-    /// Applies a new loss or the end of a freeze, compares agents whose full state has arrived, and stores the results.
+    /// Applies a new loss or the end of a freeze, and stores the results of comparisons.
     pub(crate) async fn review_recovery(&self, server: &Server<Endpoint>) -> Result<(), StoreError> {
         let (state, recovery) = (&self.comparisons, self.recovery());
         if *lock(&state.applied) != recovery {
             self.reload_plan(server).await?;
             *lock(&state.applied) = recovery;
-        }
-        let awaited = std::mem::take(&mut *lock(&state.awaited));
-        for agent in awaited.into_iter().filter_map(|uid| server.agents().get(uid)) {
-            self.reevaluate(&agent);
         }
         let unsaved = std::mem::take(&mut *lock(&state.unsaved));
         if unsaved.is_empty() {
@@ -183,7 +177,7 @@ fn config_evidence(configs: &Configs, agent: &LiveAgent, tracker: &ConfigTracker
         _ if !is_described => Evidence::Awaited,
         Some(true) => Evidence::Same,
         None if !capabilities.has(Bit::ReportsRemoteConfig) => Evidence::Unreported,
-        None if !agent.read(|session| session.is_complete()) => Evidence::Awaited,
-        _ => mismatch(agent, configs.may_run_remote(agent)),
+        None if !late_statuses::is_known(agent, Part::RemoteConfigStatus) => Evidence::Awaited,
+        _ => mismatch(agent, Part::RemoteConfigStatus, configs.may_run_remote(agent)),
     })
 }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
 use http::{HeaderMap, header};
 use model::{Credential, CredentialId, RunningTime, TokenHash};
 use opamp_proto::InstanceUid;
@@ -146,34 +147,12 @@ pub(crate) fn presented_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     if scheme.eq_ignore_ascii_case("bearer") {
         Some(rest.into())
     } else if scheme.eq_ignore_ascii_case("basic") {
-        let pair = String::from_utf8(decode_base64(rest)?).ok()?;
+        // Some agents leave out the padding.
+        let pair = String::from_utf8(BASE64_STANDARD_NO_PAD.decode(rest.trim_end_matches('=')).ok()?).ok()?;
         Some(pair.split_once(':')?.1.to_owned().into())
     } else {
         None
     }
-}
-
-/// RFC 4648, section 4; the padding may be missing.
-fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len() * 3 / 4);
-    let (mut bits, mut count) = (0_u32, 0);
-    for byte in text.trim_end_matches('=').bytes() {
-        let value = match byte {
-            b'A'..=b'Z' => byte - b'A',
-            b'a'..=b'z' => byte - b'a' + 26,
-            b'0'..=b'9' => byte - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(value);
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count & 0xff) as u8);
-        }
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

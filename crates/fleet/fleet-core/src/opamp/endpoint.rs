@@ -115,6 +115,8 @@ pub struct Endpoint {
     pub(crate) components: Components,
     pub custom_messages: CustomMessages,
     pub(crate) restart_started: tokio::sync::Notify,
+    pub(crate) restart_reports: crate::restarts::Reports,
+    pub(crate) attestation: crate::attestation::Attestation,
     pub peers: Arc<Peers>,
     pub(crate) cursor: crate::cluster::invalidation::Cursor,
 }
@@ -165,6 +167,9 @@ impl Handler for Endpoint {
             labelled.map_err(|error| self.store_failed(error))?;
         }
         Box::pin(self.configs.load_recovered(agent)).await.map_err(|error| self.store_failed(error))?;
+        if outcome != EnrolOutcome::Enrolled {
+            Box::pin(self.configs.recall_packages(agent)).await.map_err(|error| self.store_failed(error))?;
+        }
         agent.data().admit(session, now, outcome == EnrolOutcome::Enrolled);
         agent.principal().credential.touch(now);
         Ok(())
@@ -202,6 +207,10 @@ impl Handler for Endpoint {
             USAGE_CAPABILITY => self.configs.reported_usage(agent, &message),
             _ => self.custom_messages.received(agent, message),
         }
+    }
+
+    fn command_status(&self, agent: &Arc<LiveAgent>, status: wire::CommandStatus) {
+        self.restart_reports.push(agent.instance_uid(), &status, &self.configs.plan().secrets.scrubber);
     }
 
     fn connection_settings_requested(

@@ -20,6 +20,7 @@ use server_base::lock;
 use tokio::time::Instant;
 
 use crate::configs::config_tracker::sanitize_text;
+use crate::configs::late_statuses::StatusDeadline;
 use crate::configs::{ConfigTracker, Offers};
 
 /// Application state of a live agent.
@@ -31,6 +32,7 @@ pub struct AgentState {
     since: Mutex<Option<(RunningTime, Instant)>>,
     /// Whether the first report was written with the enrolment.
     enrolled: AtomicBool,
+    pub(crate) status_deadline: StatusDeadline,
     silent: AtomicBool,
     /// 0: not reported; 1: unhealthy; 2: healthy.
     health: AtomicU8,

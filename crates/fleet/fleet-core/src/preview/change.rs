@@ -251,6 +251,24 @@ impl Configs {
         Ok(agents)
     }
 
+    /// The agents that an assignment controls, and would not with another selector or priority.
+    pub async fn leaving(
+        &self,
+        assignment: &Assignment,
+        proposal: Proposal<'_>,
+    ) -> Result<Vec<Affected>, StoreError> {
+        if (&assignment.selector, assignment.priority) == (proposal.selector, proposal.priority) {
+            return Ok(Vec::new());
+        }
+        let plan = self.plan();
+        let staying = self.store.affected_agents(controlled(&plan, proposal), Vec::new(), true).await?;
+        let staying: HashSet<_> = staying.into_iter().map(|agent| agent.uid).collect();
+        let mut agents =
+            self.store.affected_agents(controlled(&plan, assignment.into()), Vec::new(), true).await?;
+        agents.retain(|agent| !staying.contains(&agent.uid));
+        Ok(agents)
+    }
+
     /// The agents among these that would lose queued data by restarting, each with its losses.
     pub async fn restart_losses(&self, uids: &[InstanceUid]) -> Vec<(InstanceUid, Vec<Effect>)> {
         let backlogs = self.backlogs().await;

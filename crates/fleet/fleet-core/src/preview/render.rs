@@ -50,7 +50,8 @@ impl Configs {
                 .map(fleet_model::attribute::from_description)
                 .unwrap_or_default();
             let status = RemoteConfigStatus::decode(status).unwrap_or_default();
-            let is_unsettled = matches!(status.status(), Statuses::Applying | Statuses::Failed);
+            let is_unsettled =
+                !matches!(Statuses::try_from(status.status), Ok(Statuses::Applied | Statuses::Unset));
             let running = self.ledger.lock().outline(uid);
             unsettled.extend((is_unsettled && running.is_none()).then_some(uid));
             (uid, StoredAgent { uid, attributes, applied_hash: status.last_remote_config_hash, running })

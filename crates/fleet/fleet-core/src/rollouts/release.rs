@@ -11,6 +11,7 @@ use fleet_plan::Plan;
 use fleet_plan::compose::is_baseless;
 use fleet_store::AssignmentChange;
 use model::{AssignmentId, RevisionId, RunningTime};
+use opamp_proto::Part;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
@@ -18,9 +19,9 @@ use store::StoreError;
 use super::comparison::Comparisons;
 use super::coverage::goal_effects;
 use super::{Candidate, Rollouts};
-use crate::configs::Configs;
 use crate::configs::baselines::BaselineCandidate;
 use crate::configs::offers::{attributes, installed_package};
+use crate::configs::{Configs, late_statuses};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{Uid, route, wrap};
 
@@ -123,7 +124,7 @@ impl Configs {
                 let baseline = Baseline::with_components(delivery, unhealthy);
                 let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
                 let previous = previous.unwrap_or_else(|| {
-                    let (fallback, candidate) = rollback_fallback(agent, local_only.as_deref());
+                    let (fallback, candidate) = rollback_fallback(self, agent, local_only.as_deref());
                     baseline_candidates.extend(candidate);
                     fallback
                 });
@@ -216,6 +217,7 @@ impl Configs {
 
 /// Returns the rollback target of an agent that runs no revision, used unless a baseline can be saved for it.
 fn rollback_fallback(
+    configs: &Configs,
     agent: Arc<LiveAgent>,
     local_only: Option<&[u8]>,
 ) -> (SlotContent, Option<BaselineCandidate>) {
@@ -224,9 +226,14 @@ fn rollback_fallback(
         // The guard saves its resources with each offer.
         return (SlotContent::Empty, None);
     }
-    let is_remote = agent.read(|session| {
-        session.config_hash().is_some_and(|hash| !hash.is_empty() && Some(hash) != local_only)
-    });
+    let is_remote = if late_statuses::may_follow(&agent, Part::RemoteConfigStatus) {
+        // Only the ledger knows yet whether it has applied an offer.
+        configs.ledger.lock().outline(agent.instance_uid()).is_some()
+    } else {
+        agent.read(|session| {
+            session.config_hash().is_some_and(|hash| !hash.is_empty() && Some(hash) != local_only)
+        })
+    };
     let name = attributes.text("service.name").unwrap_or_default();
     let is_collector = name.contains("otelcol") || name.contains("collector");
     (

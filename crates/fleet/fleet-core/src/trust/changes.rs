@@ -38,7 +38,7 @@ pub struct Decision {
 
 /// What a decision did to one record.
 #[derive(Debug, Clone, Copy)]
-struct Effect {
+struct DecisionEffect {
     applies: bool,
     refuses_csr: bool,
 }
@@ -47,11 +47,11 @@ struct Effect {
 type HeldCredentials = HashMap<InstanceUid, BTreeSet<Destination>>;
 
 impl Decision {
-    fn apply(&self, record: &mut TrustRecord, held: &HeldCredentials) -> (Effect, Vec<AuditEntry>) {
+    fn apply(&self, record: &mut TrustRecord, held: &HeldCredentials) -> (DecisionEffect, Vec<AuditEntry>) {
         let (mut next, csr) = (record.clone(), csr_fingerprint(record));
         let applies = (self.csr_fingerprint.is_none() || self.csr_fingerprint == csr)
             && next.decide(self.action, &self.entry.actor.name, self.entry.at);
-        let effect = Effect { applies, refuses_csr: self.action == Action::Reject && csr.is_some() };
+        let effect = DecisionEffect { applies, refuses_csr: self.action == Action::Reject && csr.is_some() };
         if self.dry_run || !applies {
             return (effect, Vec::new());
         }
@@ -144,7 +144,7 @@ pub(super) fn disconnect_holders(server: &Server<Endpoint>, owners: &HashSet<Ins
     });
 }
 
-fn notify(server: &Server<Endpoint>, record: &TrustRecord, effect: Effect) {
+fn notify(server: &Server<Endpoint>, record: &TrustRecord, effect: DecisionEffect) {
     let trust = &server.handler().trust;
     let Some(agent) = server.agents().get(record.uid) else { return };
     if effect.refuses_csr {

@@ -167,7 +167,11 @@ fn advance(
 /// Returns the end of the agent's trial period for the credential that it connected with.
 fn trial_ends(agent: &LiveAgent, now: RunningTime) -> Option<RunningTime> {
     let status: wire::ConnectionSettingsStatus = decode_part(agent, Part::ConnectionSettingsStatus)?;
-    let applying = status.status == wire::ConnectionSettingsStatuses::Applying as i32;
+    // A status that this version does not know is no proof that the trial is over.
+    let applying = matches!(
+        wire::ConnectionSettingsStatuses::try_from(status.status),
+        Ok(wire::ConnectionSettingsStatuses::Applying) | Err(_)
+    );
     let has_own = matches!(agent.principal().presented, Presented::Own { .. });
     Some(agent.data().since().after(TRIAL_PERIOD)).filter(|ends| has_own && applying && now < *ends)
 }

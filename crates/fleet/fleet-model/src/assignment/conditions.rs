@@ -85,6 +85,8 @@ pub struct Facts<'a> {
     pub released_subject: Option<&'a str>,
     /// Whether it stands still because the database lost changes.
     pub is_frozen: bool,
+    /// Whether it rolls out the next value of a secret.
+    pub is_staged_secret: bool,
     pub now: RunningTime,
 }
 
@@ -277,7 +279,10 @@ impl Facts<'_> {
             _ => {
                 let mut condition = unmet("rolled_back", "was rolled back");
                 if matches!(cause, StopCause::Fault(_)) {
-                    condition.message += " Roll out an edited revision, or dismiss this one.";
+                    condition.message += match self.is_staged_secret {
+                        true => " The secret keeps its value. Set another one, or remove this rollout.",
+                        false => " Roll out an edited revision, or dismiss this one.",
+                    };
                 }
                 Condition { is_expected: !self.is_recent(), ..condition }
             }

@@ -55,7 +55,7 @@ pub enum Evidence {
 
 /// What happens to an offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum OfferVerdict {
     Offer,
     /// The agent keeps what it runs.
     Keep,
@@ -86,15 +86,15 @@ impl ConfigPlacement {
 
 impl Recovery {
     /// Judges the offer to an agent that no person has released. `is_new` is whether it enrolled in this session.
-    pub fn verdict(self, evidence: Evidence, is_new: bool, now: RunningTime) -> Verdict {
-        let Some(lost_at) = self.lost_at else { return Verdict::Offer };
+    pub fn verdict(self, evidence: Evidence, is_new: bool, now: RunningTime) -> OfferVerdict {
+        let Some(lost_at) = self.lost_at else { return OfferVerdict::Offer };
         let is_newcomer = is_new && self.frozen_since.is_none();
         match evidence {
-            Evidence::Same | Evidence::Nothing => Verdict::Offer,
-            Evidence::Unreported if is_newcomer => Verdict::Offer,
-            Evidence::Other if is_newcomer && now.since(lost_at) > ENROLMENT_WINDOW => Verdict::Offer,
-            Evidence::Unreported | Evidence::Other => Verdict::Keep,
-            Evidence::Awaited => Verdict::Wait,
+            Evidence::Same | Evidence::Nothing => OfferVerdict::Offer,
+            Evidence::Unreported if is_newcomer => OfferVerdict::Offer,
+            Evidence::Other if is_newcomer && now.since(lost_at) > ENROLMENT_WINDOW => OfferVerdict::Offer,
+            Evidence::Unreported | Evidence::Other => OfferVerdict::Keep,
+            Evidence::Awaited => OfferVerdict::Wait,
         }
     }
 
@@ -209,16 +209,16 @@ mod tests {
     fn an_agent_that_may_differ_keeps_what_it_runs_however_late_it_returns() {
         let later = LOST.after(ENROLMENT_WINDOW * 2);
         for (recovery, evidence, is_new, now, expected) in [
-            (Recovery::default(), Evidence::Other, false, LOST, Verdict::Offer),
-            (FROZEN, Evidence::Same, false, LOST, Verdict::Offer),
-            (FROZEN, Evidence::Nothing, true, LOST, Verdict::Offer),
-            (FROZEN, Evidence::Awaited, false, LOST, Verdict::Wait),
-            (FROZEN, Evidence::Unreported, true, LOST, Verdict::Keep),
-            (FROZEN, Evidence::Other, true, later, Verdict::Keep),
-            (THAWED, Evidence::Other, false, later, Verdict::Keep),
-            (THAWED, Evidence::Other, true, LOST, Verdict::Keep),
-            (THAWED, Evidence::Other, true, later, Verdict::Offer),
-            (THAWED, Evidence::Unreported, true, LOST, Verdict::Offer),
+            (Recovery::default(), Evidence::Other, false, LOST, OfferVerdict::Offer),
+            (FROZEN, Evidence::Same, false, LOST, OfferVerdict::Offer),
+            (FROZEN, Evidence::Nothing, true, LOST, OfferVerdict::Offer),
+            (FROZEN, Evidence::Awaited, false, LOST, OfferVerdict::Wait),
+            (FROZEN, Evidence::Unreported, true, LOST, OfferVerdict::Keep),
+            (FROZEN, Evidence::Other, true, later, OfferVerdict::Keep),
+            (THAWED, Evidence::Other, false, later, OfferVerdict::Keep),
+            (THAWED, Evidence::Other, true, LOST, OfferVerdict::Keep),
+            (THAWED, Evidence::Other, true, later, OfferVerdict::Offer),
+            (THAWED, Evidence::Unreported, true, LOST, OfferVerdict::Offer),
         ] {
             assert_eq!(
                 recovery.verdict(evidence, is_new, now),

@@ -116,7 +116,7 @@ impl Groups {
             let selector = selector(&labels);
             let flag = match selector.is_empty() {
                 true => String::new(),
-                false => format!(" -l '{}'", selector.replace('\'', r"'\''")),
+                false => format!(" -l {}", model::shell::quote(&selector)),
             };
             // An alert counts its delay from `since`, so an agent that recovers for a moment would never raise one.
             let since = group.since.filter(|_| matches!(rule, Rule::AgentsGone | Rule::AgentsPending));

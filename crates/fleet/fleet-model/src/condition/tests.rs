@@ -175,7 +175,7 @@ fn a_group_counts_its_worst_agents_and_names_a_command_that_lists_them() {
         message.starts_with("2 agents with team=it's a are not") && message.contains("otlp/a"),
         "{message}"
     );
-    let command = r#"muster agents list --condition Delivering -l 'label:team="it'\''s a"'"#;
+    let command = r#"muster agents list --condition Delivering -l "label:team=\"it's a\"""#;
     assert_eq!(next_step.as_deref(), Some(command));
 }
 

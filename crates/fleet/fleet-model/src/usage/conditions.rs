@@ -7,6 +7,7 @@ use model::alert::{Owner, Rule};
 use model::chart::days;
 use model::condition::{Condition, Subject};
 use model::selector::{LABEL_PREFIX, MAX_REQUIREMENTS, Predicate, Requirement};
+use model::shell::quote;
 use model::{Calendar, WallTime};
 
 use opamp_proto::InstanceUid;
@@ -14,7 +15,7 @@ use opamp_proto::InstanceUid;
 use super::catalog::{GroupId, Series, SeriesId, Tags};
 use super::meter::RETIRED_AFTER;
 use super::rollout::{Mark, Rollout};
-use super::watch::{Episode, EpisodeKind, Verdict};
+use super::watch::{Episode, EpisodeKind, EpisodeVerdict};
 use super::{Ledger, Now};
 use crate::assignment::delivery::Signal;
 use crate::condition::summarize;
@@ -62,11 +63,6 @@ fn rate(per_minute: f64) -> String {
     }
 }
 
-fn quoted(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=,:".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
-
 /// Names the rollout before something that began at `since`. The minutes in between speak against it as the cause.
 fn preceded_by(mark: Option<&Mark>, since: WallTime) -> String {
     let Some(Rollout { title, ended_at, .. }) = mark.map(|mark| &mark.rollout) else { return String::new() };
@@ -93,7 +89,7 @@ impl Ledger {
         id: SeriesId,
         series: &'s Series,
         now: Now,
-    ) -> Option<(&'s Episode, Verdict)> {
+    ) -> Option<(&'s Episode, EpisodeVerdict)> {
         let episode = series.open_episode()?;
         if episode.kind == EpisodeKind::Flood {
             return Some((episode, episode.verdict));
@@ -104,8 +100,8 @@ impl Ledger {
         }
         let is_intended =
             self.mark(episode.rollout).is_some_and(|mark| mark.intends(&series.source, episode));
-        let is_stale = episode.verdict == Verdict::Notice && age > NOTICE_LIFETIME;
-        Some((episode, if is_intended || is_stale { Verdict::Usual } else { episode.verdict }))
+        let is_stale = episode.verdict == EpisodeVerdict::Notice && age > NOTICE_LIFETIME;
+        Some((episode, if is_intended || is_stale { EpisodeVerdict::Usual } else { episode.verdict }))
     }
 
     /// The sources and jobs with a condition that is not true. `path` builds the console's address from a source's
@@ -123,9 +119,9 @@ impl Ledger {
                        own_step: Option<String>| {
             let tags = self.catalog.tags(group).cloned().unwrap_or_default();
             let selector = tags.selector();
-            let flag = if selector.is_empty() { String::new() } else { format!(" -l {}", quoted(&selector)) };
+            let flag = if selector.is_empty() { String::new() } else { format!(" -l {}", quote(&selector)) };
             let source = if name.starts_with('-') { "--source=" } else { "--source " };
-            let step = format!("muster usage {source}{}{flag} --since 1h", quoted(name));
+            let step = format!("muster usage {source}{}{flag} --since 1h", quote(name));
             let condition =
                 condition.next_step(own_step.unwrap_or(step)).since(calendar.to_running(since, now.running));
             let title = if selector.is_empty() { title } else { format!("{title} on {}", tags.name()) };
@@ -133,7 +129,8 @@ impl Ledger {
         };
         let standing =
             self.catalog.all().filter_map(|(id, series)| Some((series, self.standing(id, series, now)?)));
-        let mut standing: Vec<_> = standing.filter(|(_, (_, verdict))| *verdict != Verdict::Usual).collect();
+        let mut standing: Vec<_> =
+            standing.filter(|(_, (_, verdict))| *verdict != EpisodeVerdict::Usual).collect();
         standing.sort_by_key(|(series, (episode, verdict))| {
             (series.group, *verdict, std::cmp::Reverse(episode.before.max(episode.during) as u64))
         });
@@ -171,7 +168,7 @@ impl Ledger {
         subjects
     }
 
-    fn condition(&self, series: &Series, episode: &Episode, verdict: Verdict) -> Condition {
+    fn condition(&self, series: &Series, episode: &Episode, verdict: EpisodeVerdict) -> Condition {
         let (source, noun) = (&series.source, noun(series.source.signal));
         let place = self.place(series.group);
         let (rule, reason, mut message) = match episode.kind {
@@ -194,7 +191,7 @@ impl Ledger {
             }
         };
         message += &preceded_by(self.mark(episode.rollout), episode.since);
-        if verdict == Verdict::Notice {
+        if verdict == EpisodeVerdict::Notice {
             return Condition::unmet(rule, reason, message + " It is too new to tell whether that is usual.")
                 .notice();
         }

@@ -39,6 +39,12 @@ pub struct Rollout {
     pub cuts: Vec<String>,
 }
 
+impl Rollout {
+    fn undoes(&self, earlier: &Self) -> bool {
+        self.assignment == earlier.assignment && self.revision < earlier.revision
+    }
+}
+
 /// The drops of a review that leave nothing of their subject, and were accepted.
 pub fn accepted_cuts(review: &Review) -> Vec<String> {
     let mut cuts = review.declared.clone();
@@ -210,6 +216,14 @@ impl Ledger {
             let known =
                 latest.get(&rollout.assignment).filter(|id| all[*id].rollout.revision == rollout.revision);
             let id = known.copied().unwrap_or(all.last_key_value().map_or(0, |(id, _)| id + 1));
+            if known.is_none() {
+                // A return to an earlier revision ends what the later ones saved.
+                for (id, later) in all.iter_mut().filter(|(_, mark)| rollout.undoes(&mark.rollout)) {
+                    later.rollout.is_rolled_back = true;
+                    later.savings = None;
+                    changed.insert(*id);
+                }
+            }
             let new = Mark {
                 rollout: rollout.clone(),
                 groups: BTreeSet::new(),

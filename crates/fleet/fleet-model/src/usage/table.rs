@@ -8,7 +8,7 @@ use model::WallTime;
 use model::chart::{Tier, days};
 
 use super::catalog::{Carrier, GroupId, Series, SeriesId};
-use super::watch::{EpisodeKind, Verdict};
+use super::watch::{EpisodeKind, EpisodeVerdict};
 use super::{Dimension, Kind, Ledger, Now, Records, Severity, Source, TIERS, frame, sum};
 use crate::assignment::delivery::Signal;
 
@@ -236,8 +236,9 @@ impl Ledger {
             parts.iter().filter_map(|part| Some((self.standing(part.id, part.series, now)?, part.series)));
         // A usual pause in one group says little about a source that goes on in another.
         let is_everywhere = standing.clone().count() == parts.len();
-        let standing = standing
-            .filter(|((_, verdict), _)| by != By::Severity && (is_everywhere || *verdict != Verdict::Usual));
+        let standing = standing.filter(|((_, verdict), _)| {
+            by != By::Severity && (is_everywhere || *verdict != EpisodeVerdict::Usual)
+        });
         let ((episode, verdict), series) =
             standing.min_by_key(|((episode, verdict), _)| (*verdict, episode.since))?;
         let is_flood = episode.kind == EpisodeKind::Flood;
@@ -248,7 +249,7 @@ impl Ledger {
             bytes_per_minute: is_flood.then(|| episode.during * series.bytes()),
             severity: episode.severity.filter(|_| is_flood),
             rollout: self.mark(episode.rollout).map(|mark| mark.rollout.title.clone()),
-            needs_attention: verdict == Verdict::Problem,
+            needs_attention: verdict == EpisodeVerdict::Problem,
         })
     }
 }

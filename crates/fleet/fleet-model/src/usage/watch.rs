@@ -59,7 +59,7 @@ stored_states! {
         Flood = "flood",
     }
 
-    pub enum Verdict {
+    pub enum EpisodeVerdict {
         Problem = "problem",
         /// The source is too young to tell.
         Notice = "notice",
@@ -72,7 +72,7 @@ pub struct Episode {
     pub kind: EpisodeKind,
     pub since: WallTime,
     pub is_over: bool,
-    pub verdict: Verdict,
+    pub verdict: EpisodeVerdict,
     /// Records a minute before it, and in it.
     pub before: f64,
     pub during: f64,
@@ -367,7 +367,7 @@ impl Ledger {
             kind: EpisodeKind::Silence,
             since: witness.last_record,
             is_over: false,
-            verdict: if has_moved { Verdict::Usual } else { Verdict::Problem },
+            verdict: if has_moved { EpisodeVerdict::Usual } else { EpisodeVerdict::Problem },
             before: rate,
             during: 0.0,
             severity: recent.main_severity(),
@@ -406,7 +406,7 @@ impl Ledger {
             );
         }
         for mut stop in stops {
-            if stop.episode.verdict == Verdict::Problem
+            if stop.episode.verdict == EpisodeVerdict::Problem
                 && let Some(series) = self.catalog.get(stop.series)
             {
                 let known =
@@ -421,26 +421,27 @@ impl Ledger {
     }
 
     /// `days` says for each earlier day of the series, from yesterday on, whether it went on sending at this time.
-    fn verdict(&self, series: &Series, since: WallTime, days: &[bool]) -> Verdict {
+    fn verdict(&self, series: &Series, since: WallTime, days: &[bool]) -> EpisodeVerdict {
         let has_week = days.len() as u64 == RHYTHM_DAYS;
         let sending = days.iter().filter(|has_sent| **has_sent).count();
         // Five days of seven are a working week.
         let is_off_time = sending * 7 < days.len() * 5 || (has_week && days.last() == Some(&false));
         if is_off_time || series.is_scheduled(EpisodeKind::Silence, since) {
-            return Verdict::Usual;
+            return EpisodeVerdict::Usual;
         }
         if has_week {
-            return Verdict::Problem;
+            return EpisodeVerdict::Problem;
         }
         let pauses: Vec<_> = series.precedents(EpisodeKind::Silence, since).collect();
         // Until its first pause, nothing tells a job from a service.
         let is_brief = pauses.last().is_some_and(|last| since.since(last.since) < BRIEF_CYCLE);
-        let is_like_job =
-            is_brief || pauses.len() > 1 || pauses.iter().any(|pause| pause.verdict != Verdict::Problem);
+        let is_like_job = is_brief
+            || pauses.len() > 1
+            || pauses.iter().any(|pause| pause.verdict != EpisodeVerdict::Problem);
         if is_like_job || (days.is_empty() && !self.is_original(series)) {
-            return Verdict::Notice;
+            return EpisodeVerdict::Notice;
         }
-        Verdict::Problem
+        EpisodeVerdict::Problem
     }
 
     /// `whole` is the position after the last minute whose reports have arrived.
@@ -463,9 +464,9 @@ impl Ledger {
         }
         let is_habit = series.precedents(EpisodeKind::Flood, since).count() >= 3;
         let verdict = match is_habit || series.is_scheduled(EpisodeKind::Flood, since) {
-            true => Verdict::Usual,
-            false if is_young => Verdict::Notice,
-            false => Verdict::Problem,
+            true => EpisodeVerdict::Usual,
+            false if is_young => EpisodeVerdict::Notice,
+            false => EpisodeVerdict::Problem,
         };
         Some(Episode {
             kind: EpisodeKind::Flood,

@@ -25,10 +25,7 @@ pub(super) fn index_value(text: Cow<'_, str>) -> Cow<'_, str> {
         return text;
     }
     let hash = sha256(text.as_bytes());
-    let mut short = truncate(&text, MAX_VALUE - 74).to_owned();
-    short.push_str("…sha256:");
-    hash.iter().for_each(|byte| short.push_str(&format!("{byte:02x}")));
-    short.into()
+    format!("{}…sha256:{}", truncate(&text, MAX_VALUE - 74), hex::encode(hash)).into()
 }
 
 /// Truncates to at most `max` bytes, at a character boundary.

@@ -1,4 +1,4 @@
-//! The cache of available components by hash, and the search for agents that lack a component.
+//! The cache of available components by hash, and the search for agents by component or capability.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -63,6 +63,15 @@ impl Store {
                 "DELETE FROM component_set WHERE id <= (SELECT max(id) FROM component_set) - ?1 RETURNING hash",
             )?;
             Ok(evict.query_map([MAX_SETS], |row| row.get(0))?.collect::<Result<_, _>>()?)
+        })
+        .await
+    }
+
+    /// Counts the agents, connected or not, that last reported this capability.
+    pub async fn count_with_capability(&self, capability: AgentCapabilities) -> Result<u64, StoreError> {
+        self.read(move |reader| {
+            let sql = "SELECT count(*) FROM agent WHERE replaced_by IS NULL AND (capabilities & ?1) <> 0";
+            Ok(value::unsigned(reader.conn.query_row(sql, [capability as i64], |row| row.get(0))?))
         })
         .await
     }

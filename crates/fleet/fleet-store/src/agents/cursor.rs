@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn malformed_cursor_is_rejected() {
-        let hex = |text: &str| text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let hex = |text: &str| hex::encode(text);
         for text in
             ["", "0", "zz", "c3", &hex("name:1:n5"), &hex("name:1:"), &hex("name:x:ta"), &hex("age:1:n1")]
         {

@@ -80,6 +80,19 @@ impl Store {
         .await
     }
 
+    /// Returns an agent's last reported package statuses, still encoded.
+    pub async fn package_statuses(&self, uid: InstanceUid) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT b.content FROM agent a JOIN agent_report r ON r.agent_id = a.id
+                 JOIN blob b ON b.id = r.package_statuses WHERE a.uid = ?1",
+            )?;
+            let content = statement.query_row([uid.as_bytes()], |row| row.get::<_, Vec<u8>>(0)).optional()?;
+            Ok(content)
+        })
+        .await
+    }
+
     /// Returns an agent's last reported effective configuration, still encoded.
     pub async fn effective_config(&self, uid: InstanceUid) -> Result<Option<Bytes>, StoreError> {
         Ok(self.effective_configs(vec![uid]).await?.remove(&uid))

@@ -72,7 +72,7 @@ pub struct PreviewAgent {
 
 /// The result of a preview.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Preview {
+pub struct AssignmentPreview {
     /// Number of matching agents.
     pub matched: u64,
     /// Agents that would receive the revision immediately.
@@ -92,12 +92,12 @@ pub struct Preview {
 }
 
 impl Store {
-    pub async fn preview(&self, query: PreviewQuery) -> Result<Preview, StoreError> {
+    pub async fn preview(&self, query: PreviewQuery) -> Result<AssignmentPreview, StoreError> {
         self.read(move |reader| preview(reader, &query)).await
     }
 }
 
-fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError> {
+fn preview(reader: &Reader, query: &PreviewQuery) -> Result<AssignmentPreview, StoreError> {
     let transaction = reader.conn.snapshot()?;
     let live = LiveEpochs::load(&transaction)?;
     let selected = Selected::of(&transaction, &query.selector)?;
@@ -112,7 +112,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
     let pinned = if query.slot.is_config() { pinned(reader)? } else { HashSet::new() };
     let table = super::slots::table(query.slot);
     let limit = query.limit.clamp(1, 500) as usize;
-    let mut found = Preview::default();
+    let mut found = AssignmentPreview::default();
     let mut sample: Vec<(PreviewOutcome, i64)> = Vec::new();
     let mut statement = transaction.prepare_cached(&format!(
         "SELECT a.id, a.owner_epoch, a.disconnected_at, a.capabilities, c.revision_id, {UNAPPROVED}
@@ -165,7 +165,7 @@ fn push_sample(sample: &mut Vec<(PreviewOutcome, i64)>, entry: (PreviewOutcome, 
     }
 }
 
-impl Preview {
+impl AssignmentPreview {
     fn count(&mut self, outcome: PreviewOutcome) {
         let count = match outcome {
             PreviewOutcome::WouldApply => &mut self.would_apply,

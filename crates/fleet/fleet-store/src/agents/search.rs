@@ -56,9 +56,7 @@ impl Search {
         }
         let Some(digits) = &self.digits else { return Ok(false) };
         let uid = row.get_ref(first)?.as_blob().map_err(|_| StoreError::Corrupt("instance_uid"))?;
-        let digit = |half: u8| b"0123456789abcdef"[usize::from(half & 0xf)];
-        let text: Vec<_> = uid.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]).collect();
-        Ok(contains(&text, digits))
+        Ok(contains(hex::encode(uid).as_bytes(), digits))
     }
 }
 

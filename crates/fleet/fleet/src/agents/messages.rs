@@ -76,6 +76,7 @@ fn from_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
         custom_message,
         available_components,
         connection_settings_status,
+        command_status,
     } = message;
     let mut fields = Fields(Map::new());
     fields.put("instance_uid", Some(uid(&instance_uid)));
@@ -96,6 +97,7 @@ fn from_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
         "connection_settings_status",
         connection_settings_status.map(detail::connection_settings_status),
     );
+    fields.put("command_status", command_status.map(|status| detail::command_status(&status, scrubber)));
     Value::Object(fields.0)
 }
 
@@ -130,6 +132,8 @@ fn to_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
         "agent_identification",
         agent_identification.map(|new| json!({ "new_instance_uid": uid(&new.new_instance_uid) })),
     );
+    let command_id = command.as_ref().map(|command| hex::encode(&command.command_id));
+    fields.put("command_id", command_id.filter(|id| !id.is_empty()));
     fields.put("command", command.map(|command| command.r#type));
     fields.put("custom_capabilities", custom_capabilities.map(|custom| custom.capabilities));
     fields.put("custom_message", custom_message.map(custom_message_json));

@@ -128,6 +128,7 @@ impl Evidence {
             status,
             released_subject: released_subject.map(String::as_str),
             is_frozen: self.recovery.is_frozen(assignment),
+            is_staged_secret: plan.staged_by(assignment).is_some(),
             now: clock::now(),
         })
     }

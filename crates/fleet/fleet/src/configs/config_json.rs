@@ -231,6 +231,7 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
         updated_at: rfc3339(one.updated_at),
         kind: one.slot.kind().to_owned(),
         layer: one.slot.is_layer(),
+        staged_secret: plan.staged_by(one).map(str::to_owned),
         version: loaded.and_then(|loaded| loaded.version()),
         unhealthy: counts.iter().filter(has_applied).map(|count| count.unhealthy).sum(),
         rollout_batch_percent: Some(one.rollout_percent.into()),

@@ -12,12 +12,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fleet_api::config_secrets::{ConfigSecret, ConfigSecretList, SetConfigSecret};
+use fleet_api::config_secrets::{ConfigSecret, ConfigSecretList, SetConfigSecret, StagedValue};
 use fleet_api::impact::Impact;
 use fleet_core::assignments::NewRollout;
 use fleet_core::preview::change::Change;
-use fleet_model::Slot;
 use fleet_model::assignment::{DEFAULT_BATCH_PERCENT, Strategy};
+use fleet_model::{AssignmentState, Slot};
 use fleet_plan::Plan;
 use fleet_plan::staged_secret::{SUFFIX, layer_text, staged_name};
 use fleet_store::RevisionRow;
@@ -249,5 +249,27 @@ fn json(plan: &Plan, row: &fleet_store::ConfigSecret, users: Option<BTreeSet<Str
         created_at: rfc3339(row.created_at),
         effects: Vec::new(),
         rollouts: plan.staging(&row.name).iter().map(|rollout| rollout.id.to_string()).collect(),
+        staged: staged_value(plan, &row.name),
     }
+}
+
+fn staged_value(plan: &Plan, secret: &str) -> Option<StagedValue> {
+    let worst = plan.staging(secret).into_iter().min_by_key(|rollout| {
+        let rank = match rollout.state {
+            AssignmentState::RollingBack => 0,
+            AssignmentState::RolledBack => 1,
+            AssignmentState::Aborted | AssignmentState::Clearing => 2,
+            AssignmentState::Paused => 3,
+            AssignmentState::Rolling => 4,
+            AssignmentState::Done => 5,
+        };
+        (rank, rollout.id)
+    })?;
+    let value = |name: &str| plan.secrets.get(name).map(|(_, value)| value);
+    Some(StagedValue {
+        rollout: worst.id.to_string(),
+        state: worst.state.as_str().to_owned(),
+        reason: worst.pause.as_ref().map(|fault| plan.secrets.mask(&fault.text)),
+        is_adopted: value(secret) == value(&staged_name(secret)),
+    })
 }

@@ -13,7 +13,7 @@ use server_base::http::request::Body;
 use crate::context::Context;
 
 /// A migration sets it to `report` in a database that is upgraded.
-const SETTING: &str = "on_findings";
+pub(crate) const SETTING: &str = "on_findings";
 
 pub(super) async fn on_findings(context: &Context) -> Result<OnFindings, ApiError> {
     Ok(context.store.setting(SETTING).await?.as_deref().and_then(OnFindings::of).unwrap_or(OnFindings::Stop))

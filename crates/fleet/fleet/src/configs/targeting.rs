@@ -6,6 +6,7 @@ use fleet_api::assignments::{
     AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Companion, Preview,
     PreviewAgent, PreviewRequest, RevisionRef,
 };
+use fleet_api::impact::ImpactList;
 use fleet_core::preview::change::{Change, Draft};
 use fleet_core::preview::{Proposal, missing_components};
 use fleet_model::assignment::{DEFAULT_BATCH_PERCENT, Strategy};
@@ -143,6 +144,7 @@ pub(super) async fn preview(
         missing_components::find(&context.configs, proposal, row.id, draft.files.clone(), limit).await?;
     let (coverage, effects) = context.configs.coverage(&context.server, proposal, row.id, draft.files).await;
     let base = super::base::find(&context, &plan, existing, slot, &selector, row).await?;
+    let leaving = leaving(&context, existing, proposal, limit).await?;
     Ok(Json(Preview {
         base_revision: base.revision,
         warnings: base.warnings,
@@ -157,11 +159,31 @@ pub(super) async fn preview(
         total: found.matched,
         agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent, &refused)).collect(),
         impact,
+        leaving,
         gates: Some(strategy::gates(coverage, (slot, effects), &effective_strategy, percent)),
         missing_components,
         stages,
         strategy: fleet_api::strategy::with_defaults(&effective_strategy, percent),
     }))
+}
+
+/// The agents that an assignment would lose by a new selector or priority.
+async fn leaving(
+    context: &Context,
+    existing: Option<&Assignment>,
+    proposal: Proposal<'_>,
+    limit: u32,
+) -> Result<ImpactList, ApiError> {
+    let mut list = ImpactList::default();
+    let Some(existing) = existing else { return Ok(list) };
+    let detail = match existing.slot.is_layer() {
+        true => "loses the layer, unless another rollout has it or it is all that the agent runs",
+        false => "keeps what it has, unless another rollout applies",
+    };
+    for agent in context.configs.leaving(existing, proposal).await? {
+        crate::plans::add(&mut list, &agent, detail, limit);
+    }
+    Ok(list)
 }
 
 async fn saved_revision(

@@ -39,7 +39,7 @@ pub(super) async fn fetch(blobs: &FileBlobs, url: Url) -> Result<Upload, ApiErro
 
 pub(super) async fn is_web_page(upload: &Upload) -> Result<bool, ApiError> {
     let head = String::from_utf8_lossy(&upload.head(HEAD_BYTES).await?).to_ascii_lowercase();
-    let is_markup = head.trim_start_matches('\u{feff}').trim_start().starts_with('<');
+    let is_markup = model::text::trim(&head).starts_with('<');
     Ok(is_markup && ["<!doctype html", "<html", "<head", "<body"].iter().any(|tag| head.contains(tag)))
 }
 

@@ -16,7 +16,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use crate::context::Context;
 
-const KEY_SETTING: &str = "package_key";
+pub(crate) const KEY_SETTING: &str = "package_key";
 /// The algorithm, the key's ID and an Ed25519 key.
 const KEY_BYTES: usize = 2 + 8 + 32;
 

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use fleet_api::usage::{
     SourceSavings, TelemetryUsage, UsageAmount, UsageChange, UsageRollout, UsageRow, UsageSavings,
 };
+use fleet_model::AssignmentState;
 use fleet_model::assignment::delivery::Signal;
 use fleet_model::usage::catalog::GroupId;
 use fleet_model::usage::rollout::{Mark, Savings};
 use fleet_model::usage::table::{Change, Period, Query, Row, Table};
 use fleet_model::usage::{Dimension, Kind, Ledger, Severity, sum};
+use fleet_plan::Plan;
 use opamp_proto::InstanceUid;
 use server_base::clock::rfc3339;
 
@@ -19,7 +21,7 @@ const MAX_ROLLOUTS: usize = 200;
 const MAX_SAVED_SOURCES: usize = 10;
 
 pub(super) fn usage(
-    ledger: &Ledger,
+    (ledger, plan): (&Ledger, &Plan),
     query: &Query,
     period: &Period,
     table: Table,
@@ -66,7 +68,7 @@ pub(super) fn usage(
     };
     let in_range = ledger.marks().rev().filter(|mark| period.range.contains(&mark.rollout.started_at));
     let mut rollouts: Vec<_> =
-        in_range.filter_map(|mark| rollout(ledger, mark, &query.groups)).take(MAX_ROLLOUTS).collect();
+        in_range.filter_map(|mark| rollout((ledger, plan), mark, &query.groups)).take(MAX_ROLLOUTS).collect();
     rollouts.reverse();
     TelemetryUsage {
         by: query.by.into(),
@@ -104,15 +106,22 @@ fn change(change: Change) -> UsageChange {
 }
 
 /// A rollout as far as it concerns these groups; `None` if it reached none of them.
-pub(super) fn rollout(ledger: &Ledger, mark: &Mark, groups: &BTreeSet<GroupId>) -> Option<UsageRollout> {
+pub(super) fn rollout(
+    (ledger, plan): (&Ledger, &Plan),
+    mark: &Mark,
+    groups: &BTreeSet<GroupId>,
+) -> Option<UsageRollout> {
+    let is_removed =
+        plan.assignment(mark.rollout.assignment).is_none_or(|it| it.state == AssignmentState::Clearing);
     (!mark.groups.is_disjoint(groups)).then(|| UsageRollout {
         assignment: mark.rollout.assignment.to_string(),
         title: mark.rollout.title.clone(),
         started_at: rfc3339(mark.rollout.started_at),
         ended_at: mark.rollout.ended_at.map(rfc3339),
-        is_measuring: mark.is_measuring(),
+        is_measuring: mark.is_measuring() && !is_removed,
         is_rolled_back: mark.rollout.is_rolled_back,
-        savings: mark.savings.as_ref().map(|all| savings(ledger, all, groups)),
+        is_removed,
+        savings: mark.savings.as_ref().filter(|_| !is_removed).map(|all| savings(ledger, all, groups)),
     })
 }
 

@@ -4,7 +4,7 @@ use opamp_proto::wire;
 
 use super::*;
 use crate::machine::Transition;
-use crate::plan::Plan;
+use crate::plan::LaunchPlan;
 use crate::settings::tests::settings;
 
 fn desired(files: &[(&str, &str)]) -> Desired {
@@ -25,7 +25,7 @@ fn desired(files: &[(&str, &str)]) -> Desired {
 }
 
 fn merged(extra_settings: &str, desired: Desired) -> Arc<Node> {
-    let files = Plan::render(&settings(extra_settings), desired, 4000).unwrap().files.unwrap();
+    let files = LaunchPlan::render(&settings(extra_settings), desired, 4000).unwrap().files.unwrap();
     yaml::parse(&files[CONFIG_FILE]).unwrap().unwrap()
 }
 
@@ -52,8 +52,11 @@ fn a_configuration_in_the_arguments_runs_without_a_remote_one() {
         ("['--set=service.pipelines.logs.receivers=[otlp]']", true),
         ("[--set=service.telemetry.metrics.level=none]", false),
     ] {
-        let plan =
-            Plan::render(&settings(&format!("  args: {args}")), Desired { remote: None, ..desired(&[]) }, 1);
+        let plan = LaunchPlan::render(
+            &settings(&format!("  args: {args}")),
+            Desired { remote: None, ..desired(&[]) },
+            1,
+        );
         assert_eq!(plan.unwrap().files.is_some(), runs, "{args}");
     }
 }
@@ -72,7 +75,7 @@ fn a_remote_file_cannot_redirect_or_disable_the_opamp_extension() {
 
 #[test]
 fn any_changed_value_restarts_and_an_equivalent_file_does_not() {
-    let plan = |files| Plan::render(&settings(""), desired(files), 1).unwrap();
+    let plan = |files| LaunchPlan::render(&settings(""), desired(files), 1).unwrap();
     let current = plan(&[("a", "processors: {batch: {timeout: 1s, send_batch_size: 5}}")]);
     for (files, want) in [
         (&[("b", "# same\nprocessors::batch: {send_batch_size: 5, timeout: '1s'}")][..], Transition::None),
@@ -87,12 +90,12 @@ fn any_changed_value_restarts_and_an_equivalent_file_does_not() {
 #[test]
 fn allow_lists_apply_to_remote_files_only_and_cannot_be_replaced_by_them() {
     let local = "  config_files: ['yaml:{receivers: {filelog: {include: [/etc/app.log]}}}']\nallow: {paths: [], executables: []}";
-    assert!(Plan::render(&settings(local), desired(&[("", "exporters: {nop: }")]), 1).is_ok());
+    assert!(LaunchPlan::render(&settings(local), desired(&[("", "exporters: {nop: }")]), 1).is_ok());
     for body in [
         "receivers::filelog::include: [/etc/shadow]",
         "allow: {executables: [/]}\nreceivers: {x: {command: /bin/sh}}",
     ] {
-        let error = Plan::render(&settings(local), desired(&[("", body)]), 1).err().unwrap();
+        let error = LaunchPlan::render(&settings(local), desired(&[("", body)]), 1).err().unwrap();
         assert!(error.starts_with("refused by the supervisor's allow list"), "{error}");
     }
 }
@@ -150,12 +153,12 @@ fn a_connection_configures_the_exporter_of_its_name_within_the_allow_lists() {
         ["new:4317", "1s", "$${env:HOME}", certificate]
     );
     assert!(root.at(&["exporters", ".."]).is_none());
-    let files = Plan::render(&settings(allow), desired.clone(), 1).unwrap().files.unwrap();
+    let files = LaunchPlan::render(&settings(allow), desired.clone(), 1).unwrap().files.unwrap();
     assert_eq!(files["connections/otlp%2Fa/cert.pem"], "PEM");
     assert_eq!(files["connections/%../headers/..%2Fkey"], "${env:HOME}");
     let other_settings = [("path".to_owned(), "/etc/passwd".to_owned())].into();
     desired
         .connections
         .insert("file".into(), wire::OtherConnectionSettings { other_settings, ..Default::default() });
-    assert!(Plan::render(&settings(allow), desired, 1).err().unwrap().starts_with("refused"));
+    assert!(LaunchPlan::render(&settings(allow), desired, 1).err().unwrap().starts_with("refused"));
 }

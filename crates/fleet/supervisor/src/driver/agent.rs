@@ -18,7 +18,7 @@ use crate::description::{self, unix_nanos};
 use crate::generic;
 use crate::machine::Input;
 use crate::output::Log;
-use crate::plan::Plan;
+use crate::plan::LaunchPlan;
 use crate::process::{Event, Events, Process};
 use crate::settings::Mode;
 use crate::uplink::Change;
@@ -28,7 +28,7 @@ pub(super) struct Run {
     pub(super) process: Process,
     pub(super) events: mpsc::UnboundedReceiver<Event>,
     sender: Events,
-    plan: Arc<Plan>,
+    plan: Arc<LaunchPlan>,
     started: u64,
     pub(super) health: wire::ComponentHealth,
     pub(super) connection: Option<Connection>,
@@ -44,7 +44,7 @@ impl Run {
 
     pub(super) fn spawn(
         launcher: &Launcher,
-        plan: Arc<Plan>,
+        plan: Arc<LaunchPlan>,
         argv: &[String],
         export: Option<LogExporter>,
     ) -> Result<Self, String> {
@@ -86,7 +86,7 @@ impl Run {
 }
 
 impl Driver {
-    pub(super) fn start_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
+    pub(super) fn start_agent(&mut self, plan: Arc<LaunchPlan>) -> Result<(), String> {
         self.run = None;
         let tapped = self.start_comparison(&plan);
         let written = self.start_counting(tapped);
@@ -113,14 +113,14 @@ impl Driver {
         Ok(())
     }
 
-    fn write_config(&self, plan: &Plan) -> Result<std::path::PathBuf, String> {
+    fn write_config(&self, plan: &LaunchPlan) -> Result<std::path::PathBuf, String> {
         if let Mode::Generic(mode) = &self.launcher.settings.mode {
             self.client.set_effective_config(generic::effective_config(mode, &plan.desired));
         }
         self.launcher.storage.write(CONFIG, plan.files.as_ref().unwrap_or(&Default::default()))
     }
 
-    pub(super) fn reload_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
+    pub(super) fn reload_agent(&mut self, plan: Arc<LaunchPlan>) -> Result<(), String> {
         let tapped = self.start_comparison(&plan);
         let written = self.start_counting(tapped);
         let directory = self.write_config(&written)?;
@@ -285,6 +285,7 @@ impl Driver {
     pub(super) fn report_down(&mut self, reason: &str) {
         let reason = self.explain(reason);
         tracing::warn!("{reason}");
+        self.fail_restarts(&reason);
         let running = self.run.as_ref().filter(|run| run.started != 0);
         let status = if running.is_some() { "unhealthy" } else { "restarting" };
         let mut health = description::health(status, Err(reason), running.map_or(0, |run| run.started));

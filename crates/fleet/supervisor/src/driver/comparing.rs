@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Driver, Prepared};
 use crate::comparison::{Job, Progress};
-use crate::plan::Plan;
+use crate::plan::LaunchPlan;
 use crate::sidecar::Listener;
 use crate::uplink::Change;
 
@@ -124,7 +124,7 @@ fn failure(reason: &str) -> Vec<String> {
 }
 
 /// The plan with a tap that opens now; `None` if the comparison needs none.
-fn with_tap(plan: &Plan, job: &Job) -> Option<Plan> {
+fn with_tap(plan: &LaunchPlan, job: &Job) -> Option<LaunchPlan> {
     let until = crate::description::unix_nanos() / 1_000_000_000 + job.tap_time().as_secs();
     plan.with_root(&*job.setup.tapped(&job.listener.sink, until)?)
 }
@@ -154,7 +154,7 @@ impl Driver {
     }
 
     /// The comparison with a candidate, or else what goes without one.
-    fn plan_comparison(&self, candidate: &Plan, request: CompareRequest) -> Result<Job, Vec<String>> {
+    fn plan_comparison(&self, candidate: &LaunchPlan, request: CompareRequest) -> Result<Job, Vec<String>> {
         let new = candidate.root().ok_or_else(Vec::new)?;
         let old = match (request.base, &self.comparing.base) {
             (None, _) => self.merged(None).map_err(|reason| failure(&reason))?,
@@ -225,7 +225,7 @@ impl Driver {
     }
 
     /// Starts the comparison of a plan that is about to run, if it has one. Returns the plan whose files to write.
-    pub(super) fn start_comparison(&mut self, plan: &Arc<Plan>) -> Arc<Plan> {
+    pub(super) fn start_comparison(&mut self, plan: &Arc<LaunchPlan>) -> Arc<LaunchPlan> {
         // An earlier tap is in no plan, so it ends with this start.
         self.comparing.removal = TapRemoval::None;
         let trial = self.trial.as_mut().filter(|trial| Arc::ptr_eq(&trial.plan, plan));

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::Driver;
 use super::launcher::Launcher;
-use crate::plan::{Desired, Plan};
+use crate::plan::{Desired, LaunchPlan};
 
 /// Maximum number of queued validation requests.
 const MAX_QUEUED: usize = 8;
@@ -21,7 +21,7 @@ pub(super) fn validator(launcher: Arc<Launcher>, client: Client) -> mpsc::Sender
     tokio::spawn(async move {
         while let Some(desired) = requests.recv().await {
             let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone()).unwrap_or_default();
-            let result = match Plan::render(&launcher.settings, desired, launcher.port()) {
+            let result = match LaunchPlan::render(&launcher.settings, desired, launcher.port()) {
                 Ok(plan) => launcher.validate_in("check", &plan).await,
                 Err(reason) => Err(reason),
             };

@@ -8,8 +8,8 @@ use opamp_proto::Moment;
 
 use super::Driver;
 use crate::machine::{Input, Slot};
-use crate::plan::Plan;
-use crate::queues::{Exporters, Queues, Verdict};
+use crate::plan::LaunchPlan;
+use crate::queues::{DrainVerdict, Exporters, Queues};
 use crate::uplink::{Change, Job};
 
 /// Time between reviews of a deferred restart, whose verdict also depends on the time.
@@ -49,7 +49,7 @@ impl Drain {
 }
 
 impl Driver {
-    pub(super) fn watch_queues(&mut self, plan: &Plan) {
+    pub(super) fn watch_queues(&mut self, plan: &LaunchPlan) {
         let settings = &self.launcher.settings;
         let exporters = Exporters::of(plan.files.as_ref().filter(|_| settings.relays_metrics()));
         self.drain.queues = Queues::new(self.now(), exporters, settings.agent.own_metrics_interval);
@@ -76,20 +76,22 @@ impl Driver {
         if queues.is_some() && is_superseded {
             return self.requeue();
         }
-        match queues.map_or(Verdict::Restart, |queues| queues.verdict(now, deferred.since, &deferred.next)) {
-            Verdict::Restart => {
+        match queues
+            .map_or(DrainVerdict::Restart, |queues| queues.verdict(now, deferred.since, &deferred.next))
+        {
+            DrainVerdict::Restart => {
                 self.set_blocked(BTreeSet::new());
                 return self.feed(deferred.input);
             }
-            Verdict::Wait => {}
+            DrainVerdict::Wait => {}
             // Nobody can confirm a loss for a tap, so its wait is not reported.
-            Verdict::Blocked(exporters) if tap.is_some() => {
+            DrainVerdict::Blocked(exporters) if tap.is_some() => {
                 if tap.flatten().is_some() && now - deferred.since >= TAP_PATIENCE {
                     let exporters = Vec::from_iter(exporters).join(", ");
                     self.sampling.refuse_tap(format!("a restart would lose what is queued for {exporters}"));
                 }
             }
-            Verdict::Blocked(exporters) => {
+            DrainVerdict::Blocked(exporters) => {
                 self.set_blocked(exporters);
                 if !self.queue.is_empty() && now - deferred.since >= TURN {
                     return self.requeue();

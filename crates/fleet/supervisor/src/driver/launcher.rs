@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::collector::link::{Components, Link, Report};
 use crate::collector::{self, CONFIG_FILE, DIRECTORY_VARIABLE, METRICS_TOKEN_VARIABLE, TOKEN_VARIABLE};
 use crate::generic;
-use crate::plan::Plan;
+use crate::plan::LaunchPlan;
 use crate::process::{Event, Events, Process};
 use crate::settings::{HealthCheck, Mode, Settings};
 use crate::storage::Storage;
@@ -101,7 +101,7 @@ impl Launcher {
     /// executable is probed first.
     pub(super) async fn validate(
         &self,
-        plan: &Plan,
+        plan: &LaunchPlan,
         upgrade: bool,
         components: &Components,
     ) -> Result<Option<Identity>, String> {
@@ -118,7 +118,7 @@ impl Launcher {
     }
 
     /// Runs the validation command on a plan's files, written to this subdirectory.
-    pub(super) async fn validate_in(&self, subdirectory: &str, plan: &Plan) -> Result<(), String> {
+    pub(super) async fn validate_in(&self, subdirectory: &str, plan: &LaunchPlan) -> Result<(), String> {
         let executable = &plan.desired.executable;
         let argv = match &self.settings.mode {
             Mode::Collector(mode) if mode.validate => self.agent_command(Some("validate"), "{config_dir}"),
@@ -137,7 +137,7 @@ impl Launcher {
     }
 
     /// Checks a tap or the counts even if validation is off, so that they cannot fail a configuration.
-    pub(super) async fn validate_addition(&self, plan: &Plan) -> Result<(), String> {
+    pub(super) async fn validate_addition(&self, plan: &LaunchPlan) -> Result<(), String> {
         let directory = self.storage.write("candidate", plan.files.as_ref().ok_or("nothing runs")?)?;
         let argv = self.agent_command(Some("validate"), "{config_dir}");
         self.run(

@@ -22,7 +22,7 @@ use super::comparing::TapRemoval;
 use crate::capture::{Recorder, TapState};
 use crate::collector::link::Components;
 use crate::collector::{CONFIG_FILE, args_define_config};
-use crate::plan::{Desired, Plan};
+use crate::plan::{Desired, LaunchPlan};
 use crate::sidecar::{Listener, Program, exporter_type};
 use crate::uplink::Change;
 
@@ -133,8 +133,9 @@ impl Driver {
             desired.remote = Some(AgentRemoteConfig { config: Some(config), ..Default::default() });
             desired.fallback = false;
         }
-        let files =
-            Plan::render(&self.launcher.settings, desired, self.launcher.port())?.files.unwrap_or_default();
+        let files = LaunchPlan::render(&self.launcher.settings, desired, self.launcher.port())?
+            .files
+            .unwrap_or_default();
         let root = files.get(CONFIG_FILE).map(|body| crate::yaml::parse(body)).transpose()?;
         Ok(root.flatten().unwrap_or_else(|| crate::yaml::map([])))
     }

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::agent::Run;
 use super::launcher::{CONFIG, Launcher};
 use crate::collector::CONFIG_FILE;
-use crate::plan::Plan;
+use crate::plan::LaunchPlan;
 
 /// A Collector that takes longer to open its configuration is started the ordinary way.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ pub(super) struct Standby {
 
 impl Standby {
     /// `None` if anything fails, because an ordinary start then works or reports the cause.
-    pub(super) async fn start(launcher: &Launcher, plan: Arc<Plan>) -> Option<Self> {
+    pub(super) async fn start(launcher: &Launcher, plan: Arc<LaunchPlan>) -> Option<Self> {
         let path = launcher.storage.directory.join(CONFIG_FILE);
         let _ = std::fs::remove_file(&path);
         nix::unistd::mkfifo(&path, Mode::S_IRUSR | Mode::S_IWUSR).ok()?;
@@ -45,7 +45,7 @@ impl Standby {
     }
 
     /// Hands over the configuration. Later reads, as after SIGHUP, find a link to the real file.
-    pub(super) fn release(self, plan: &Plan) -> Option<Run> {
+    pub(super) fn release(self, plan: &LaunchPlan) -> Option<Run> {
         let Self { run, path, mut fifo } = self;
         let body = plan.files.as_ref()?.get(CONFIG_FILE)?.clone();
         link_to_config(&path).ok()?;

@@ -17,7 +17,7 @@ use super::{Driver, oom};
 use crate::collector::link::Link;
 use crate::machine::Machine;
 use crate::meter::SharedMeter;
-use crate::plan::{Desired, Plan};
+use crate::plan::{Desired, LaunchPlan};
 use crate::settings::{Mode, Settings};
 use crate::storage::{Storage, Takeover};
 use crate::uplink::{self, Jobs};
@@ -43,11 +43,12 @@ pub(super) async fn start(
     let (desired, LastOffer { interrupted, error }) =
         restore(&launcher, takeover, packages.as_ref(), out_of_memory.as_ref())?;
     let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone());
-    let (current, rejection) = match Plan::render(settings, desired.clone(), launcher.port()) {
+    let (current, rejection) = match LaunchPlan::render(settings, desired.clone(), launcher.port()) {
         Ok(plan) => (plan, None),
-        Err(reason) => {
-            (Plan::render(settings, Desired { remote: None, ..desired }, launcher.port())?, Some(reason))
-        }
+        Err(reason) => (
+            LaunchPlan::render(settings, Desired { remote: None, ..desired }, launcher.port())?,
+            Some(reason),
+        ),
     };
     let (Identity { description, components }, probe_error) =
         match launcher.probe(&current.desired.executable).await {
@@ -98,6 +99,7 @@ pub(super) async fn start(
         config_error,
         health: Default::default(),
         drain: Default::default(),
+        restarts: Default::default(),
         comparing: Default::default(),
         sampling: super::sampling::Sampling::new(components),
         server_capabilities: Vec::new(),
@@ -123,7 +125,7 @@ fn with_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
-fn machine(settings: &Settings, current: &Plan, out_of_memory: Option<Bytes>) -> Machine {
+fn machine(settings: &Settings, current: &LaunchPlan, out_of_memory: Option<Bytes>) -> Machine {
     let hash = current.desired.remote.as_ref().map(|it| it.config_hash.clone()).unwrap_or_default();
     if current.files.is_some() && out_of_memory == Some(hash) {
         return Machine::after_crash(Moment::default(), settings.agent.timing, oom::REASON.to_owned());

@@ -19,7 +19,7 @@ use super::launcher::Launcher;
 use crate::collector::link::{Components, METRICS_PATH};
 use crate::collector::{METRICS_TOKEN_VARIABLE, args_define_config};
 use crate::meter::{self, SharedMeter};
-use crate::plan::Plan;
+use crate::plan::LaunchPlan;
 use crate::settings::Mode;
 use crate::sidecar::exporter_type;
 
@@ -52,7 +52,11 @@ impl Usage {
 
 impl Launcher {
     /// Lets a plan count if its Collector accepts that. Returns whether it does, which also proves the plan valid.
-    pub(super) async fn enable_counts(&self, plan: &Plan, components: &Components) -> Result<bool, String> {
+    pub(super) async fn enable_counts(
+        &self,
+        plan: &LaunchPlan,
+        components: &Components,
+    ) -> Result<bool, String> {
         let Some(destination) = self.counts_destination(components) else { return Ok(false) };
         let Some(counting) = plan.with_counts(&destination) else { return Ok(false) };
         self.validate_addition(&counting).await?;
@@ -79,7 +83,7 @@ impl Launcher {
 
 impl Driver {
     /// The plan whose files to write for a Collector that is about to start.
-    pub(super) fn start_counting(&mut self, plan: Arc<Plan>) -> Arc<Plan> {
+    pub(super) fn start_counting(&mut self, plan: Arc<LaunchPlan>) -> Arc<LaunchPlan> {
         let Some(root) = plan.root() else { return plan };
         let counting = plan.counts.get().and_then(|destination| plan.with_counts(destination));
         let is_counting = counting.is_some();

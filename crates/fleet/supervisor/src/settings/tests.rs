@@ -113,3 +113,26 @@ fn forbidding_samples_as_the_installer_does_leaves_comparisons_on() {
     assert!(settings("allow: {samples: false}").allows_comparison);
     assert!(!settings("allow: {comparison: false}").allows_comparison);
 }
+
+#[test]
+fn attestation_is_off_by_default_and_no_mistake_switches_it_off() {
+    assert!(matches!(settings("").attestation, Attestation::Off));
+    assert!(matches!(settings("attestation: {trust_on_first_use: false}").attestation, Attestation::Off));
+    assert!(matches!(
+        settings("attestation: {trust_on_first_use: true}").attestation,
+        Attestation::TrustOnFirstUse
+    ));
+    for (section, expected) in [
+        ("attestation: {trust_anchor: /run/token}", "unknown key"),
+        ("atestation: {trust_on_first_use: true}", "unknown key"),
+        ("attestation: true", "expected a map"),
+        ("attestation: {trust_anchor_file: /missing}", "cannot read /missing"),
+        ("attestation: {trust_anchor_file: /run/token}", "attestation.trust_anchor_file: "),
+        ("attestation: {trust_anchor_pem: '${env:UNSET}'}", "a value is required"),
+        ("attestation: {trust_on_first_use: '${env:UNSET}'}", "a value is required"),
+        ("attestation: {trust_anchor_file: /run/token, trust_on_first_use: true}", "only one of"),
+    ] {
+        let error = parse(&minimal(section)).err().unwrap();
+        assert!(error.contains(expected), "{section}: {error}");
+    }
+}

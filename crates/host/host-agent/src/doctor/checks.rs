@@ -117,9 +117,7 @@ fn selinux(engine: &EngineInfo, facts: &Facts) -> Verdict {
 /// The firewall rejects traffic from containers to the whole range, also to the parts that no project uses.
 fn addresses(range: Subnet, used_subnets: &[UsedSubnet]) -> Verdict {
     let overlapping = used_subnets.iter().filter_map(|it| Some((it.block.parse::<Subnet>().ok()?, &it.name)));
-    let narrowest = overlapping
-        .filter(|(it, _)| it.contains(range.base()) || range.contains(it.base()))
-        .max_by_key(|(it, _)| it.prefix());
+    let narrowest = overlapping.filter(|(it, _)| it.overlaps(range)).max_by_key(|(it, _)| it.prefix());
     let fix = "start the server with a --network-range that your network does not use, and join with the same range";
     match narrowest {
         None => Ok(format!("no address or route overlaps the network range {range}")),

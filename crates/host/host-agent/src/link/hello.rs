@@ -12,7 +12,6 @@ use crate::{clock, machine};
 
 /// How long to wait for the first observation. The server requires `hello` within five seconds.
 const FIRST_OBSERVATION_TIMEOUT: Duration = Duration::from_millis(2500);
-const NETD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What every agent of this build supports.
 const FEATURES: &[&str] = &[
@@ -29,6 +28,7 @@ const FEATURES: &[&str] = &[
     host_proto::delta::FEATURE,
     host_proto::desired::READY_PORTS,
     host_proto::desired::BOOT_ORDER,
+    host_proto::desired::SERVICE_ADDRESSES,
     host_proto::probe::FEATURE,
     host_proto::task::EXEC_JOBS,
     host_proto::message::LOG_ARCHIVE,
@@ -39,6 +39,7 @@ const FEATURES: &[&str] = &[
     host_proto::task::backup::LOADERS,
     host_proto::task::backup::REPLAY,
     host_proto::task::masking::FEATURE,
+    host_proto::task::repository::FEATURE,
     host_proto::task::schema::FEATURE,
     host_proto::task::sync::FEATURE,
     host_proto::records::FEATURE,
@@ -75,18 +76,9 @@ impl Machine {
         let replicas = snapshot.replicas.unwrap_or_default();
         let managed = replicas.iter().filter(|replica| replica.container_id.is_some()).count() as u64;
         let foreign = u32::try_from(snapshot.containers.saturating_sub(managed)).unwrap_or(u32::MAX);
-        // netd is not restarted by an upgrade. One that is not running starts from this binary.
-        let netd = host_drivers::netd::Client::new(self.options.netd_socket());
-        let status = tokio::time::timeout(NETD_TIMEOUT, netd.status()).await;
-        let is_current = !matches!(status, Ok(Ok(status)) if !status.service_addresses);
         Hello {
             protocol: ProtocolVersion::CURRENT,
-            features: FEATURES
-                .iter()
-                .copied()
-                .chain(is_current.then_some(host_proto::desired::SERVICE_ADDRESSES))
-                .map(str::to_owned)
-                .collect(),
+            features: FEATURES.iter().copied().map(str::to_owned).collect(),
             agent: AgentBuild {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 arch: std::env::consts::ARCH.to_owned(),

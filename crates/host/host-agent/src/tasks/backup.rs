@@ -1,4 +1,5 @@
-//! Backup and restore jobs: streams a volume or a dump to the server, and back. Only SQLite files are spooled.
+//! Backup and restore jobs: sends files to a repository or streams a dump to the server, and fetches them back.
+//! Only SQLite files are spooled.
 
 mod archive;
 mod command;
@@ -6,14 +7,17 @@ mod databases;
 pub(super) mod exchange;
 mod loader;
 pub(super) mod masking;
+mod partial;
 mod postgres;
+mod remote;
 mod replay;
 mod schema;
+mod snapshots;
 pub(super) mod sync;
 mod transfer;
 mod xattrs;
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -22,7 +26,7 @@ use host_proto::Secret;
 use host_proto::id::ReplicaId;
 use host_proto::task::backup::{Backup, BackupLocation, RestoreItem};
 use host_proto::task::{Outcome, Status};
-use tokio::io::DuplexStream;
+use restic::Source;
 use tokio_util::io::SyncIoBridge;
 
 use super::Task;
@@ -32,7 +36,7 @@ const PIPE_CAPACITY: usize = 1 << 20;
 /// How long a restore waits for the reconciler to create its volume.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Takes a backup. The outcome has the digest of what the server received.
+/// Takes a backup. The outcome has its snapshot, or the digest of the dump that the server received.
 pub(super) async fn backup(task: &Task, job: &Backup) -> Outcome {
     let mut outcome = run_once(task, send(task, job)).await;
     outcome.is_noted = outcome.status == Status::Succeeded && note(task, job).await.is_some();
@@ -77,7 +81,7 @@ pub(super) async fn schema(task: &Task, source: &BackupLocation) -> Outcome {
     run_once(task, read).await
 }
 
-async fn file_tree(engine: &Engine, source: &BackupLocation) -> Result<archive::FileTree, String> {
+async fn file_tree(engine: &Engine, source: &BackupLocation) -> Result<Source, String> {
     let (root, except) = match source {
         BackupLocation::Volume(name) => {
             let (root, _) = engine.volume_directory(name).await.map_err(|error| error.text)?;
@@ -91,7 +95,14 @@ async fn file_tree(engine: &Engine, source: &BackupLocation) -> Result<archive::
             return Err("a command has no files".to_owned());
         }
     };
-    Ok(archive::FileTree { root, except, spool: None })
+    Ok(Source { root, except, copy_sqlite: None })
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let ended = tokio::task::spawn_blocking(work).await;
+    ended.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
 
 /// Runs `work` unless the task was resumed: a partial stream cannot be continued, and a restore command must not run
@@ -107,58 +118,27 @@ async fn run_once(task: &Task, work: impl Future<Output = Result<Outcome, String
 }
 
 async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
-    let (engine, identity) = (task.engine().await, &task.context.options.identity);
     task.log.line(&format!("Sending backup {}", job.backup_id));
-    let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
-    let upload = transfer::upload(identity, &job.backup_id, reader);
-    if let BackupLocation::Command { replica_id, command } | BackupLocation::Loader { replica_id, command } =
+    let (BackupLocation::Command { replica_id, command } | BackupLocation::Loader { replica_id, command }) =
         &job.source
-    {
-        let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
-        let ((digest, size), ()) = join_transfer(upload, dump).await?;
-        return (size > 0)
-            .then(|| Outcome { digest: Some(digest), ..Outcome::default() })
-            .ok_or_else(|| "the dump command wrote nothing to standard output".into());
-    }
-    let mut source = file_tree(&engine, &job.source).await?;
-    let has_open_database = !job.stop && database_needing_stop(source.clone()).await?.is_some();
-    if job.fail_if_stop_needed && has_open_database {
-        return Err("it has a database that cannot be copied while it runs".to_owned());
-    }
-    let stopped = match job.stop && (!job.only_if_needed || needs_stop(task, source.clone()).await?) {
-        true => Some(engine.stop_users(&job.source).await.map_err(|error| error.text)?),
-        false => None,
+    else {
+        return snapshots::back_up(task, job).await;
     };
-    let has_stopped = stopped.is_some();
-    source.spool = stopped.is_none().then(|| task.directory.clone());
-    let copy = async {
-        let packed = pack(source, writer).await;
-        let Some(stopped) = stopped else { return packed };
-        let restarted = engine.user_of(&job.source).await.map_err(|error| error.text);
-        stopped.resume().await;
-        if restarted?.is_some() {
-            return Err("a container started on the volume during the backup; try again".to_owned());
-        }
-        packed
-    };
-    let ((digest, _), packed) = join_transfer(upload, copy).await?;
-    Ok(match packed {
-        Packed::Archive { xattrs } => {
-            Outcome { digest: Some(digest), xattrs, has_stopped, has_open_database, ..Outcome::default() }
-        }
-        Packed::EmptyVolume => Outcome::empty_volume(),
-    })
+    let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
+    let upload = transfer::upload(&task.context.options.identity, &job.backup_id, reader);
+    let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
+    let ((digest, size), ()) = join_transfer(upload, dump).await?;
+    if size == 0 {
+        return Err("the dump command wrote nothing to standard output".to_owned());
+    }
+    Ok(Outcome { digest: Some(digest), data_bytes: measure(task, job).await, ..Outcome::default() })
 }
 
-async fn database_needing_stop(source: archive::FileTree) -> Result<Option<PathBuf>, String> {
-    let found = tokio::task::spawn_blocking(move || databases::needing_stop(&source.root, &source.except));
-    found.await.map_err(|error| error.to_string())
-}
-
-async fn needs_stop(task: &Task, source: archive::FileTree) -> Result<bool, String> {
-    let Some(path) = database_needing_stop(source).await? else { return Ok(false) };
-    task.log.line(&format!("Stopping its containers, because of the database at {}", path.display()));
-    Ok(true)
+/// The size of a dumped database's files.
+async fn measure(task: &Task, job: &Backup) -> Option<u64> {
+    let location = job.measure.as_deref()?;
+    let root = file_tree(&*task.engine().await, location).await.ok()?.root;
+    tokio::task::spawn_blocking(move || crate::volume_check::disk_usage(root)).await.ok()
 }
 
 /// Runs a transfer and the stage at its other end. If both fail, the transfer's error is the cause.
@@ -170,36 +150,16 @@ async fn join_transfer<T, S>(
     Ok((transferred?, staged?))
 }
 
-enum Packed {
-    Archive { xattrs: bool },
-    EmptyVolume,
-}
-
-async fn pack(source: archive::FileTree, writer: DuplexStream) -> Result<Packed, String> {
-    let mut out = io::BufWriter::with_capacity(PIPE_CAPACITY / 4, SyncIoBridge::new(writer));
-    let packing = tokio::task::spawn_blocking(move || -> io::Result<bool> {
-        let xattrs = source.pack(&mut out)?;
-        out.flush()?;
-        Ok(xattrs)
-    });
-    match packing.await.map_err(|error| error.to_string())? {
-        Ok(xattrs) => Ok(Packed::Archive { xattrs }),
-        Err(error) => match error.downcast::<archive::EmptyVolume>() {
-            Ok(archive::EmptyVolume) => Ok(Packed::EmptyVolume),
-            Err(error) => Err(format!("cannot archive the volume: {error}")),
-        },
-    }
-}
-
 async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
-    let (engine, identity) = (task.engine().await, &task.context.options.identity);
+    let engine = task.engine().await;
     for item in items {
         task.log.line(&format!("Fetching backup {}", item.backup_id));
         match &item.into {
-            None => transfer::download(identity, item, |_| Ok(())).await?,
+            Some(into) if !item.paths.is_empty() => partial::restore(task, item, into).await?,
+            None => fetch_files(task, item, None).await?,
             Some(BackupLocation::Volume(name)) => {
                 let root = wait_for_empty_volume(&engine, name).await?;
-                transfer::download(identity, item, move |tar| archive::unpack(tar, &root)).await?;
+                fetch_files(task, item, Some(root)).await?;
             }
             Some(BackupLocation::Command { replica_id, command }) => {
                 load(task, item, replica_id, command).await?
@@ -219,6 +179,16 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Restores a backup into an empty directory, or only verifies it.
+async fn fetch_files(task: &Task, item: &RestoreItem, root: Option<PathBuf>) -> Result<(), String> {
+    if let Some(snapshot) = &item.snapshot {
+        return snapshots::restore(task, &item.backup_id, snapshot, root, Vec::new()).await;
+    }
+    let identity = &task.context.options.identity;
+    transfer::download(identity, item, move |tar| root.map_or(Ok(()), |root| archive::unpack(tar, &root)))
+        .await
 }
 
 async fn load(task: &Task, item: &RestoreItem, replica: &ReplicaId, command: &Secret) -> Result<(), String> {
@@ -255,29 +225,7 @@ async fn wait_for_empty_volume(engine: &Engine, name: &str) -> Result<PathBuf, S
             Err(error) if tokio::time::Instant::now() > deadline => {
                 return Err(format!("volume {name} was not created; see muster hosts show ({})", error.text));
             }
-            Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
+            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_volume_without_files_is_reported_as_empty() {
-        let volume = tempfile::tempdir().unwrap();
-        let tree = archive::FileTree { root: volume.path().to_owned(), except: Vec::new(), spool: None };
-        let (_reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
-        assert!(matches!(pack(tree, writer).await, Ok(Packed::EmptyVolume)));
-    }
-
-    #[tokio::test]
-    async fn an_unreadable_volume_is_not_reported_as_empty() {
-        let directory = tempfile::tempdir().unwrap();
-        let root = directory.path().join("loop");
-        std::os::unix::fs::symlink(&root, &root).unwrap();
-        let (_reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
-        assert!(pack(archive::FileTree { root, except: Vec::new(), spool: None }, writer).await.is_err());
     }
 }

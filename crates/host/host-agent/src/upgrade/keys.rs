@@ -11,9 +11,12 @@ use crate::options::Options;
 /// # Errors
 /// If the file exists and cannot be read.
 pub fn list(options: &Options) -> io::Result<Vec<String>> {
-    match std::fs::read_to_string(options.upgrade_keys_file()) {
+    match std::fs::read(options.upgrade_keys_file()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        text => Ok(public_keys(&text?).collect()),
+        bytes => {
+            let text = model::text::decode(&bytes?).map_err(io::Error::other)?;
+            Ok(public_keys(&text).collect())
+        }
     }
 }
 

@@ -32,6 +32,11 @@ pub(crate) enum Startup {
     Exit,
 }
 
+/// Whether this process runs a staged binary, which is not installed yet.
+pub(crate) fn is_on_trial() -> bool {
+    std::env::var_os(ON_TRIAL).is_some()
+}
+
 /// Replaces this process with the installed binary. Returns only if that fails.
 pub(crate) fn restart(program: &Path) -> RunError {
     let source = std::process::Command::new(program).args(std::env::args_os().skip(1)).exec();
@@ -44,7 +49,7 @@ pub(crate) async fn resume_upgrade(
     shutdown: impl Future<Output = ()>,
 ) -> Result<Startup, RunError> {
     let Some(mut record) = UpgradeRecord::load(options) else { return Ok(Startup::Run(None)) };
-    let unfinished = !record.status.phase.is_final() && std::env::var_os(ON_TRIAL).is_none();
+    let unfinished = !record.status.phase.is_final() && !is_on_trial();
     let Some(program) = options.program.as_deref().filter(|_| unfinished) else {
         return Ok(Startup::Run(Some(record.status)));
     };

@@ -3,9 +3,11 @@
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
+
+use resolv_conf::{Config, ScopedIp};
 
 /// How often the file is checked for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -71,43 +73,36 @@ impl Upstreams {
     }
 
     fn load(&self) -> Vec<IpAddr> {
-        let text = std::fs::read_to_string(&self.files.resolv_conf).unwrap_or_default();
-        let servers = parse(&text);
+        let servers = name_servers(&read(&self.files.resolv_conf));
         tracing::info!(servers = ?servers, "upstream DNS servers: {servers:?}");
         servers
     }
 }
 
-fn stamp(path: &PathBuf) -> FileVersion {
+fn stamp(path: &Path) -> FileVersion {
     let meta = std::fs::metadata(path).ok()?;
     Some((meta.modified().ok()?, meta.len()))
 }
 
 /// The host's search domains, which a new container inherits.
 pub(crate) fn host_search_domains() -> Vec<String> {
-    search_domains(&std::fs::read_to_string(ResolverFiles::default().resolv_conf).unwrap_or_default())
+    search_domains(&read(&ResolverFiles::default().resolv_conf))
 }
 
-/// The last `search` or `domain` line wins, as in libc.
-fn search_domains(text: &str) -> Vec<String> {
-    let line = text.lines().rfind(|line| matches!(line.split_whitespace().next(), Some("search" | "domain")));
-    let fields = line
-        .unwrap_or_default()
-        .split_whitespace()
-        .skip(1)
-        .take_while(|field| !field.starts_with(['#', ';']));
-    fields.filter(|field| *field != ".").map(str::to_owned).collect()
+/// Skips invalid lines, as libc does.
+fn read(path: &Path) -> Config {
+    Config::parse_with_errors(&std::fs::read(path).unwrap_or_default()).0
 }
 
-/// Parses the servers of a `resolv.conf`. Scoped addresses such as `fe80::1%eth0` are skipped.
-fn parse(text: &str) -> Vec<IpAddr> {
+fn search_domains(config: &Config) -> Vec<String> {
+    config.get_last_search_or_domain().filter(|domain| *domain != ".").cloned().collect()
+}
+
+/// The usable servers, each once. Scoped addresses such as `fe80::1%eth0` are skipped.
+fn name_servers(config: &Config) -> Vec<IpAddr> {
     let mut servers = Vec::new();
-    for line in text.lines() {
-        let mut fields = line.split_whitespace();
-        if fields.next() != Some("nameserver") {
-            continue;
-        }
-        let Some(ip) = fields.next().and_then(|field| field.parse::<IpAddr>().ok()) else { continue };
+    for server in config.nameservers.iter().filter(|server| !matches!(server, ScopedIp::V6(_, Some(_)))) {
+        let ip = IpAddr::from(server.clone());
         if !ip.is_unspecified() && !servers.contains(&ip) && servers.len() < MAX_SERVERS {
             servers.push(ip);
         }
@@ -119,6 +114,12 @@ fn parse(text: &str) -> Vec<IpAddr> {
 mod tests {
     use super::*;
 
+    fn config(text: &str) -> Config {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        read(file.path())
+    }
+
     fn ips(texts: &[&str]) -> Vec<IpAddr> {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
@@ -126,17 +127,17 @@ mod tests {
     #[test]
     fn the_resolved_stub_and_the_hosts_search_domains_are_used() {
         let stub = "# made by resolved\nnameserver 127.0.0.53\noptions edns0\nsearch corp.example\n";
-        assert_eq!(parse(stub), ips(&["127.0.0.53"]));
-        assert_eq!(search_domains(stub), ["corp.example"]);
-        assert_eq!(search_domains("domain a\nsearch b c # d\n"), ["b", "c"]);
-        assert_eq!(search_domains("search .\n"), [""; 0]);
+        assert_eq!(name_servers(&config(stub)), ips(&["127.0.0.53"]));
+        assert_eq!(search_domains(&config(stub)), ["corp.example"]);
+        assert_eq!(search_domains(&config("domain a\nsearch b c # d\n")), ["b", "c"]);
+        assert_eq!(search_domains(&config("search .\n")), [""; 0]);
     }
 
     #[test]
     fn invalid_resolv_conf_lines_are_skipped() {
         let text = "nameserver\n nameserver\t1.1.1.1 \n;nameserver 2.2.2.2\nnameserver fe80::1%eth0\nnameserver 0.0.0.0\n\
                     nameserver 1.1.1.1\nnameservers 3.3.3.3\n";
-        assert_eq!(parse(text), ips(&["1.1.1.1"]));
+        assert_eq!(name_servers(&config(text)), ips(&["1.1.1.1"]));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use bollard::errors::Error;
 use bollard::query_parameters::LogsOptions;
 pub use follow::{FollowEvent, Follower};
 use futures_util::{Stream, StreamExt};
+use host_proto::ansi::without_colours;
 use host_proto::id::ReplicaId;
 use host_proto::limits::MAX_LOG_QUERY_LINES;
 use host_proto::message::{Direction, LogLine, LogStream, LogsQuery};
@@ -63,7 +64,7 @@ impl Filter {
             return false;
         }
         let Some(needle) = &self.contains else { return true };
-        text_of(line).to_lowercase().contains(&needle.to_lowercase())
+        without_colours(&text_of(line)).to_lowercase().contains(&needle.to_lowercase())
     }
 }
 
@@ -231,5 +232,6 @@ mod tests {
         assert!(matches("ÉCHEC", "un échec".as_bytes()));
         assert!(matches("error", b"caf\xe9: Error"));
         assert!(!matches("error", b"err or"));
+        assert!(matches("error: no", b"\x1b[31mERROR\x1b[0m: no") && !matches("31m", b"\x1b[31mERROR"));
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn request(host: &HostId, network: &Network, api: ApiVersion) -> Netw
         gateway: Some(network.gateway.to_string()),
         // The engine's own allocation range, so that a foreign container attached to the network does not take a
         // replica's address. The control plane allocates from the rest first.
-        ip_range: network.subnet.parse().ok().and_then(Subnet::last_quarter).map(|range| range.to_string()),
+        ip_range: network.subnet.parse().ok().and_then(Subnet::dynamic_range).map(|range| range.to_string()),
         ..IpamConfig::default()
     };
     let ipam = Ipam { config: Some(vec![config]), ..Ipam::default() };

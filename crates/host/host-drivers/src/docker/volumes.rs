@@ -188,6 +188,14 @@ impl Engine {
         Ok(!self.containers_using(volume, false).await?.is_empty())
     }
 
+    /// Whether a container that has a network mounts a volume, even a stopped one.
+    pub async fn is_volume_served(&self, volume: &str) -> Result<bool, StepError> {
+        let has_network = |container: &ContainerSummary| {
+            container.host_config.as_ref().and_then(|config| config.network_mode.as_deref()) != Some("none")
+        };
+        Ok(self.containers_using(volume, true).await?.iter().any(has_network))
+    }
+
     /// The name of a container that may write to a volume: a running one, or one of ours, which may start at any time.
     pub async fn volume_holder(&self, volume: &str) -> Result<Option<String>, StepError> {
         let mut holders = self.containers_using(volume, true).await?;

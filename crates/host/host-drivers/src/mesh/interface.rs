@@ -71,7 +71,7 @@ impl Interface {
         })?;
         let used_subnets = crate::used_subnets::from_interfaces_and_routes();
         // Taking an address of the host's own network could cut it off from its gateway.
-        if let Some(other) = Subnet::new(address, 32).ok().and_then(|it| conflict(&used_subnets, it)) {
+        if let Some(other) = conflict(&used_subnets, Subnet::containing(address, 32)) {
             return Err(io::Error::other(format!(
                 "mesh address {address} overlaps {other}; change the server's --mesh-range, then remove and join the hosts again"
             )));
@@ -132,7 +132,7 @@ fn managed_route(route: &RouteMessage) -> Option<(Subnet, u32)> {
         RouteAttribute::Destination(RouteAddress::Inet(base)) => Some(*base),
         _ => None,
     })?;
-    Some((Subnet::new(base, route.header.destination_prefix_length).ok()?, metric))
+    Some((Subnet::containing(base, route.header.destination_prefix_length), metric))
 }
 
 pub(crate) fn io_error(error: rtnetlink::Error) -> io::Error {

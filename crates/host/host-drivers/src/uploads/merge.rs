@@ -82,6 +82,18 @@ pub(super) fn sync(
     Ok(merge.conflicts.iter().map(|it| it.display().to_string()).collect())
 }
 
+/// A blob that a sync has downloaded into the volume at `root`, if it is still there and intact. Blocks.
+pub fn cached_blob(root: &Path, sha256: &str) -> Option<Vec<u8>> {
+    if !is_sha256(sha256) {
+        return None;
+    }
+    let state = Dir::open(root).ok()?.descend(Path::new(STATE_DIR), false).ok()?;
+    let file = open_file(&state.entry(sha256), false).ok()?;
+    let mut content = Vec::new();
+    let hash = copy_hashed(file.take(host_proto::limits::MAX_BLOB as u64), &mut content).ok()?;
+    (hash == sha256).then_some(content)
+}
+
 impl Merge {
     fn download(&self, blob: &str, fetch: Fetch<'_>) -> io::Result<()> {
         if !is_sha256(blob) {

@@ -1,8 +1,9 @@
-//! The requests of backup and restore jobs (REQ-2). The data travels over HTTPS, beside the WebSocket, as a zstd stream.
-//! The server encrypts and stores it, so hosts hold neither the key nor a target's credentials.
+//! The requests of backup and restore jobs (REQ-2). The data travels over HTTPS, beside the WebSocket: files into a
+//! [`super::repository`], and a dump as a zstd stream. Hosts hold neither the backup key nor a target's credentials.
 
 use serde::{Deserialize, Serialize};
 
+use super::repository::{RepositoryAccess, SnapshotAccess};
 use crate::id::{DataSetId, ReplicaId, ServiceId};
 use crate::inventory::Storage;
 use crate::secret::Secret;
@@ -27,10 +28,10 @@ pub const REPLAY: &str = "log_replay";
 pub const ADAPTS_VARIABLE: &str = "MUSTER_ADAPTS_DUMP";
 /// How many backups a host notes for each data set.
 pub const MAX_NOTED_BACKUPS: usize = 100;
-/// The error of a backup whose volume has no files. Older agents and servers know that case only by this text.
+/// The error of a backup whose volume has no files.
 pub const EMPTY_VOLUME_ERROR: &str = "cannot archive the volume: it is empty";
 
-/// Back up a volume. The result's digest is that of the zstd stream.
+/// Back up a volume. The result has the snapshot, or the digest of the zstd stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Backup {
@@ -40,16 +41,21 @@ pub struct Backup {
     /// Stop the volume's containers during the backup.
     #[serde(default)]
     pub stop: bool,
-    /// With `stop`: only if the files include a database that cannot be copied while it runs. Older agents always stop.
+    /// With `stop`: only if the files include a database that cannot be copied while it runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_if_needed: bool,
-    /// Fail if the files include such a database. Older agents copy it as it is.
+    /// Fail if the files include such a database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fail_if_stop_needed: bool,
-    /// After a success, note the backup's ID under this data set, on the disk of the volumes. Older agents do not, which
-    /// their outcome shows.
+    /// After a success, note the backup's ID under this data set, on the disk of the volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_set: Option<DataSetId>,
+    /// Where files go. An agent with [`super::repository::FEATURE`] needs it for a volume or a directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repository: Option<Box<RepositoryAccess>>,
+    /// For a dump: the database's volume or directory, whose size the result reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub measure: Option<Box<BackupLocation>>,
 }
 
 /// Restore one backup.
@@ -57,7 +63,7 @@ pub struct Backup {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct RestoreItem {
     pub backup_id: String,
-    /// `sha256:…` of the zstd stream.
+    /// `sha256:…` of the zstd stream. Not used with `snapshot`.
     pub digest: String,
     /// Where to write. Without it, the backup is only verified.
     pub into: Option<BackupLocation>,
@@ -65,9 +71,16 @@ pub struct RestoreItem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
     /// The command is Muster's own loader for PostgreSQL. With [`ADAPTS_VARIABLE`] set, it first prints one line with a
-    /// directory for pipes, which may be empty, and then expects an adapted dump. Without, it adapts the dump itself.
+    /// directory for pipes, which may be empty, and then expects an adapted dump.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_postgres_dump: bool,
+    /// Set if the backup is a snapshot in a repository.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SnapshotAccess>,
+    /// Restore only these relative paths, into a volume or directory that is in use. Its other files stay.
+    /// They are percent-encoded, because a name need not be UTF-8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
 }
 
 /// Unpack a base backup into the loader's `PGDATA` before it starts, with the write-ahead log that follows the base.
@@ -89,7 +102,7 @@ pub struct Replay {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BackupLocation {
-    /// The files of the volume with this name in the engine, as a tar archive.
+    /// The files of the volume with this name in the engine.
     Volume(String),
     /// The standard output or input of a shell command.
     Command {
@@ -97,7 +110,7 @@ pub enum BackupLocation {
         replica_id: ReplicaId,
         command: Secret,
     },
-    /// The files of a bind mount, as a tar archive. Only a source: an [`Exchange`] puts them back.
+    /// The files of a bind mount. An [`Exchange`] puts all of them back.
     Directory(Directory),
     /// The standard input of a shell command, in a job's container that runs only for as long as the command.
     Loader { replica_id: ReplicaId, command: Secret },

@@ -27,6 +27,7 @@ impl Trim for HostLogsTail {
 impl Trim for HostLogLine {
     fn trim(&mut self) {
         let Self { ts_us: _, level: _, source: _, replica_id: _, release_id: _, text } = self;
+        *text = crate::ansi::without_colours(text);
         sanitize_line(text, MAX_HOST_LOG_CHARS);
     }
 }

@@ -150,6 +150,9 @@ impl Trim for ReplicaReport {
         oom_kills.iter_mut().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
         *oom_kills = crate::report::latest_oom_kills(std::mem::take(oom_kills));
         truncate_list(last_log_lines, MAX_LAST_LINES);
-        last_log_lines.iter_mut().for_each(|text| sanitize_line(text, MAX_TEXT_CHARS));
+        for line in last_log_lines {
+            *line = crate::ansi::without_colours(line);
+            sanitize_line(line, MAX_TEXT_CHARS);
+        }
     }
 }

@@ -1,12 +1,13 @@
 //! Published builds and jobs as ours. A job's container is added to the state, and started once it exists. A result is
 //! sent again on each connection until the server has answered a ping after it.
 
-use std::net::Ipv4Addr;
+use std::borrow::Cow;
 
 use host_proto::desired::{DesiredRun, HealthCheck, ReplicaSpec, RestartPolicy, Stop};
 use host_proto::id::{ReplicaId, TaskId};
 use host_proto::task::{Job, JobKind, Outcome, Source, Status, TaskLog, TaskRef};
 use host_proto::{Secret, ToAgent};
+use ipnet::Ipv4Net;
 use serde_json::json;
 
 use super::AgentEdge;
@@ -222,19 +223,25 @@ impl AgentEdge {
     /// The highest unused address of a network, since servers assign them from the lowest.
     fn free_address(&self, network: &str) -> Option<String> {
         let network = self.local.networks.iter().find(|it| it.name == network)?;
-        let mask = u32::MAX.checked_shr(network.subnet.split_once('/')?.1.parse().ok()?)?;
-        let base = network.gateway.to_bits() & !mask;
-        let mut all = (2..mask).rev().map(|host| Ipv4Addr::from_bits(base | host));
+        let mut hosts = network.subnet.parse::<Ipv4Net>().ok()?.hosts();
+        // The first one is the bridge's.
+        hosts.next();
+        let mut all = hosts.rev();
         all.find(|ip| replica_at(&self.local, (*ip).into()).is_none()).map(|it| it.to_string())
     }
 }
 
-/// Ours is a shell command, in which every word is quoted.
+/// Ours is a shell command.
 fn exec(job: &format::Job) -> Result<JobKind> {
-    let quote = |word: &String| format!(" '{}'", word.replace('\'', r"'\''"));
-    let exports =
-        job.env.iter().map(|(name, it)| format!("export{};", quote(&format!("{name}={}", it.expose()))));
-    let command: String = exports.chain(["exec".to_owned()]).chain(job.cmd.iter().map(quote)).collect();
+    let quote = |word: &str| shlex::try_quote(word).map(Cow::into_owned).map_err(|error| error.to_string());
+    let mut command = String::new();
+    for (name, value) in &job.env {
+        command += &format!("export {};", quote(&format!("{name}={}", value.expose()))?);
+    }
+    command += "exec";
+    for word in &job.cmd {
+        command += &format!(" {}", quote(word)?);
+    }
     Ok(JobKind::Exec { replica_id: ids::local("replicaId", &job.replica_id)?, command: Secret::new(command) })
 }
 

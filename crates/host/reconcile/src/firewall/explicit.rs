@@ -4,8 +4,8 @@
 use std::fmt::Write as _;
 
 use host_proto::desired::{Action, AddressMatch, Chain, FirewallRule, PortRange, Protocol};
+use ipnet::IpNet;
 
-use super::Cidr;
 use super::refusal::Refusal;
 use super::ruleset::{Chains, REJECT, Zone};
 
@@ -44,7 +44,7 @@ pub(super) fn add(rule: &FirewallRule, zones: &[Zone], chains: &mut Chains) -> R
 
 enum Endpoint<'a> {
     Any,
-    Block(Cidr),
+    Block(IpNet),
     Zone(&'a Zone),
 }
 
@@ -60,7 +60,7 @@ impl<'a> Endpoint<'a> {
     fn resolve(target: &AddressMatch, zones: &'a [Zone]) -> Result<Self, Refusal> {
         match target {
             AddressMatch::Any => Ok(Self::Any),
-            AddressMatch::Cidr(text) => Ok(Self::Block(text.parse()?)),
+            AddressMatch::Cidr(text) => Ok(Self::Block(host_proto::cidr::parse(text)?)),
             AddressMatch::Network(id) => match zones.iter().find(|zone| zone.id == *id) {
                 Some(zone) => Ok(Self::Zone(zone)),
                 None => Err(Refusal::UnknownNetwork(id.clone())),
@@ -71,7 +71,7 @@ impl<'a> Endpoint<'a> {
     fn is_v4(&self) -> Option<bool> {
         match self {
             Self::Any => None,
-            Self::Block(block) => Some(matches!(block, Cidr::V4(_))),
+            Self::Block(block) => Some(matches!(block, IpNet::V4(_))),
             Self::Zone(_) => Some(true),
         }
     }
@@ -83,8 +83,8 @@ impl<'a> Endpoint<'a> {
         };
         let _ = match self {
             Self::Any => Ok(()),
-            Self::Block(block @ Cidr::V4(_)) => write!(line, "ip {address} {block} "),
-            Self::Block(block @ Cidr::V6 { .. }) => write!(line, "ip6 {address} {block} "),
+            Self::Block(block @ IpNet::V4(_)) => write!(line, "ip {address} {block} "),
+            Self::Block(block @ IpNet::V6(_)) => write!(line, "ip6 {address} {block} "),
             Self::Zone(Zone { bridge, subnet, gateway, .. }) => match side {
                 Side::Source => write!(line, "iifname \"{bridge}\" ip saddr {subnet} "),
                 Side::Destination => write!(line, "oifname \"{bridge}\" ip daddr {subnet} "),

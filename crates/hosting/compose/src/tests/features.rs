@@ -41,6 +41,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         canary: None,
         image_updates: Default::default(),
         preview_password: None,
+        inherited_hashes: Default::default(),
         backup: None,
         rehearse: Default::default(),
         shared: SharedResources {

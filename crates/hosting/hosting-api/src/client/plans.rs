@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::Client;
 use super::hosting::{host_path, project_path, service_path};
+use crate::backup_data::NewFileRestore;
 use crate::hosts::ChangeHost;
 use crate::services::image_updates::UpdateImages;
 use crate::services::{Plan, ProjectRollback};
@@ -105,22 +106,37 @@ impl Change {
         Self::new(Method::PUT, "/backup-schedules".to_owned()).with_body(set)
     }
 
+    /// `POST /file-restores`.
+    pub fn restore_file(restore: &NewFileRestore) -> Self {
+        Self::new(Method::POST, "/file-restores".to_owned()).with_body(restore)
+    }
+
     /// `POST /restores`.
     pub fn restore(restore: &NewRestore) -> Self {
         Self::new(Method::POST, "/restores".to_owned()).with_body(restore)
     }
+
+    /// `POST /restores/{id}/cancel`.
+    pub fn cancel_restore(id: &str) -> Self {
+        Self::new(Method::POST, format!("/restores/{}/cancel", percent_encode(id)))
+    }
+
+    /// `POST /restores/{id}/undo`.
+    pub fn undo_restore(id: &str) -> Self {
+        Self::new(Method::POST, format!("/restores/{}/undo", percent_encode(id)))
+    }
+
+    /// `POST /project-backups`.
+    pub fn back_up_project(backup: &crate::project_backups::NewProjectBackup) -> Self {
+        Self::new(Method::POST, "/project-backups".to_owned()).with_body(backup)
+    }
 }
 
 impl Client {
-    /// Returns the plan of a change; `None` if the server is too old to have one.
-    pub async fn plan_change(&self, change: &Change) -> Result<Option<Plan>, ClientError> {
+    /// Returns the plan of a change.
+    pub async fn plan_change(&self, change: &Change) -> Result<Plan, ClientError> {
         let path = format!("{}/plan{}", change.path, change.query);
-        match self.send(change.method.clone(), &path, change.body.as_ref()).await {
-            Err(ClientError::Problem(it)) if it.status == 405 || it.detail.ends_with("/plan not found") => {
-                Ok(None)
-            }
-            result => result.map(Some),
-        }
+        self.send(change.method.clone(), &path, change.body.as_ref()).await
     }
 
     /// Makes a change. An empty response is read as `null`.

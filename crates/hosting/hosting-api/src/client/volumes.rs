@@ -5,9 +5,10 @@ use api_base::client::{percent_encode, with_query};
 use reqwest::Method;
 
 use super::Client;
+use crate::project_backups::{ProjectBackup, ProjectPointList};
 use crate::volumes::{
     Backup, BackupKey, BackupList, BackupTarget, BackupTargetList, KeyFile, NewBackup, NewRestoreTest,
-    Restore, RestoreTest, RestoreTestList, ServerBackup, SetBackupTarget, VolumeList,
+    Restore, RestoreList, RestoreTest, RestoreTestList, ServerBackup, SetBackupTarget, VolumeList,
 };
 
 fn path_with_filters(path: &str, project: Option<&str>, volume: Option<&str>) -> String {
@@ -42,6 +43,21 @@ impl Client {
     /// `DELETE /backups/{id}`.
     pub async fn delete_backup(&self, id: &str) -> Result<(), ClientError> {
         self.delete(&format!("/backups/{}", percent_encode(id))).await
+    }
+
+    /// `GET /project-backups/{id}`.
+    pub async fn project_backup(&self, id: &str) -> Result<ProjectBackup, ClientError> {
+        self.get(&format!("/project-backups/{}", percent_encode(id))).await
+    }
+
+    /// `GET /restore-points`.
+    pub async fn restore_points(&self, project: Option<&str>) -> Result<ProjectPointList, ClientError> {
+        self.get(&path_with_filters("/restore-points", project, None)).await
+    }
+
+    /// `GET /restores`.
+    pub async fn restores(&self, project: Option<&str>) -> Result<RestoreList, ClientError> {
+        self.get(&path_with_filters("/restores", project, None)).await
     }
 
     /// `GET /restores/{id}`.

@@ -47,6 +47,18 @@ impl DomainRules {
     }
 }
 
+/// Response of `GET /domains/{name}/access`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DomainAccess {
+    /// The rules that would turn visitors away or redirect them, with those that are inherited; `null` if it would be
+    /// public.
+    #[schema(required)]
+    pub rules: Option<DomainRules>,
+    /// The service's other domain, if the new one would get a copy of its rules.
+    #[schema(required)]
+    pub copied_from: Option<String>,
+}
+
 /// A service that approves a request by answering with status 2xx.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ForwardAuth {

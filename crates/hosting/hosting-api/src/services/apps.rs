@@ -1,9 +1,12 @@
 //! Compose files that the server writes: a service for an image, a domain and databases.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::TextFile;
+use super::git::{SavedSource, SetSource};
+use super::{Deploy, Deployment, TextFile};
 
 /// What Muster adds to a project's Compose files, or to the file that it generates for a Dockerfile or an image.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -32,6 +35,12 @@ pub struct NewApp {
     pub files: Vec<TextFile>,
     /// What to add.
     pub app: App,
+    /// Values of the variables that the files use, in addition to the project's. They are not stored.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables: BTreeMap<String, String>,
+    /// Store nothing, and return the new databases' passwords.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 /// Response of `POST /projects/{project}/app-files`.
@@ -41,6 +50,61 @@ pub struct AppFiles {
     pub files: Vec<TextFile>,
     /// What was assumed or left out.
     pub warnings: Vec<String>,
+    /// After a dry run, the project variables that the files need for their databases.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub passwords: BTreeMap<String, String>,
+}
+
+/// Body of `POST /projects`. It has either `deploy` or `source`.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewProject {
+    /// The name of the project, and of its source.
+    pub name: String,
+    /// The project's variables.
+    #[serde(default)]
+    pub variables: BTreeMap<String, String>,
+    /// A password for one of the project's domains.
+    pub login: Option<SiteLogin>,
+    /// The first deployment.
+    pub deploy: Option<Deploy>,
+    /// The repository to follow.
+    pub source: Option<SetSource>,
+}
+
+/// The user and password that a site asks its visitors for.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SiteLogin {
+    /// A name with an optional path. Nothing may serve it yet.
+    pub domain: String,
+    pub user: String,
+    /// 8 to 256 characters.
+    pub password: String,
+}
+
+/// Response of `POST /projects`.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct CreatedProject {
+    /// The deployment that `deploy` has started.
+    #[schema(required)]
+    pub deployment: Option<Deployment>,
+    /// The source, with the secret of its push hook.
+    #[schema(required)]
+    pub source: Option<SavedSource>,
+}
+
+/// Body of `POST /sources/{name}/domain`.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SourceDomain {
+    /// As in `App`. `null` removes the domain.
+    #[schema(required)]
+    pub domain: Option<String>,
+    /// The user of `password`.
+    pub user: Option<String>,
+    /// The password that the site asks for. Without one, the domain's access rules stay as they are.
+    pub password: Option<String>,
 }
 
 /// Body of `POST /projects/{project}/additions`.

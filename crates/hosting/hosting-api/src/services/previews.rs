@@ -92,6 +92,12 @@ pub struct Preview {
     /// The number of its pull request; `null` for a branch.
     #[schema(required)]
     pub request: Option<u64>,
+    /// The title of its pull request; `null` for a branch.
+    #[serde(default)]
+    pub request_title: Option<String>,
+    /// The page of its pull request on the forge; `null` for a branch.
+    #[serde(default)]
+    pub request_url: Option<String>,
     /// Whether it is from a fork or a bot, so that each commit needs approval.
     pub is_fork: bool,
     /// Where it answers.

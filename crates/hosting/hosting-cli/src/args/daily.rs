@@ -1,4 +1,4 @@
-//! Arguments of `muster env`, `rollback`, `open` and `backups`.
+//! Arguments of `muster env`, `rollback` and `open`.
 
 use std::path::PathBuf;
 
@@ -6,9 +6,6 @@ use clap::{Args, Subcommand};
 use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::deploy::DeployWaitArgs;
-use super::volumes::{
-    BackupModeArgs, TargetsVerb, VolumesRestore, VolumesSchedule, VolumesTestRestore, Wait,
-};
 use crate::complete::{ResourceKind, names};
 
 /// `muster env`.
@@ -51,8 +48,15 @@ pub(crate) enum EnvVerb {
     /// Set variables, and deploy the project with them
     Set {
         /// The project, unless it is this directory's, then NAME=VALUE; a NAME alone takes this shell's value
-        #[arg(value_name = "VARIABLE", required_unless_present = "env_file")]
+        #[arg(value_name = "VARIABLE", required_unless_present_any = ["env_file", "set", "unset"])]
         words: Vec<String>,
+        // `muster projects variables` is read as this command, and has these three flags.
+        #[arg(long, hide = true)]
+        set: Vec<String>,
+        #[arg(long, hide = true)]
+        unset: Vec<String>,
+        #[arg(long, hide = true, requires = "no_deploy")]
+        show_values: bool,
         /// Set every variable of an env file
         #[arg(long, short = 'f', aliases = ["file", "from-file"], value_name = "FILE")]
         env_file: Option<PathBuf>,
@@ -124,91 +128,4 @@ pub struct OpenArgs {
     pub(crate) console: bool,
     #[command(flatten)]
     pub(crate) connection: Connection,
-}
-
-/// `muster backups`.
-#[derive(Debug, Args)]
-pub struct BackupsArgs {
-    #[command(subcommand)]
-    pub(crate) verb: BackupsVerb,
-}
-
-/// Each runs a subcommand of `muster volumes`.
-#[derive(Debug, Subcommand)]
-pub(crate) enum BackupsVerb {
-    /// List backups
-    List {
-        /// PROJECT, PROJECT/VOLUME or PROJECT/SERVICE
-        #[arg(add = names(ResourceKind::Project))]
-        of: Option<String>,
-        #[command(flatten)]
-        output: Output,
-        #[command(flatten)]
-        connection: Connection,
-    },
-    /// Back up a volume now, and wait until the backup is verified at its target
-    #[command(aliases = ["now", "run"])]
-    Create {
-        /// PROJECT/VOLUME, or a service or project that has one volume [default: this directory's project]
-        volume: Option<String>,
-        #[command(flatten)]
-        mode_args: BackupModeArgs,
-        #[command(flatten)]
-        wait: Wait,
-        #[command(flatten)]
-        output: Output,
-        #[command(flatten)]
-        connection: Connection,
-    },
-    /// Restore backups into new volumes and switch their services to them; the old volumes are kept
-    Restore(VolumesRestore),
-    /// Check that a backup restores, on an isolated copy of its service
-    #[command(alias = "test-restore")]
-    Test(VolumesTestRestore),
-    /// List restore tests
-    #[command(alias = "restore-tests")]
-    Tests {
-        /// PROJECT, PROJECT/VOLUME or PROJECT/SERVICE
-        #[arg(add = names(ResourceKind::Project))]
-        of: Option<String>,
-        #[command(flatten)]
-        output: Output,
-        #[command(flatten)]
-        connection: Connection,
-    },
-    /// Set a volume's backup schedule and retention; it takes precedence over x-muster.backup
-    Schedule(VolumesSchedule),
-    /// Remove a volume's backup schedule; its backups are kept
-    Unschedule {
-        /// PROJECT/VOLUME, or a service or project that has one volume
-        volume: String,
-        #[command(flatten)]
-        connection: Connection,
-    },
-    /// Move a backup to the trash
-    Rm {
-        /// Backup ID (bak_...)
-        id: String,
-        /// Delete it now; this cannot be undone
-        #[arg(long)]
-        purge: bool,
-        #[command(flatten)]
-        confirmation: ConfirmFlags,
-        #[command(flatten)]
-        connection: Connection,
-    },
-    /// Manage where backups are stored
-    #[command(subcommand)]
-    Targets(TargetsVerb),
-    /// Back up the server off site, and print the file that `muster recover` needs; keep it away from this server
-    RecoveryFile(Connection),
-    /// Read the volume backups of another server, with its exported key or recovery file
-    ImportKey {
-        /// The key or recovery file
-        file: PathBuf,
-        #[command(flatten)]
-        connection: Connection,
-    },
-    /// Print the age identity that decrypts backups without Muster; keep it away from this server
-    ExportKey(Connection),
 }

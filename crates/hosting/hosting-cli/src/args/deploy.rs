@@ -216,8 +216,6 @@ pub(crate) enum ProjectsVerb {
     Add(super::apps::ProjectsAdd),
     /// Write the Compose files and variables of a deployment to a directory
     Export(ProjectsExport),
-    /// Like `muster env`, without deploying
-    Variables(ProjectsVariables),
     /// Deploy a project again from its stored files, optionally with other variables
     Redeploy(ProjectsRedeploy),
     /// Remove a project and stop its services; volumes are kept unless --volumes is set
@@ -292,23 +290,6 @@ pub(crate) struct VariableArgs {
     /// Remove a project variable (repeatable)
     #[arg(long, value_name = "NAME")]
     pub(crate) unset: Vec<String>,
-}
-
-/// `muster projects variables`.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct ProjectsVariables {
-    /// Project name; variables can be set before it is deployed
-    #[arg(add = names(ResourceKind::Project))]
-    pub(crate) project: String,
-    #[command(flatten)]
-    pub(crate) changes: VariableArgs,
-    /// Include the values in the list
-    #[arg(long, conflicts_with_all = ["set", "unset"])]
-    pub(crate) show_values: bool,
-    #[command(flatten)]
-    pub(crate) output: Output,
-    #[command(flatten)]
-    pub(crate) connection: Connection,
 }
 
 /// `muster projects redeploy`.

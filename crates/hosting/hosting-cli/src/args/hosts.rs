@@ -77,6 +77,12 @@ pub(crate) struct HostsAdd {
     /// Replace an existing host whose machine was lost or reinstalled
     #[arg(long, value_name = "HOST", conflicts_with_all = ["name", "name_flag"], add = names(ResourceKind::Host))]
     pub(crate) replace: Option<String>,
+    /// Take over a host of a lost server with all that it runs; no container restarts
+    #[arg(long)]
+    pub(crate) take_over: bool,
+    /// The lost server's recovery file, which opens the host's project records and its backups; implies --take-over
+    #[arg(long, value_name = "FILE")]
+    pub(crate) recovery_file: Option<std::path::PathBuf>,
     /// Let the host accept agent upgrades signed with this minisign public key, given as text or a file (repeatable)
     #[arg(long, value_name = "KEY", env = "MUSTER_UPGRADE_KEY", value_parser = public_key)]
     pub(crate) upgrade_key: Vec<String>,
@@ -284,7 +290,7 @@ pub(crate) struct HostsRecover {
     #[arg(long)]
     pub(crate) empty_volumes: bool,
     #[command(flatten)]
-    pub(crate) wait: super::volumes::Wait,
+    pub(crate) wait: super::backups::Wait,
     #[command(flatten)]
     pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
@@ -361,11 +367,16 @@ pub(crate) struct HostUpgradeArgs {
 }
 
 /// A minisign public key, given as its text or as the path of a `minisign.pub` file.
-pub fn public_key(key_or_file: &str) -> Result<String, &'static str> {
-    let file = std::path::Path::new(key_or_file).is_file().then(|| std::fs::read_to_string(key_or_file).ok());
-    let text = file.flatten().unwrap_or_else(|| key_or_file.to_owned());
+pub fn public_key(key_or_file: &str) -> Result<String, String> {
+    let text = if std::path::Path::new(key_or_file).is_file() {
+        let bytes = std::fs::read(key_or_file).map_err(|error| format!("cannot read the file: {error}"))?;
+        model::text::decode(&bytes).map_err(|error| format!("the file is {error}"))?
+    } else {
+        model::text::trim(key_or_file).to_owned()
+    };
     let key = host_proto::upgrade::public_keys(&text).next();
-    key.ok_or(
-        "not a minisign public key; pass the key that starts with RW, or the path of a minisign.pub file",
-    )
+    key.ok_or_else(|| {
+        "not a minisign public key; pass the key that starts with RW, or the path of a minisign.pub file"
+            .to_owned()
+    })
 }

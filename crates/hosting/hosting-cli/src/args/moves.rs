@@ -3,7 +3,7 @@
 use clap::Args;
 use cli_base::args::{ConfirmFlags, Connection, Output};
 
-use super::volumes::Wait;
+use super::backups::Wait;
 use crate::complete::{ResourceKind, names};
 
 /// `muster services move`.

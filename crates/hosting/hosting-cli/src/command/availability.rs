@@ -10,10 +10,9 @@ use hosting_api::Client;
 use hosting_api::availability::{Drain, DrainItem, DrainRequest, FenceRequest, HostRecovery, RecoverHost};
 use hosting_api::client::plans::Change;
 use hosting_api::volumes::Restore;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use jiff::Timestamp;
 
-use super::volumes::transfers;
+use super::backups::transfers;
 use super::{moves, or_dash, plans, split_project_name};
 use crate::args::hosts::{HostsDrain, HostsFailover, HostsFence, HostsRecover, HostsUndrain};
 use crate::args::services::ServicesShow;
@@ -161,8 +160,8 @@ pub(super) async fn failover(args: &HostsFailover, global: &Global) -> Result<()
 }
 
 fn countdown(until: &str) -> Option<String> {
-    let remaining = OffsetDateTime::parse(until, &Rfc3339).ok()? - OffsetDateTime::now_utc();
-    Some(format!("{} s", remaining.whole_seconds().max(0)))
+    let remaining = Timestamp::now().duration_until(until.parse().ok()?);
+    Some(format!("{} s", remaining.as_secs().max(0)))
 }
 
 pub(super) async fn fence(args: &HostsFence, global: &Global) -> Result<(), Failure> {

@@ -96,9 +96,8 @@ pub(super) async fn plan_and_deploy(
     if !is_silent && !plans::confirm(confirmation, format, &plan, &plan_text(&plan))? {
         return Ok(());
     }
-    if !is_unchanged {
-        uploads::send(client, blobs).await?;
-    }
+    // A recovered server may lack the files of a project that has not changed.
+    uploads::send(client, blobs).await?;
     if (deploy.build.is_some() || deploy.redeploy.is_some()) && !is_unchanged {
         let build_started = std::time::Instant::now();
         builds::build_images(client, project, &mut deploy, timeout).await?;
@@ -175,7 +174,7 @@ async fn build_request(
     };
     let origin = bundle::Origin::Local(|text| output::warning(&sanitize(text)));
     let opened = bundle::Project::open(&origin, Path::new("."), &options).map_err(bundle_failure)?;
-    // A new project or an older server has no stored variables. Any other error recurs when planning, after errors in
+    // A new project has no stored variables. Any other error recurs when planning, after errors in
     // the files are reported.
     let stored = match opened.name() {
         Some(name) => client.project_variables(&name).await.unwrap_or_default().items,
@@ -186,7 +185,7 @@ async fn build_request(
         .map_err(bundle_failure)?;
     sources.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
     let project = sources.project.clone();
-    // Absent for a new project, and on a server that predates adoption.
+    // Absent for a new project.
     let adoption = match sources.binds.is_empty() || adopt.is_some() {
         true => None,
         false => super::optional(client.adoption(&project).await)?,

@@ -74,8 +74,7 @@ async fn show(args: &DeploymentsShow, global: &Global) -> Result<(), Failure> {
         true => wait_for_deployment(&client, deployment, Instant::now() + limit).await?,
         false => (deployment, Ok(())),
     };
-    // An older server has no such route.
-    let stages = client.canary_stages(&deployment.id).await.unwrap_or_default().items;
+    let stages = client.canary_stages(&deployment.id).await?.items;
     output::value(
         args.output.format,
         &deployment,
@@ -101,9 +100,14 @@ fn details(deployment: &Deployment) -> String {
     let reason = deployment.reason.as_deref().map(sanitize_lines);
     lines.extend(reason.map(|reason| ("reason", reason)));
     lines.extend(deployment.next_step.as_deref().map(|next_step| ("next step", sanitize(next_step))));
-    let services =
-        deployment.services.iter().map(|service| format!("\n  {}", service_line(service, &deployment.state)));
-    key_value_lines(&lines) + "\n\nservices" + &services.collect::<String>() + &differences(deployment)
+    let mut text = key_value_lines(&lines) + "\n\nservices";
+    for service in &deployment.services {
+        text += &format!("\n  {}", service_line(service, &deployment.state));
+        for line in service.plan.iter().flatten().filter(|line| !service.changes.contains(line)) {
+            text += &format!("\n      {}", sanitize(line));
+        }
+    }
+    text + &differences(deployment)
 }
 
 /// What a failed deployment has changed, as further lines.
@@ -151,8 +155,7 @@ fn canary_table(stages: &[CanaryStage]) -> String {
 pub(super) async fn decide(args: &DeploymentsAbort, action: &str, global: &Global) -> Result<(), Failure> {
     let (client, change) = (client(&args.connection, global)?, Change::deployment(&args.id, action));
     let plan = plans::fetch(&client, &change).await?;
-    // An older server has no such route.
-    let stages = client.canary_stages(&args.id).await.unwrap_or_default().items;
+    let stages = client.canary_stages(&args.id).await?.items;
     let text = plans::text(&plan) + &canary_table(&stages);
     if !plans::confirm(args.confirmation, args.output.format, &plan, &text)? {
         return Ok(());
@@ -205,7 +208,7 @@ pub(super) async fn finish(
 }
 
 /// Polling adds at most 2 % to a long wait, and a long wait needs few requests.
-fn poll_interval(waited: Duration) -> Duration {
+pub(super) fn poll_interval(waited: Duration) -> Duration {
     (waited / 50).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
 }
 
@@ -359,6 +362,7 @@ mod tests {
             backups: Vec::new(),
             undoes: None,
             next_step: None,
+            plan: None,
             aborted: false,
         }
     }
@@ -386,6 +390,7 @@ mod tests {
     fn service_line_shows_what_it_waits_for_or_why_it_failed() {
         let service = DeployedService {
             changes: Vec::new(),
+            plan: None,
             name: "web".to_owned(),
             from: Some(3),
             to: Some(4),

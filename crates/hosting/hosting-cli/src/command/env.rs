@@ -1,18 +1,18 @@
-//! `muster env`, which runs `projects variables` and `projects redeploy`.
+//! `muster env`: the variables of a project. A change runs `projects redeploy`.
 
 use cli_base::args::{Format, Global};
 use cli_base::failure::{Failure, Kind};
-use cli_base::output::{note, sanitize};
+use cli_base::output::{self, note, sanitize};
 use cli_base::runtime::runtime;
 use hosting_api::services::git::Source;
 use hosting_api::services::source::ChangeVariables;
 use hosting_model::states::{SourcePhase, SourceState};
 use model::scope::preview_variables;
 
-use super::projects::source::{redeploy, variables};
+use super::projects::source::{self, redeploy};
 use super::target::{has_project, project_or_local};
 use crate::args::daily::{EnvArgs, EnvFlags, EnvVerb};
-use crate::args::deploy::{ProjectsRedeploy, ProjectsVariables, VariableArgs};
+use crate::args::deploy::{ProjectsRedeploy, VariableArgs};
 use crate::client;
 
 /// Lists, sets and removes project variables.
@@ -30,24 +30,49 @@ pub fn env(args: EnvArgs, global: &Global) -> Result<(), Failure> {
                     return Ok(());
                 }
                 let project = if previews { stored } else { project };
-                let changes = VariableArgs::default();
-                variables(&ProjectsVariables { project, changes, show_values, output, connection }, global)
-                    .await
+                list(&client(&connection, global)?, &project, show_values, output.format).await
             }
             EnvVerb::Get { mut words, connection } => {
                 let name = words.pop().unwrap_or_default();
                 get(&client(&connection, global)?, &project_name(words.pop().as_deref())?, &name).await
             }
-            EnvVerb::Set { mut words, env_file, mut flags } => {
+            EnvVerb::Set { mut words, set, unset, show_values, env_file, mut flags } => {
                 flags.project = flags.project.or_else(|| take_project(&mut words));
-                change(VariableArgs { set: words, env_file, unset: Vec::new() }, flags, global).await
+                words.extend(set);
+                change(VariableArgs { set: words, env_file, unset }, flags, show_values, global).await
             }
             EnvVerb::Unset { mut words, mut flags } => {
                 flags.project = flags.project.or_else(|| take_project(&mut words));
-                change(VariableArgs { unset: words, ..VariableArgs::default() }, flags, global).await
+                change(VariableArgs { unset: words, ..VariableArgs::default() }, flags, false, global).await
             }
         }
     })
+}
+
+async fn list(
+    client: &hosting_api::Client,
+    project: &str,
+    show_values: bool,
+    format: Format,
+) -> Result<(), Failure> {
+    let mut list = client.project_variables(project).await?;
+    if !show_values {
+        list.items.iter_mut().for_each(|it| it.value = None);
+    }
+    let table = || {
+        if list.items.is_empty() {
+            return sanitize(&format!(
+                "{project} has no variables. Set one: muster env set {project} NAME=VALUE"
+            ));
+        }
+        let rows = list.items.iter().map(|it| {
+            let value = it.value.as_deref().map_or_else(|| "(hidden)".to_owned(), sanitize);
+            vec![sanitize(&it.name), value, it.updated_at.clone(), sanitize(&it.updated_by)]
+        });
+        let header = ["name", "value", "set", "by"];
+        if show_values { output::full_table(&header, rows) } else { output::table(&header, rows) }
+    };
+    output::value(format, &list, table, || list.items.iter().map(|it| it.name.clone()).collect())
 }
 
 async fn get(client: &hosting_api::Client, project: &str, name: &str) -> Result<(), Failure> {
@@ -75,7 +100,12 @@ fn project_name(given: Option<&str>) -> Result<String, Failure> {
     Ok(project.to_owned())
 }
 
-async fn change(changes: VariableArgs, flags: EnvFlags, global: &Global) -> Result<(), Failure> {
+async fn change(
+    changes: VariableArgs,
+    flags: EnvFlags,
+    show_values: bool,
+    global: &Global,
+) -> Result<(), Failure> {
     let EnvFlags { project, no_deploy, previews, confirmation, wait_args, output, connection } = flags;
     let project = project_name(project.as_deref())?;
     if changes.set.is_empty() && changes.unset.is_empty() && changes.env_file.is_none() {
@@ -86,11 +116,13 @@ async fn change(changes: VariableArgs, flags: EnvFlags, global: &Global) -> Resu
         return change_for_previews(&client(&connection, global)?, &project, &changes).await;
     }
     if no_deploy {
-        return variables(
-            &ProjectsVariables { project, changes, show_values: false, output, connection },
-            global,
-        )
-        .await;
+        let change = ChangeVariables { variables: source::changes(&changes)? };
+        let client = client(&connection, global)?;
+        if !change.variables.is_empty() {
+            client.change_project_variables(&project, &change).await?;
+            note(&sanitize(&format!("Saved. Apply the change with: muster projects redeploy {project}")));
+        }
+        return list(&client, &project, show_values, output.format).await;
     }
     let client = client(&connection, global)?;
     // Users with a scope do not see sources.
@@ -141,7 +173,7 @@ async fn change_for_previews(
     project: &str,
     changes: &VariableArgs,
 ) -> Result<(), Failure> {
-    let change = ChangeVariables { variables: super::projects::source::changes(changes)? };
+    let change = ChangeVariables { variables: source::changes(changes)? };
     let is_its_source = |source: &Source| source.settings.project.as_deref() == Some(project);
     if !client.sources().await?.items.iter().any(is_its_source) {
         return Err(Failure::new(

@@ -123,7 +123,12 @@ async fn show(args: &HostsShow, global: &Global) -> Result<(), Failure> {
     }
     let client = client(&args.connection, global)?;
     let host = client.host(&args.host).await?.value;
-    let projects = super::optional(client.compose_projects(&args.host).await)?.unwrap_or_default().items;
+    let projects = match client.compose_projects(&args.host).await {
+        Ok(list) => list.items,
+        // They belong to no scope, so a scoped user sees the host without them.
+        Err(error) if error.status() == Some(403) => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
     let text = || details(&host) + &compose_projects(&host, &projects);
     output::value(args.output.format, &HostView { host: &host, compose_projects: &projects }, text, || {
         vec![host.name.clone()]

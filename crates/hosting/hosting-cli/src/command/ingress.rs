@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _};
 use cli_base::args::Global;
 use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
-use cli_base::input::{pem_file, secret_text};
+use cli_base::input::{self, pem_file};
 use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
@@ -81,15 +81,14 @@ fn read_dns_secret() -> Result<String, Failure> {
     if io::stdin().is_terminal() {
         return Ok(read_secrets(vec!["DNS provider's secret".to_owned()])?.concat());
     }
-    let text = secret_text(io::stdin().lock(), "standard input")?;
+    let text = input::text(io::stdin().lock(), "standard input")?;
     let secret = secret_in_dns_credentials(&text).or_else(|| text.trim_start().lines().next());
     let missing = || Failure::usage("standard input has no line with the DNS provider's secret");
     secret.map(str::to_owned).ok_or_else(missing)
 }
 
 async fn print(args: &Listing, client: &Client, ingress: &Ingress) -> Result<(), Failure> {
-    // An older server has no such route.
-    let provider = client.dns_provider().await.unwrap_or_default().provider;
+    let provider = client.dns_provider().await?.provider;
     let provider = provider.map(|it| format!("{} for {}", it.kind, it.zones.join(", ")));
     output::value(
         args.output.format,
@@ -119,7 +118,7 @@ fn status(Ingress { settings, hosts, traffic }: &Ingress, provider: Option<&str>
         ]
     });
     parts.push(match hosts.is_empty() {
-        true => "No ingress hosts. Add a host, upgrade its agent, or check the `ingress` labels.".to_owned(),
+        true => "No ingress hosts. Add a host, or check the `ingress` labels.".to_owned(),
         false => output::table(&["host", "addresses", "role", "state"], rows),
     });
     let rows = traffic.iter().map(|it| {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use api_base::ClientError;
 use cli_base::args::{Format, Global};
 use cli_base::failure::{Failure, Kind};
-use cli_base::input::duration;
+use cli_base::input::{self, duration, read_failure};
 use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::progress::ProgressDisplay;
 use hosting_api::Client;
 use hosting_api::hosts::{CreatedJoinToken, Host, JoinToken, NewJoinToken};
+use hosting_api::volumes::KeyFile;
 use tokio::time::Instant;
 
 use super::or_dash;
@@ -23,10 +24,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn add(args: HostsAdd, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let expires = duration("expires", &args.expires)?;
+    // The file goes to the server alone: on a host, it would open the master key in the server's backups.
+    if let Some(path) = &args.recovery_file {
+        let name = path.display().to_string();
+        let file = std::fs::File::open(path).map_err(|error| read_failure(&name, &error))?;
+        client.import_backup_key(&KeyFile { text: input::text(file, &name)? }).await?;
+    }
+    let takes_over = args.take_over || args.recovery_file.is_some();
     let new = NewJoinToken {
         host_name: args.name.or(args.name_flag),
         expires_in_seconds: Some(expires.as_secs()),
         for_host: args.replace,
+        take_over: takes_over,
     };
     let mut created = client.create_join_token(&new).await?;
     // Appended by the client, because the server must not choose the keys. They are base64, so single quotes are safe.
@@ -45,10 +54,11 @@ pub(super) async fn add(args: HostsAdd, global: &Global) -> Result<(), Failure> 
     }
     let host = wait_for_host(&client, &created.item.id, Instant::now() + expires).await?;
     if format == Format::Table {
-        output::line(&format!(
-            "host/{} is ready. Next: muster deploy --file compose.yaml",
-            sanitize(&host.name)
-        ))?;
+        let next = match takes_over {
+            true => "is connected. Next: muster status",
+            false => "is ready. Next: muster deploy --file compose.yaml",
+        };
+        output::line(&format!("host/{} {next}", sanitize(&host.name)))?;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use hosting_api::client::plans::Change;
 use hosting_api::moves::{CancelMove, NewMove, ServiceMove};
 use hosting_api::services::Plan;
 
-use super::volumes::transfers::{follow, limit};
+use super::backups::transfers::{follow, limit};
 use super::{or_dash, plans, split_project_name};
 use crate::args::moves::{ServicesMove, ServicesMoves};
 use crate::client;

@@ -23,10 +23,7 @@ pub(super) async fn confirm_change(
 
 /// Fetches a plan and prints its warnings. Fails if the server would refuse the change.
 pub(super) async fn fetch(client: &Client, change: &Change) -> Result<Plan, Failure> {
-    let Some(plan) = client.plan_change(change).await? else {
-        let summary = "The server is too old to show the plan of this change.".to_owned();
-        return Ok(Plan { summary, ..Plan::default() });
-    };
+    let plan = client.plan_change(change).await?;
     print_warnings(&plan);
     if plan.refusals.is_empty() { Ok(plan) } else { Err(Failure::new(Kind::Conflict, refusals(&plan))) }
 }

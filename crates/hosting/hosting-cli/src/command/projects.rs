@@ -1,4 +1,4 @@
-//! `muster projects`: list, show and remove projects. Export, variables and redeploy are in `source`.
+//! `muster projects`: list, show and remove projects. Export and redeploy are in `source`.
 
 pub(super) mod kind;
 pub(super) mod source;
@@ -36,7 +36,6 @@ pub fn projects(args: ProjectsArgs, global: &Global) -> Result<(), Failure> {
         ProjectsVerb::Set(args) => runtime.block_on(kind::set(args, global)),
         ProjectsVerb::Add(args) => runtime.block_on(source::add(args, global)),
         ProjectsVerb::Export(args) => runtime.block_on(source::export(&args, global)),
-        ProjectsVerb::Variables(args) => runtime.block_on(source::variables(&args, global)),
         ProjectsVerb::Redeploy(args) => runtime.block_on(source::redeploy(args, global)),
         ProjectsVerb::Rm(args) => runtime.block_on(rm(&args, global)),
     }
@@ -67,7 +66,9 @@ fn row(project: &Project) -> Vec<String> {
     let deployment = project.deployment.as_ref();
     vec![
         sanitize(&project.name),
-        if project.services.is_empty() {
+        if project.in_trash {
+            "in the trash".to_owned()
+        } else if project.services.is_empty() {
             "-".to_owned()
         } else {
             cli_base::conditions::cell(&project.conditions)
@@ -95,6 +96,9 @@ fn details(project: &Project) -> String {
         ("created", project.created_at.clone()),
         ("deployment", deployment),
     ];
+    if project.in_trash {
+        fields.push(("state", format!("in the trash; muster trash restore {}", sanitize(&project.name))));
+    }
     fields.extend(kind::fields(project));
     if let Some(origin) = &project.origin {
         fields.extend(origin.commit.iter().map(|it| ("source", sanitize(&it.to_string()))));
@@ -166,7 +170,7 @@ async fn removal_progress(client: &Client, name: &str, deletes_volumes: bool) ->
         found => found?,
     };
     let adoption = match client.adoption(name).await {
-        // The project has just been removed, or the server predates adoption.
+        // The project has just been removed.
         Err(error) if error.status() == Some(404) => Adoption::default(),
         adoption => adoption?,
     };

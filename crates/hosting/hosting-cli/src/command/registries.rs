@@ -29,8 +29,7 @@ pub fn registries(args: RegistriesArgs, global: &Global) -> Result<(), Failure> 
 async fn list(args: &RegistriesList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let list = client.registries().await?;
-    // An older server has no grants.
-    let grants = client.registry_grants().await.unwrap_or_default().items;
+    let grants = client.registry_grants().await?.items;
     let table = || {
         if list.items.is_empty() {
             return "No registry credentials; hosts pull anonymously. Set one: muster registries set"
@@ -61,7 +60,7 @@ async fn set(args: RegistriesSet, global: &Global) -> Result<(), Failure> {
     let password = password(password_stdin, &user)?;
     let set = SetRegistry { registry, username: user, password };
     client.set_registry(&set).await?;
-    let grants = client.registry_grants().await.unwrap_or_default().items;
+    let grants = client.registry_grants().await?.items;
     if let Some([hosts, projects]) = grants.iter().find(|it| it.registry == set.registry).map(subjects) {
         output::note(&format!(
             "Granted to hosts {hosts} and projects {projects}; see muster registries grant --help."

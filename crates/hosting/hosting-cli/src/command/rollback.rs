@@ -2,7 +2,7 @@
 //! return to.
 
 use cli_base::args::Global;
-use cli_base::failure::{Failure, Kind};
+use cli_base::failure::Failure;
 use cli_base::runtime::runtime;
 use hosting_api::client::plans::Change;
 use hosting_api::services::ProjectRollback;
@@ -53,10 +53,6 @@ async fn run(args: RollbackArgs, global: &Global) -> Result<(), Failure> {
         return deployments::decide(&args, "abort", global).await;
     }
     let plan = plans::fetch(&client, &Change::roll_back_project(project, &request)).await?;
-    if plan.undoes.is_none() {
-        return Err(Failure::new(Kind::Failed, "the server is too old to roll back a whole project")
-            .hint(format!("Upgrade it, or run muster rollback {project}/SERVICE.")));
-    }
     if !plans::confirm(confirmation, output.format, &plan, &plans::text(&plan))? {
         return Ok(());
     }

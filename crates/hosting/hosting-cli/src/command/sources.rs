@@ -8,7 +8,7 @@ use api_base::scopes::Scope;
 use cli_base::args::{Format, Global};
 use cli_base::confirmation::{confirm, confirm_changes};
 use cli_base::failure::{Failure, Kind};
-use cli_base::input::{duration, secret_text};
+use cli_base::input::{self, duration};
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
 use cli_base::{conditions, output};
@@ -288,10 +288,10 @@ fn read(path: Option<PathBuf>) -> Result<Option<String>, Failure> {
     let Some(path) = path else { return Ok(None) };
     let name = sanitize(&path.display().to_string());
     if name == "-" {
-        return secret_text(std::io::stdin(), "standard input").map(Some);
+        return input::text(std::io::stdin(), "standard input").map(Some);
     }
     let file = std::fs::File::open(&path).map_err(|error| Failure::of(&error).at(&name))?;
-    secret_text(file, &name).map(Some)
+    input::text(file, &name).map(Some)
 }
 
 /// Waits for the outcome of a sync. If `limit` is `None`, prints the source without waiting.
@@ -305,9 +305,9 @@ pub(super) async fn follow(
     let started = Instant::now();
     let mut shown = String::new();
     while matches!(source.state.as_str(), "syncing" | "deploying") && started.elapsed() < limit {
-        if shown != phase(&source) {
-            shown = phase(&source);
-            output::note(&format!("source/{}: {shown}", sanitize(&source.name)));
+        if shown != source.phase {
+            shown.clone_from(&source.phase);
+            output::note(&sanitize(&format!("source/{}: {shown}", source.name)));
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
         source = client.source(&source.name).await?;
@@ -324,11 +324,6 @@ pub(super) async fn follow(
         "superseded" => Err(failure(Kind::Conflict, "was superseded by another change")),
         _ => Err(failure(Kind::Failed, "failed")),
     }
-}
-
-/// An older server reports no phase.
-fn phase(source: &Source) -> String {
-    sanitize(if source.phase.is_empty() { &source.state } else { &source.phase })
 }
 
 fn describe_forge(forge: &ForgeSettings) -> String {
@@ -365,7 +360,7 @@ fn row(source: &Source) -> Vec<String> {
         sanitize(&source.name),
         target(source),
         sanitize(&source.settings.branch),
-        phase(source),
+        sanitize(&source.phase),
         commit_summary(source),
         conditions::cell(&source.conditions),
     ]
@@ -384,7 +379,7 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
                 "scope",
                 source.scope.as_ref().map_or_else(|| "everywhere".to_owned(), |it| sanitize(&it.to_string())),
             ),
-            ("state", phase(source)),
+            ("state", sanitize(&source.phase)),
             ("commit", commit_summary(source)),
             ("last synced", short_commit(source.synced_commit.as_deref())),
             ("last checked", or_dash(source.checked_at.as_deref())),

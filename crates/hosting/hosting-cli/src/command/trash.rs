@@ -136,18 +136,16 @@ pub(super) fn confirm_deletion(
 }
 
 fn remove_restore_hint(plan: &mut Plan) {
-    match plan.restore_hint_line.take() {
-        Some(index) if index < plan.text.len() => {
-            plan.text.remove(index);
-        }
-        // An older server does not mark the line.
-        _ => plan.text.retain(|line| !line.contains("muster trash restore")),
+    if let Some(index) = plan.restore_hint_line.take()
+        && index < plan.text.len()
+    {
+        plan.text.remove(index);
     }
 }
 
-/// The entries of the trash with this ID or project name. An older server has no trash.
+/// The entries of the trash with this ID or project name.
 pub(super) async fn entries_named(client: &Client, text: &str) -> Result<Vec<TrashEntry>, Failure> {
-    let mut entries = super::optional(client.trash(None).await)?.unwrap_or_default().items;
+    let mut entries = client.trash(None).await?.items;
     entries.retain(|it| !it.purging && (it.id == text || it.name == text));
     Ok(entries)
 }
@@ -183,13 +181,9 @@ mod tests {
 
     #[test]
     fn a_purge_does_not_promise_a_restore() {
-        let marked = Plan::new(String::new(), Vec::new(), ["- web".to_owned()])
+        let mut plan = Plan::new(String::new(), Vec::new(), ["- web".to_owned()])
             .with_restore_hint("any wording".to_owned());
-        let older =
-            Plan::new(String::new(), Vec::new(), ["- web", "= muster trash restore shop"].map(str::to_owned));
-        for mut plan in [marked, older] {
-            remove_restore_hint(&mut plan);
-            assert_eq!(plan.text, ["- web"]);
-        }
+        remove_restore_hint(&mut plan);
+        assert_eq!(plan.text, ["- web"]);
     }
 }

@@ -1,24 +1,24 @@
 //! Collects the inputs for the two decisions about whether domains answer: the gate of a deployment, and each domain's
 //! condition.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use host_proto::canary::Comparison;
 use host_proto::desired::HttpRoute;
-use host_proto::id::HostId;
+use host_proto::id::{HostId, ReplicaId};
 use host_proto::probe;
 use hosting_model::hosting::ingress::Claim;
-use hosting_model::hosting::{DeploymentState, Host, ProjectSnapshot, Replica};
-use model::RunningTime;
+use hosting_model::hosting::{DeploymentState, Host, Phase, ProjectSnapshot, Replica};
 use model::condition::Condition;
 use scheduler::access::only_redirects;
+use scheduler::canary::{Canary, StageTraffic};
 use scheduler::conditions::answering::{self, AnsweringFacts, Blockage, Entrance};
-use scheduler::ingress::gate::{Gate, IngressView, is_gated};
+use scheduler::ingress::gate::{IngressFacts, IngressView, has_route};
 use scheduler::mesh::Topology;
 use scheduler::traffic::probes::ProjectDomains;
 use scheduler::verdict::Probing;
-use scheduler::{HostView, Step};
 use server_base::{clock, lock};
-use store::StoreError;
 
 use super::{Ingress, Snapshot};
 
@@ -48,53 +48,89 @@ impl Ingress {
         Probing { domains: snapshot.domains_of(project), hosts }
     }
 
-    /// Applies `scheduler::ingress::gate` to a step.
-    pub(crate) async fn gate_step(
+    /// What the ingress hosts have reported about a project.
+    pub(crate) fn facts<'a>(
         &self,
-        step: &mut Step,
-        project: &ProjectSnapshot,
-        hosts: &[HostView],
+        snapshot: &'a Snapshot,
+        project: &'a ProjectSnapshot,
         topology: &Topology,
-        now: RunningTime,
-    ) -> Result<(), StoreError> {
-        let Some(deployment) = &project.deployment else { return Ok(()) };
-        if !step.changes.iter().any(|change| is_gated(deployment, change)) {
-            return Ok(());
+    ) -> IngressFacts<'a> {
+        let canaries = project.services.iter().filter_map(|service| Canary::of(project, &service.id));
+        IngressFacts {
+            probing: self.probing(snapshot, project),
+            hosts: self.awaited_routes(snapshot, project, topology),
+            undrained: self.undrained(snapshot, project),
+            canaries: canaries.map(|it| (it.id(), self.canary_traffic(snapshot, &it.id()))).collect(),
         }
-        let snapshot = self.snapshot().await?;
-        let probing = self.probing(&snapshot, project);
-        let domains = snapshot.rows.domains.of_project(&Arc::new(project.clone()));
-        let has_domains = !domains.claims().is_empty();
-        let mut awaited = if has_domains { self.awaited_hosts(&snapshot) } else { Vec::new() };
-        // The outage of a host is often the very cause of a rollback.
-        if deployment.state == DeploymentState::RollingBack {
-            awaited.retain(|host| snapshot.is_reachable(&host.id));
-        }
-        let traffic = &self.traffic_of(project);
+    }
+
+    /// What the ingress hosts have reported about a canary's stage. They keep the counters across a server restart.
+    pub fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> StageTraffic {
         let reports = lock(&self.reports);
-        let mut ingress = Vec::new();
-        for host in awaited {
-            let is_up =
-                |replica: &Replica| replica.host_id == host.id || snapshot.is_reachable(&replica.host_id);
-            let address =
-                |replica: &Replica| topology.replica_ip(&host.id, replica).filter(|_| is_up(replica));
-            let routes = scheduler::ingress::routes(&domains, address).into_iter().map(|(_, route)| route);
-            ingress.push(IngressView {
-                name: &host.name,
-                routes: routes.collect(),
-                status: reports.get(&host.id),
-            });
+        let mut traffic = StageTraffic { requests: Comparison::default(), is_complete: true };
+        for host in snapshot.hosts.iter() {
+            let Some(report) = reports.get(&host.id) else {
+                // An unreachable host is not awaited.
+                if snapshot.is_reachable(&host.id) {
+                    traffic.is_complete = false;
+                }
+                continue;
+            };
+            if let Some(requests) = report.canaries.as_ref().and_then(|stages| stages.get(id)) {
+                traffic.requests.add(requests);
+            }
         }
-        Gate { probing, deployment, hosts, traffic, ingress, now }.apply(step);
-        Ok(())
+        traffic
+    }
+
+    /// The draining replicas that a reachable host still routes to. A host that has not reported may use any replica.
+    fn undrained<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        project: &'a ProjectSnapshot,
+    ) -> BTreeMap<&'a ReplicaId, &'a str> {
+        let routes = snapshot.routes_of(&project.project.id);
+        let reports = lock(&self.reports);
+        let draining = project.replicas.iter().filter(|replica| replica.phase == Phase::Draining);
+        let used = draining.filter_map(|replica| {
+            let routed = || routes.iter().any(|it| it.service_id == replica.service_id);
+            let uses =
+                |host: &HostId| reports.get(host).map_or_else(routed, |it| it.backends.contains(&replica.id));
+            let host = snapshot.hosts.iter().find(|it| snapshot.is_reachable(&it.id) && uses(&it.id))?;
+            Some((&replica.id, host.name.as_str()))
+        });
+        used.collect()
     }
 
     /// The ingress hosts that must have a deployment's routes.
-    fn awaited_hosts<'a>(&self, snapshot: &'a Snapshot) -> Vec<&'a Host> {
+    fn awaited_routes<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        project: &ProjectSnapshot,
+        topology: &Topology,
+    ) -> Vec<IngressView<'a>> {
+        let Some(deployment) = &project.deployment else { return Vec::new() };
+        let domains = snapshot.rows.domains.of_project(&Arc::new(project.clone()));
+        if domains.claims().is_empty() {
+            return Vec::new();
+        }
         // A host that is held after a restore keeps routes that the server does not know.
-        let current = snapshot.hosts.iter().filter(|host| !host.adopting && self.may_probe(&host.id));
-        // An offline host is awaited only if no other can serve the domain.
-        current.filter(|host| snapshot.is_reachable(&host.id) || snapshot.primary.is_none()).collect()
+        let current =
+            Vec::from_iter(snapshot.hosts.iter().filter(|it| !it.adopting && self.may_probe(&it.id)));
+        // An offline host is awaited only if no other can serve the domain. Its outage is often the very cause of a rollback.
+        let awaits_offline = snapshot.primary.is_none() && deployment.state != DeploymentState::RollingBack;
+        let reports = lock(&self.reports);
+        let mut views = Vec::new();
+        for host in current.into_iter().filter(|host| awaits_offline || snapshot.is_reachable(&host.id)) {
+            let is_up = |it: &Replica| it.host_id == host.id || snapshot.is_reachable(&it.host_id);
+            let address = |it: &Replica| if is_up(it) { topology.replica_ip(&host.id, it) } else { None };
+            let routes = scheduler::ingress::routes(&domains, address).into_iter().map(|(_, route)| {
+                let is_live = has_route(reports.get(&host.id), &route);
+                (route, is_live)
+            });
+            views.push(IngressView { name: &host.name, routes: routes.collect() });
+        }
+        views
     }
 
     /// The condition `Answering` of each route, in their order.

@@ -12,7 +12,7 @@ use crate::live::LiveHosts;
 /// Why the hosts cannot serve a domain.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum IngressConflict {
-    #[error("no host can serve domains; upgrade a host agent, or check the hosts' `ingress` labels")]
+    #[error("no host can serve domains; add a host, or check the hosts' `ingress` labels")]
     NoIngressHost,
     #[error(
         "{service}: the ingress on {host} needs port {port}; publish another port, or label the host ingress=false"
@@ -22,7 +22,7 @@ pub enum IngressConflict {
         "another program listens on port {port} of {host}; stop it and wait 30 s, or label the host ingress=false"
     )]
     ForeignPort { host: String, port: u16 },
-    #[error("the service runs on {host}, whose agent is too old for domains; upgrade it")]
+    #[error("the service runs on {host}, whose agent is too old; see muster hosts upgrade")]
     OutdatedBackend { host: String },
     #[error("{0}")]
     Unservable(UnservableDomain),

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use host_proto::desired::SERVICE_ADDRESSES;
-use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId, VolumeId};
+use host_proto::id::{HostId, NetworkId, ReplicaId, VolumeId};
 use hosting_model::hosting::{
-    Address, Adoption, NetworkPlacement, Phase, PlacementState, ProjectSnapshot, Release, Replica, Subnet,
-    VolumePlacement,
+    Address, Adoption, Deployment, DeploymentId, NetworkPlacement, Phase, PlacementState, ProjectSnapshot,
+    Release, Replica, Subnet, VolumePlacement,
 };
 use hosting_model::service::{JoinedNetwork, NetworkSpec, Order, VolumeSpec};
 use hosting_store::{Consent, ProjectWrite};
@@ -24,7 +24,7 @@ use store::StoreError;
 use super::Services;
 
 /// Turns the changes of one step into writes, and remembers what it has allocated so far.
-struct Allocator<'a> {
+pub(super) struct Allocator<'a> {
     services: &'a Services,
     snapshot: &'a ProjectSnapshot,
     hosts: &'a [HostView],
@@ -37,13 +37,12 @@ struct Allocator<'a> {
     writes: Vec<ProjectWrite>,
 }
 
-/// The fields of [`Change::Add`].
-struct NewReplica {
-    service_id: ServiceId,
-    release_id: ReleaseId,
-    host_id: HostId,
-    number: u32,
-    phase: Phase,
+/// A container to allocate for. That of a job has its own copy of the release.
+pub(super) struct NewReplica<'a> {
+    pub(super) release: &'a Release,
+    pub(super) host_id: HostId,
+    pub(super) number: u32,
+    pub(super) phase: Phase,
 }
 
 /// What else has addresses on a new replica's host.
@@ -55,35 +54,20 @@ struct Neighbours {
 }
 
 impl Services {
-    /// Allocates resources for `changes` and returns the resulting writes.
+    /// Allocates resources for `changes` and returns the resulting writes. `deployment` is the one that they change, if any.
     pub async fn allocate(
         &self,
         snapshot: &ProjectSnapshot,
+        deployment: Option<&Deployment>,
         hosts: &[HostView],
         changes: Vec<Change>,
         now: RunningTime,
     ) -> Result<Vec<ProjectWrite>, StoreError> {
-        let mut allocator = Allocator {
-            services: self,
-            snapshot,
-            hosts,
-            now,
-            new_networks: Vec::new(),
-            new_addresses: BTreeMap::new(),
-            volumes: snapshot.volumes.clone(),
-            writes: Vec::new(),
-        };
+        let mut allocator = Allocator::new(self, snapshot, hosts, now);
         for change in changes {
-            allocator.apply(change).await?;
+            allocator.apply(change, deployment.map(|deployment| deployment.id)).await?;
         }
-        let changes_networks = allocator
-            .writes
-            .iter()
-            .any(|write| matches!(write, ProjectWrite::PutNetwork(_) | ProjectWrite::RemoveNetwork(_)));
-        if changes_networks {
-            self.topology.invalidate();
-        }
-        Ok(allocator.writes)
+        Ok(allocator.into_writes())
     }
 
     /// Returns the networks whose stable addresses change once `writes` are stored. They are written together with a
@@ -130,12 +114,43 @@ impl Services {
     }
 }
 
-impl Allocator<'_> {
-    async fn apply(&mut self, change: Change) -> Result<(), StoreError> {
-        let deployment = self.snapshot.deployment.as_ref().map(|deployment| deployment.id);
+impl<'a> Allocator<'a> {
+    pub(super) fn new(
+        services: &'a Services,
+        snapshot: &'a ProjectSnapshot,
+        hosts: &'a [HostView],
+        now: RunningTime,
+    ) -> Self {
+        Self {
+            services,
+            snapshot,
+            hosts,
+            now,
+            new_networks: Vec::new(),
+            new_addresses: BTreeMap::new(),
+            volumes: snapshot.volumes.clone(),
+            writes: Vec::new(),
+        }
+    }
+
+    pub(super) fn into_writes(self) -> Vec<ProjectWrite> {
+        let changes_networks = self
+            .writes
+            .iter()
+            .any(|write| matches!(write, ProjectWrite::PutNetwork(_) | ProjectWrite::RemoveNetwork(_)));
+        if changes_networks {
+            self.services.topology.invalidate();
+        }
+        self.writes
+    }
+
+    async fn apply(&mut self, change: Change, deployment: Option<DeploymentId>) -> Result<(), StoreError> {
+        let snapshot = self.snapshot;
         let write = match change {
-            Change::Add { service_id, release_id, number, host_id, phase } => {
-                self.add_replica(NewReplica { service_id, release_id, host_id, number, phase }).await?
+            Change::Add { release_id, number, host_id, phase, .. } => {
+                let Some(release) = snapshot.releases.get(&release_id) else { return Ok(()) };
+                let replica = self.replica(NewReplica { release, host_id, number, phase }).await?;
+                replica.map(|replica| ProjectWrite::AddReplica(Box::new(replica)))
             }
             Change::Phase { replica_id, phase } => Some(ProjectWrite::Phase(replica_id, phase)),
             Change::Adopt { replica_id, release_id } => {
@@ -145,11 +160,11 @@ impl Allocator<'_> {
                 Some(ProjectWrite::PinImage(release_id, scope, digest))
             }
             Change::RecordVolume { host_id, spec } => {
-                Some(ProjectWrite::PutVolume(new_volume_placement(self.snapshot, host_id, *spec, self.now)?))
+                Some(ProjectWrite::PutVolume(new_volume_placement(snapshot, host_id, *spec, self.now)?))
             }
             Change::EndAdoption { succeeded: true } => {
                 let finished =
-                    self.snapshot.adoption.clone().map(|adoption| Adoption { pending: None, ..adoption });
+                    snapshot.adoption.clone().map(|adoption| Adoption { pending: None, ..adoption });
                 Some(ProjectWrite::Adoption(finished))
             }
             Change::EndAdoption { succeeded: false } => {
@@ -164,9 +179,10 @@ impl Allocator<'_> {
             Change::Canary { service_id, stages } => {
                 deployment.map(|id| ProjectWrite::Canary(id, service_id, stages))
             }
-            Change::Deployment { state, reason } => {
-                deployment.map(|id| ProjectWrite::Deployment(id, state, reason))
+            Change::Deployment { state, failure } => {
+                deployment.map(|id| ProjectWrite::Deployment(id, state, failure))
             }
+            Change::Stage(stage) => deployment.map(|id| ProjectWrite::Stage(id, stage)),
             Change::Data(data) => deployment.map(|id| ProjectWrite::Data(id, data)),
             Change::Keep { service_id, release_id } => Some(ProjectWrite::SetCurrent(service_id, release_id)),
             Change::Watch(watch) => deployment.map(|id| ProjectWrite::Watch(id, watch)),
@@ -190,9 +206,9 @@ impl Allocator<'_> {
         Some(ProjectWrite::RemoveNetwork(id))
     }
 
-    /// Returns `None` if the replica cannot be created now.
-    async fn add_replica(&mut self, new: NewReplica) -> Result<Option<ProjectWrite>, StoreError> {
-        let Some(release) = self.snapshot.releases.get(&new.release_id) else { return Ok(None) };
+    /// Allocates a replica's ID, volumes and addresses. Returns `None` if it cannot be created now.
+    pub(super) async fn replica(&mut self, new: NewReplica<'_>) -> Result<Option<Replica>, StoreError> {
+        let release = new.release;
         let Some(view) = find_view(self.hosts, &new.host_id) else { return Ok(None) };
         // Never send a replica to a host without everything that its release references.
         if let Some(missing) = undefined_reference(release) {
@@ -201,14 +217,14 @@ impl Allocator<'_> {
         }
         self.place_volumes(release, view)?;
         self.claim_volumes(release, &new.host_id);
-        let Some(addresses) = self.addresses(&new, release, view).await? else {
+        let Some(addresses) = self.addresses(&new, view).await? else {
             tracing::error!(host = %new.host_id, "no free addresses for another network or replica");
             return Ok(None);
         };
-        let replica = Replica {
+        Ok(Some(Replica {
             id: ReplicaId::generate(unsigned_millis(self.now), random()?),
-            service_id: new.service_id,
-            release_id: new.release_id,
+            service_id: release.service_id.clone(),
+            release_id: release.id.clone(),
             host_id: new.host_id,
             number: new.number,
             phase: new.phase,
@@ -218,8 +234,7 @@ impl Allocator<'_> {
             report: None,
             reported_since: None,
             history: Default::default(),
-        };
-        Ok(Some(ProjectWrite::AddReplica(Box::new(replica))))
+        }))
     }
 
     /// Places a release's volumes on the host of its first replica. An unknown volume that already exists there is
@@ -265,16 +280,15 @@ impl Allocator<'_> {
     /// Allocates an address on each of a release's networks. Returns `None` if one is exhausted.
     async fn addresses(
         &mut self,
-        new: &NewReplica,
-        release: &Release,
+        new: &NewReplica<'_>,
         view: &HostView,
     ) -> Result<Option<Vec<Address>>, StoreError> {
-        let neighbours = self.neighbours(release, view).await?;
+        let neighbours = self.neighbours(new.release, view).await?;
         let mut addresses = Vec::new();
-        for spec in &release.spec.shared.networks {
+        for spec in &new.release.spec.shared.networks {
             let Some(network) = self.network(spec, view, &neighbours)? else { return Ok(None) };
             let mut ip =
-                fixed_ip(release, spec).or_else(|| self.inherited_ip(new, release, &network, &neighbours));
+                fixed_ip(new.release, spec).or_else(|| self.inherited_ip(new, &network, &neighbours));
             if ip.is_none() {
                 ip = self.next_free_ip(&network, &neighbours).await?;
             }
@@ -304,17 +318,16 @@ impl Allocator<'_> {
     /// In a stop-first update or rename a replica keeps its addresses, for clients that resolved its name once.
     fn inherited_ip(
         &self,
-        new: &NewReplica,
-        release: &Release,
+        new: &NewReplica<'_>,
         network: &NetworkPlacement,
         neighbours: &Neighbours,
     ) -> Option<Ipv4Addr> {
         if new.phase != Phase::Preparing {
             return None;
         }
-        let mut predecessors: Vec<_> = self.snapshot.replicas_of(&new.service_id).collect();
-        if release.spec.update.order == Order::StopFirst
-            && let Some(renamed) = self.snapshot.counterpart(&new.service_id)
+        let mut predecessors: Vec<_> = self.snapshot.replicas_of(&new.release.service_id).collect();
+        if new.release.spec.update.order == Order::StopFirst
+            && let Some(renamed) = self.snapshot.counterpart(&new.release.service_id)
         {
             predecessors.extend(self.snapshot.replicas_of(renamed));
         }

@@ -2,15 +2,14 @@
 //! any host is notified, and a concurrent change triggers another reconcile.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use host_proto::id::{HostId, ProjectId};
-use hosting_model::hosting::{DeploymentState, ProjectSnapshot};
+use hosting_model::hosting::{Deployment, DeploymentFailure, DeploymentState, ProjectSnapshot};
 use hosting_store::ProjectWrite;
 use model::RunningTime;
-use scheduler::jobs::{JobStep, gated_step};
-use scheduler::{Change, HostView, Step, migration};
+use scheduler::{Change, Decision, HostView, Input, Observed, RehearsalGate, Step, migration};
 use serde_json::json;
 use server_base::tasks::stopped;
 use server_base::{clock, error_chain};
@@ -20,7 +19,7 @@ use tokio::time::Instant;
 
 use super::Services;
 use super::views::{HostViewQuery, has_ports};
-use super::watch::WatchStep;
+use super::watch::{confirm_removals, new_state};
 
 /// Maximum number of consecutive steps per project, since one step can enable another.
 const MAX_STEPS: usize = 16;
@@ -153,78 +152,96 @@ impl Services {
             return Ok(StepResult::Continue);
         }
         self.refresh_topology(Some(&snapshot)).await?;
-        let Some(jobs) = self.step_jobs(&snapshot).await? else { return Ok(StepResult::Continue) };
-        self.step_services(&snapshot, &jobs).await
+        let rehearsal = self.rehearsal_gate(&snapshot).await?;
+        let jobs = self.step_jobs(&snapshot, rehearsal != RehearsalGate::Open).await?;
+        let Some(jobs) = jobs else { return Ok(StepResult::Continue) };
+        self.step_services(&snapshot, Observed { rehearsal, jobs, ..Observed::default() }).await
     }
 
+    /// Loads the rest of what is observed, and applies the scheduler's decision.
     async fn step_services(
         &self,
         snapshot: &ProjectSnapshot,
-        jobs: &JobStep,
+        observed: Observed<'_>,
     ) -> Result<StepResult, StoreError> {
         // Counted before the hosts are read, so that a host that changes meanwhile is not missed.
         let host_changes = self.host_changes();
-        let host_query = HostViewQuery::project_hosts(snapshot, has_ports(snapshot));
-        let mut hosts = self.host_views(&host_query).await?;
+        let hosts = self.host_views(&HostViewQuery::project_hosts(snapshot, has_ports(snapshot))).await?;
         let mut now = clock::now();
-        let recheck_at = match self.step_watches(snapshot, &hosts, now).await? {
-            WatchStep::Wait(at) => at,
-            WatchStep::Change(watched, changes, mut writes) => {
-                writes.extend(self.allocate(&watched, &hosts, changes.clone(), now).await?);
-                return self.commit(&watched, &changes, writes, now).await;
+        let (watched, with_releases) = self.watched(snapshot, now).await?;
+        for deployment in snapshot.deployment.iter().chain(&watched) {
+            if let Some((data, mut writes)) = self.read_schemas(&with_releases, deployment, now).await? {
+                writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
+                return self.commit(snapshot, Some(deployment), &[], writes, now).await;
+            }
+        }
+        let reindexing = self.start_reindexing(snapshot, now).await?;
+        if !reindexing.is_empty() {
+            return self.commit(snapshot, snapshot.deployment.as_ref(), &[], reindexing, now).await;
+        }
+        let traffic = self.ingress.traffic_of(snapshot);
+        let ingress = OnceLock::new();
+        let mut observed = Observed { hosts: &hosts, traffic, ..observed };
+        observed.watched = Some((watched.as_slice(), &*with_releases));
+        if snapshot.deployment.is_some() || !watched.is_empty() {
+            observed.is_transferring = self.is_transferring(snapshot).await?;
+        }
+        let (step, writes) = loop {
+            match scheduler::decide(snapshot, &observed, now) {
+                Err(input) => {
+                    self.observe(snapshot, input, &ingress, &mut observed).await?;
+                    if input == Input::AllHosts {
+                        now = clock::now();
+                    }
+                }
+                Ok(Decision::Judge(deployment, changes)) => {
+                    let judged = Some(deployment);
+                    let mut writes = confirm_removals(deployment, &changes);
+                    writes.extend(self.allocate(snapshot, judged, &hosts, changes.clone(), now).await?);
+                    return self.commit(snapshot, judged, &changes, writes, now).await;
+                }
+                Ok(Decision::Examine(reasons)) => {
+                    self.set_pending_reasons(&[], reasons);
+                    return Ok(StepResult::Wait(Some(migration::POLL_INTERVAL)));
+                }
+                Ok(Decision::Update(step)) => {
+                    let hosts = observed.all_hosts.as_ref().unwrap_or(&hosts);
+                    match self.writes_for_step(&step, snapshot, hosts, now).await? {
+                        Some(writes) => break (step, writes),
+                        None => observed.lacks_addresses = true,
+                    }
+                }
             }
         };
-        // Nothing moves until it is known whether the failure can be rolled back.
-        if let Some(reasons) = migration::await_decision(snapshot, now) {
-            self.set_pending_reasons(&[], reasons);
-            return Ok(StepResult::Wait(Some(migration::POLL_INTERVAL)));
-        }
-        let mut step = gated_step(snapshot, &hosts, jobs, now);
-        if step.needs_all_hosts {
-            hosts = self.host_views(&host_query.all_hosts()).await?;
-            now = clock::now();
-            step = gated_step(snapshot, &hosts, jobs, now);
-        }
-        self.ingress.advance_canaries(&mut step, snapshot, now).await?;
-        self.ingress.hold_stops(&mut step, snapshot, now).await?;
-        self.ingress.gate_step(&mut step, snapshot, &hosts, &self.topology.get(), now).await?;
-        migration::defer_rollback(snapshot, &mut step.changes);
-        let writes = self.writes_for_step(&mut step, snapshot, &hosts, jobs, now).await?;
-
         let services: Vec<_> = snapshot.services.iter().map(|service| service.id.clone()).collect();
         self.set_pending_reasons(&services, step.pending_reasons);
         self.set_unplaced(&snapshot.project.id, step.unplaced, host_changes);
         if !writes.is_empty() {
-            return self.commit(snapshot, &step.changes, writes, now).await;
+            return self.commit(snapshot, snapshot.deployment.as_ref(), &step.changes, writes, now).await;
         }
         for replica in scheduler::unconfirmed(snapshot, now) {
             self.live.request_report(replica);
         }
         let delays = [
             step.requeue_at.map(|at| until(now, at)),
-            recheck_at.map(|at| until(now, at)),
             // No event reports that a host has gone offline, so poll during a deployment.
             snapshot.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL),
         ];
         Ok(StepResult::Wait(delays.into_iter().flatten().min()))
     }
 
-    /// Allocates a step's resources. If none of its new replicas gets an address, the step becomes a wait.
+    /// Allocates a step's resources. Returns `None` if it only adds replicas, and none of them gets an address.
     async fn writes_for_step(
         &self,
-        step: &mut Step,
+        step: &Step,
         snapshot: &ProjectSnapshot,
         hosts: &[HostView],
-        jobs: &JobStep,
         now: RunningTime,
-    ) -> Result<Vec<ProjectWrite>, StoreError> {
-        self.name_jobs(snapshot, &mut step.changes).await?;
-        let mut writes = self.allocate(snapshot, hosts, step.changes.clone(), now).await?;
-        if writes.is_empty() && !step.changes.is_empty() {
-            wait_for_addresses(step, snapshot, hosts, jobs, now);
-            migration::defer_rollback(snapshot, &mut step.changes);
-            self.name_jobs(snapshot, &mut step.changes).await?;
-            writes = self.allocate(snapshot, hosts, step.changes.clone(), now).await?;
+    ) -> Result<Option<Vec<ProjectWrite>>, StoreError> {
+        let deployment = snapshot.deployment.as_ref();
+        let mut writes = self.allocate(snapshot, deployment, hosts, step.changes.clone(), now).await?;
+        if writes.is_empty() && step.changes.iter().any(|change| matches!(change, Change::Add { .. })) {
+            return Ok(None);
         }
         writes.extend(self.trash_replaced_data(snapshot, &step.changes).await?);
         // Only in a step of its own, because other writes may change the same volumes.
@@ -237,20 +254,20 @@ impl Services {
         }
         let readdressed = self.with_stable_addresses(snapshot, &writes, now).await?;
         writes.extend(readdressed.into_iter().map(ProjectWrite::PutNetwork));
-        Ok(writes)
+        Ok(Some(writes))
     }
 
     /// Stores the writes for `changes` and notifies the hosts that they affect.
     async fn commit(
         &self,
         snapshot: &ProjectSnapshot,
+        deployment: Option<&Deployment>,
         changes: &[Change],
         writes: Vec<ProjectWrite>,
         now: RunningTime,
     ) -> Result<StepResult, StoreError> {
         let id = &snapshot.project.id;
-        log_changes(snapshot, changes);
-        let entries = audit_entries(snapshot, changes, now);
+        let entries = changes.iter().filter_map(|change| report(snapshot, deployment, change, now)).collect();
         let mut affected_hosts = hosts_affected_by(snapshot, changes);
         for write in &writes {
             if let ProjectWrite::PutNetwork(network) = write {
@@ -271,16 +288,15 @@ impl Services {
         if starts_task {
             self.tasks.changed.send_replace(());
         }
-        let new_state = changes.iter().find_map(|change| match change {
-            Change::Deployment { state, .. } => Some(*state),
-            _ => None,
-        });
+        let new_state = new_state(changes);
         // A project's record waits for the end of its deployment.
-        if snapshot.deployment.is_none() || new_state.is_some() {
+        if deployment.is_none() || new_state.is_some() {
             self.records_due.notify_one();
         }
-        if let Some(state) = new_state
-            && counts_in_metrics(snapshot)
+        // A deployment that recovers was counted when it was first done.
+        if let Some((deployment, state)) = deployment.zip(new_state)
+            && !deployment.state.is_finished()
+            && !snapshot.project.is_copy()
         {
             self.outcomes.record(state);
         }
@@ -299,39 +315,6 @@ enum StepResult {
     Continue,
     /// Nothing to do until an event occurs or this delay elapses.
     Wait(Option<Duration>),
-}
-
-/// Replaces the additions of a step by a wait, because an address becomes free only when something else is removed.
-fn wait_for_addresses(
-    step: &mut Step,
-    snapshot: &ProjectSnapshot,
-    hosts: &[HostView],
-    jobs: &JobStep,
-    now: RunningTime,
-) {
-    for change in std::mem::take(&mut step.changes) {
-        if let Change::Add { service_id, .. } = change {
-            step.pending_reasons.insert(service_id, "a free address on its networks".to_owned());
-        }
-    }
-    // A pending cron run must not prevent stall detection.
-    if step.requeue_at == jobs.requeue_at {
-        step.requeue_at = None;
-    }
-    step.end_if_stalled(snapshot, hosts, now);
-    if let Some(at) = jobs.requeue_at {
-        step.requeue_by(at);
-    }
-    step.requeue_by(now.after(DEPLOYMENT_POLL_INTERVAL));
-}
-
-/// Whether a new state of the project's deployment counts as an outcome.
-fn counts_in_metrics(snapshot: &ProjectSnapshot) -> bool {
-    if snapshot.project.is_copy() {
-        return false;
-    }
-    // A deployment that recovers was counted when it was first done.
-    !snapshot.deployment.as_ref().is_some_and(|deployment| deployment.state.is_finished())
 }
 
 fn until(now: RunningTime, at: RunningTime) -> Duration {
@@ -363,7 +346,11 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
                 let placement = snapshot.networks.iter().find(|placement| placement.id == *network_id);
                 hosts.extend(placement.map(|placement| placement.host_id.clone()));
             }
-            Change::Item { .. } | Change::Canary { .. } | Change::Watch(_) | Change::Data(_) => {}
+            Change::Item { .. }
+            | Change::Canary { .. }
+            | Change::Watch(_)
+            | Change::Data(_)
+            | Change::Stage(_) => {}
             // Open ports are derived from the desired releases.
             Change::PinImage { .. }
             | Change::Keep { .. }
@@ -374,57 +361,38 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
     hosts
 }
 
-/// Returns audit entries for a deployment's automatic state changes.
-fn audit_entries(snapshot: &ProjectSnapshot, changes: &[Change], now: RunningTime) -> Vec<AuditEntry> {
-    if snapshot.project.is_copy() {
-        return Vec::new();
-    }
-    let Some(deployment) = &snapshot.deployment else { return Vec::new() };
-    let entry = |change: &Change| {
-        let Change::Deployment { state, reason } = change else { return None };
-        let action = match state {
-            DeploymentState::Done => "deployment.done",
-            DeploymentState::RollingBack | DeploymentState::Failed => "deployment.fail",
-            DeploymentState::RolledBack => "deployment.rolled-back",
-            DeploymentState::Running | DeploymentState::Superseded => return None,
-        };
-        let before = json!({"state": deployment.state.as_str()});
-        let mut after = json!({"state": state.as_str(), "project": snapshot.project.name});
-        if let Some(reason) = reason {
-            after["reason"] = first_line(reason).into();
-        }
-        let entry = AuditEntry::system(now, action, format!("deployment/{}", deployment.id.0));
-        Some(entry.with(Some(before), Some(after)))
-    };
-    changes.iter().filter_map(entry).collect()
-}
-
-/// Returns the first line of a reason. Any further lines are container output.
-fn first_line(reason: &str) -> &str {
-    reason.lines().next().unwrap_or_default()
-}
-
-/// Logs the changes that matter to operators.
-fn log_changes(snapshot: &ProjectSnapshot, changes: &[Change]) {
+/// Logs a change that matters to operators, and returns its audit entry, if it has one.
+fn report(
+    snapshot: &ProjectSnapshot,
+    deployment: Option<&Deployment>,
+    change: &Change,
+    now: RunningTime,
+) -> Option<AuditEntry> {
     let project = &snapshot.project.name;
-    for change in changes {
-        if let Change::ReleaseSubnet { reason, .. } = change {
-            tracing::warn!(project, "assigning a new subnet to a network of {project}: {reason}");
-        }
-        if let Change::Deployment { state, reason } = change {
-            let number = snapshot.deployment.as_ref().map_or(0, |deployment| deployment.id.0);
-            match state {
-                DeploymentState::RollingBack | DeploymentState::Failed => {
-                    let state = state.as_str();
-                    // Log only the first line, so that a container cannot forge log lines.
-                    let reason = reason.as_deref().map(first_line).unwrap_or_default();
-                    tracing::warn!(project, number, "deployment {number} of {project} is {state}: {reason}");
-                }
-                state => {
-                    let state = state.as_str();
-                    tracing::info!(project, number, "deployment {number} of {project} is {state}");
-                }
-            }
-        }
+    if let Change::ReleaseSubnet { reason, .. } = change {
+        tracing::warn!(project, "assigning a new subnet to a network of {project}: {reason}");
     }
+    let (Change::Deployment { state, failure }, Some(deployment)) = (change, deployment) else { return None };
+    let action = match state {
+        DeploymentState::Done => "deployment.done",
+        DeploymentState::RollingBack | DeploymentState::Failed => "deployment.fail",
+        DeploymentState::RolledBack => "deployment.rolled-back",
+        DeploymentState::Running | DeploymentState::Superseded => return None,
+    };
+    let number = deployment.id.0;
+    let message = format!("deployment {number} of {project} is {}", state.as_str());
+    let reason = failure.as_ref().map(DeploymentFailure::headline);
+    match &reason {
+        Some(reason) if *state != DeploymentState::RolledBack => {
+            tracing::warn!(project, number, "{message}: {reason}")
+        }
+        _ => tracing::info!(project, number, "{message}"),
+    }
+    let before = json!({"state": deployment.state.as_str()});
+    let mut after = json!({"state": state.as_str(), "project": project});
+    if let Some(reason) = reason {
+        after["reason"] = reason.into();
+    }
+    let entry = AuditEntry::system(now, action, format!("deployment/{number}"));
+    (!snapshot.project.is_copy()).then(|| entry.with(Some(before), Some(after)))
 }

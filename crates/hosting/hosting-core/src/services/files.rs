@@ -43,7 +43,7 @@ pub fn registry_sealed_as(registry: &str) -> String {
 
 impl Services {
     /// Returns a keyed hash that distinguishes file contents without revealing them.
-    pub(crate) fn fingerprint(&self, kind: FileKind, name: &str, bytes: &[u8]) -> [u8; 32] {
+    pub fn fingerprint(&self, kind: FileKind, name: &str, bytes: &[u8]) -> [u8; 32] {
         self.sealer.fingerprint(&format!("project-file/{}/{name}", kind.as_str()), bytes)
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
-use host_proto::id::{HostId, ReplicaId};
+use host_proto::id::{HostId, ProjectId, ReplicaId};
 use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Effect, Host, Phase, ProjectSnapshot};
 use hosting_store::host_holds::HostHold;
@@ -33,14 +33,22 @@ impl Services {
 
     /// Replaces a project by the newer record of a host.
     pub async fn import_project(&self, import: Import) -> Result<(), StoreError> {
-        let id = import.project.clone();
+        self.take_in_project(import.project.clone(), self.guard.import(import)).await
+    }
+
+    /// Runs a write that gives the database a project whose containers hosts run already.
+    pub async fn take_in_project(
+        &self,
+        id: ProjectId,
+        write: impl Future<Output = Result<(), StoreError>>,
+    ) -> Result<(), StoreError> {
         // A report that arrives after the import would drop these, because their replicas are then known.
         let mut unknown = Vec::new();
         for host in self.live.connected() {
             let reports = self.live.with_entry(&host, |entry| entry.state.unknown_replicas.clone());
             unknown.push((host, reports));
         }
-        self.guard.import(import).await?;
+        write.await?;
         for (host, mut reports) in unknown {
             self.live.with_entry(&host, |entry| {
                 // The server wrote these itself, for replicas that the host no longer has.
@@ -52,7 +60,7 @@ impl Services {
         }
         let project = self.store.project(id.as_str()).await?.ok_or(StoreError::Missing("project"))?;
         let name = &project.project.name;
-        tracing::info!(project = name, "imported project {name} from a host, which had a newer record");
+        tracing::info!(project = name, "imported project {name} from its hosts");
         self.hold_decided(&project).await?;
         self.live.connected().iter().for_each(|host| self.live.state_changed(host));
         Ok(())

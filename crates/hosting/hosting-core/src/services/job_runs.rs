@@ -1,48 +1,37 @@
 //! Job handling in the controller: loads the inputs for `scheduler::jobs` and persists its decisions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use host_proto::id::TaskId;
+use host_proto::id::{ReleaseId, TaskId};
 use host_proto::limits::{MAX_LAST_LINES, MAX_TEXT_CHARS};
-use host_proto::task::{JOBS, Job, JobKind};
-use hosting_model::hosting::{JobContainer, Phase, ProjectSnapshot, Task, TaskKind};
+use host_proto::task::{JOBS, Job, JobKind, Outcome};
+use hosting_model::hosting::{Deployment, JobContainer, Phase, ProjectSnapshot, Task, TaskKind};
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::{TaskFilter, TaskWrite};
 use scheduler::jobs::{JobChange, JobInputs, JobStep};
-use scheduler::{Change, HostView, Presence};
+use scheduler::{HostView, Presence};
 use server_base::clock;
 use store::{Expected, StoreError};
 
 use super::Services;
-use super::rehearsal::RehearsalGate;
+use super::allocate::{Allocator, NewReplica};
 use super::views::HostViewQuery;
 
 impl Services {
     /// Steps a project's jobs and stores the changes. Returns `None` if anything changed, so that the caller reconciles
     /// again.
-    pub(super) async fn step_jobs(&self, snapshot: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
-        let items = snapshot.deployment.iter().flat_map(|deployment| &deployment.items);
-        let (held, refusal) = match self.rehearsal_gate(snapshot).await? {
-            RehearsalGate::Wait(text) => {
-                (items.map(|item| (item.service_id.clone(), text.clone())).collect(), None)
-            }
-            RehearsalGate::Fail(reason) => (BTreeMap::new(), Some(reason)),
-            RehearsalGate::Open => return self.step_runs(snapshot).await,
-        };
-        // Only the jobs of the current releases go on.
-        let step = self.step_runs(&ProjectSnapshot { deployment: None, ..snapshot.clone() }).await?;
-        Ok(step.map(|step| JobStep { held, refusal, ..step }))
-    }
-
-    async fn step_runs(&self, snapshot: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
+    pub(super) async fn step_jobs(
+        &self,
+        snapshot: &ProjectSnapshot,
+        awaits_rehearsal: bool,
+    ) -> Result<Option<JobStep>, StoreError> {
         let project = &snapshot.project;
         let filter = TaskFilter { project: Some(project.name.clone()), ..TaskFilter::default() };
         let unfinished = TaskFilter { kinds: TaskKind::JOBS.to_vec(), unfinished: true, ..filter.clone() };
         let mut runs = self.store.tasks(unfinished).await?;
         let has_jobs = snapshot.releases.values().any(|release| !release.spec.jobs.is_empty());
         let cursors = self.store.schedule_cursors(project.id.clone()).await?;
-        let awaits_data = scheduler::data_steps::pending(snapshot).is_some();
-        if runs.is_empty() && snapshot.jobs.is_empty() && cursors.is_empty() && !has_jobs && !awaits_data {
+        if runs.is_empty() && snapshot.jobs.is_empty() && cursors.is_empty() && !has_jobs {
             return Ok(Some(JobStep::default()));
         }
         let mut deployed = BTreeSet::new();
@@ -50,9 +39,7 @@ impl Services {
             let pre_deploy =
                 self.store.tasks(TaskFilter { kinds: vec![TaskKind::PreDeploy], ..filter }).await?;
             runs.extend(pre_deploy.into_iter().filter(|run| run.outcome.is_some()));
-            for item in &deployment.items {
-                deployed.extend(self.store.successful_releases(item.service_id.clone()).await?);
-            }
+            deployed = self.deployed_releases(deployment).await?;
         }
         let mut hosts = Vec::new();
         if runs.iter().any(|run| run.started_at.is_none() && run.outcome.is_none()) {
@@ -71,6 +58,7 @@ impl Services {
             deployed: &deployed,
             hosts: &hosts,
             is_frozen,
+            awaits_rehearsal,
             now,
         };
         let mut step = scheduler::jobs::step(&jobs);
@@ -106,6 +94,18 @@ impl Services {
         let refreshed = self.refresh_topology(None).await;
         affected_hosts.iter().for_each(|host| self.live.state_changed(host));
         refreshed.map(|()| None)
+    }
+
+    /// The releases of a deployment's services that were deployed successfully.
+    pub(super) async fn deployed_releases(
+        &self,
+        deployment: &Deployment,
+    ) -> Result<BTreeSet<ReleaseId>, StoreError> {
+        let mut deployed = BTreeSet::new();
+        for item in &deployment.items {
+            deployed.extend(self.store.successful_releases(item.service_id.clone()).await?);
+        }
+        Ok(deployed)
     }
 
     /// Returns the end of a run's output, formatted for a deployment's failure reason.
@@ -148,20 +148,19 @@ impl Services {
                 std::iter::once(TaskWrite::Create(Box::new(task))).chain(finish).collect()
             }
             JobChange::Place(id, host_id, release) => {
-                let add = Change::Add {
-                    service_id: release.service_id.clone(),
-                    release_id: release.id.clone(),
-                    // No replica has this number, so the job inherits no address.
-                    number: 0,
-                    host_id,
-                    phase: Phase::Preparing,
-                };
-                let mut snapshot = jobs.snapshot.clone();
-                snapshot.releases.insert(release.id.clone(), *release);
-                return Ok(with_container(
-                    run(id)?,
-                    self.allocate(&snapshot, jobs.hosts, vec![add], jobs.now).await?,
-                ));
+                let mut allocator = Allocator::new(self, jobs.snapshot, jobs.hosts, jobs.now);
+                // No replica has this number, so the job inherits no address.
+                let new = NewReplica { release: &release, host_id, number: 0, phase: Phase::Preparing };
+                if let Some(replica) = allocator.replica(new).await? {
+                    let command = run(id.clone())?.details.command.clone();
+                    let mut writes = allocator.into_writes();
+                    writes.push(ProjectWrite::Task(TaskWrite::Place(id.clone(), replica.host_id.clone())));
+                    let job = JobContainer { task_id: id, command, replica };
+                    writes.push(ProjectWrite::AddJob(Box::new(job)));
+                    return Ok(writes);
+                }
+                let outcome = Outcome::failed("its host has no free address in the service's networks");
+                vec![TaskWrite::Finish(id, outcome)]
             }
             JobChange::Start(id, replica_id) => {
                 let run = run(id)?;
@@ -180,26 +179,5 @@ impl Services {
             JobChange::Unscheduled(service, name) => vec![TaskWrite::Unscheduled(service, name)],
         };
         Ok(writes.into_iter().map(ProjectWrite::Task).collect())
-    }
-}
-
-/// Turns the new replica among `writes` into the container of a run.
-fn with_container(run: &Task, mut writes: Vec<ProjectWrite>) -> Vec<ProjectWrite> {
-    match writes.pop() {
-        Some(ProjectWrite::AddReplica(replica)) => {
-            writes.push(ProjectWrite::Task(TaskWrite::Place(run.id.clone(), replica.host_id.clone())));
-            let job = JobContainer {
-                task_id: run.id.clone(),
-                command: run.details.command.clone(),
-                replica: *replica,
-            };
-            writes.push(ProjectWrite::AddJob(Box::new(job)));
-            writes
-        }
-        _ => {
-            let outcome =
-                host_proto::task::Outcome::failed("its host has no free address in the service's networks");
-            vec![ProjectWrite::Task(TaskWrite::Finish(run.id.clone(), outcome))]
-        }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use host_proto::ansi::without_colours;
 use host_proto::id::{HostId, ReleaseId};
 use host_proto::limits::MAX_LOG_QUERY_LINES;
 use host_proto::message::LogLine;
@@ -33,7 +34,8 @@ impl LogSelection {
         lines.retain_mut(|line| {
             let mut text = line_text(line);
             self.masked.mask(&mut text);
-            let matches = wanted.as_ref().is_none_or(|wanted| text.to_lowercase().contains(wanted));
+            let matches =
+                wanted.as_ref().is_none_or(|wanted| without_colours(&text).to_lowercase().contains(wanted));
             line.text = Some(text);
             line.b64 = None;
             matches

@@ -3,21 +3,12 @@
 
 use hosting_model::hosting::copy::{CopyRecord, CopyState, Purpose};
 use hosting_model::hosting::{Deployment, DeploymentState, ProjectSnapshot};
+use scheduler::RehearsalGate;
 use scheduler::copy::{is_unproven, requires_rehearsal};
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
 use super::Services;
-
-/// Whether a project's deployment may proceed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum RehearsalGate {
-    Open,
-    /// What it waits for.
-    Wait(String),
-    /// Why it must roll back.
-    Fail(String),
-}
 
 /// The running deployment, if it may need a rehearsal.
 fn gated_deployment(snapshot: &ProjectSnapshot) -> Option<&Deployment> {

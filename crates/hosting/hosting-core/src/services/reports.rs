@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use host_proto::id::{HostId, ReplicaId, VolumeId};
 use host_proto::message::{Hello, HostLogsTail, Metrics, ReplicaStatus, StateApplied};
 use host_proto::report::{ReplicaReport, ReplicaState};
-use hosting_model::hosting::Phase;
+use hosting_model::hosting::{Phase, agent_version};
 use hosting_store::{LogBudget, TimedReport};
 use server_base::clock;
 use store::StoreError;
@@ -32,7 +32,7 @@ impl Services {
         if self.live.monitor().is_failed_over(id) {
             self.invalidate_unreported(id).await?;
         }
-        self.live.with_entry(id, |entry| entry.features = Some(hello.features.clone()));
+        self.live.with_entry(id, |entry| entry.features = Some(agent_version::usable_features(hello)));
         Ok(())
     }
 

@@ -9,17 +9,17 @@ use host_proto::task::backup::BackupLocation;
 use host_proto::task::{JOBS, Job, JobKind, Status, schema};
 use hosting_model::database::Database;
 use hosting_model::hosting::{
-    DataStage, Deployment, Phase, ProjectSnapshot, Reading, SchemaSource, Task, TaskKind,
+    DataStage, DataSteps, Deployment, Phase, ProjectSnapshot, Reading, SchemaSource, Task, TaskKind,
 };
 use hosting_model::service::StorageKind;
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
 use model::RunningTime;
+use scheduler::Presence;
 use scheduler::desired::engine_volume_name;
 use scheduler::migration::{due_reading, with_finding};
 use scheduler::storage::directories::{locate, with_directories};
 use scheduler::storage::primary_copy;
-use scheduler::{Change, Presence};
 use store::StoreError;
 
 use super::Services;
@@ -87,9 +87,9 @@ impl Services {
         snapshot: &ProjectSnapshot,
         deployment: &Deployment,
         now: RunningTime,
-    ) -> Result<Option<(Change, Vec<ProjectWrite>)>, StoreError> {
+    ) -> Result<Option<(DataSteps, Vec<ProjectWrite>)>, StoreError> {
         if let Some(data) = with_finding(snapshot, deployment) {
-            return Ok(Some((Change::Data(Box::new(data)), Vec::new())));
+            return Ok(Some((data, Vec::new())));
         }
         let mut data = deployment.data.clone();
         let mut writes = Vec::new();
@@ -120,7 +120,7 @@ impl Services {
         if data.stage == DataStage::Inspecting {
             data.stage = data.first_stage();
         }
-        Ok((data != deployment.data).then(|| (Change::Data(Box::new(data)), writes)))
+        Ok((data != deployment.data).then_some((data, writes)))
     }
 
     /// `None` while the host may be reconnecting.

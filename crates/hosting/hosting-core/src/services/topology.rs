@@ -56,7 +56,7 @@ impl Services {
     }
 
     fn is_in_pool(&self, subnet: Subnet) -> bool {
-        subnet.prefix > self.networks.prefix && subnet.overlaps(self.networks)
+        subnet.prefix() > self.networks.prefix() && subnet.overlaps(self.networks)
     }
 
     async fn build_topology(&self) -> Result<Topology, StoreError> {

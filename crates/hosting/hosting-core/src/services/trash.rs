@@ -14,19 +14,14 @@ use store::{AuditEntry, Expected, StoreError};
 
 use super::Services;
 
-/// How long the trash keeps an entry; `None` until it is purged. Displays as `for 48 hours`.
+/// How long the trash keeps an entry; `None` until it is purged. Displays as `for 48 h`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrashRetention(pub Option<Duration>);
 
 impl fmt::Display for TrashRetention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(retention) = self.0 else { return f.write_str("until it is purged") };
-        let (count, unit) = match retention.as_secs() {
-            seconds if seconds.is_multiple_of(3600) => (seconds / 3600, "hour"),
-            seconds if seconds.is_multiple_of(60) => (seconds / 60, "minute"),
-            seconds => (seconds, "second"),
-        };
-        write!(f, "for {count} {unit}{}", if count == 1 { "" } else { "s" })
+        write!(f, "for {}", model::duration::describe(retention))
     }
 }
 

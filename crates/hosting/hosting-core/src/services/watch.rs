@@ -1,129 +1,89 @@
-//! Deployment watches in the controller: loads the inputs for `scheduler::watch` and persists its findings.
+//! Loads what `scheduler::decide` and the verdicts on sites need, and adds the writes that follow from a deployment's end.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 
 use hosting_model::hosting::traffic::Baselines;
-use hosting_model::hosting::{
-    Deployment, DeploymentItem, DeploymentState, Effect, ItemOutcome, ProjectSnapshot, Service, Task,
-    TaskKind,
-};
+use hosting_model::hosting::{Deployment, DeploymentState, Effect, ProjectSnapshot, Service, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use hosting_store::trash::Deletion;
 use hosting_store::{Consent, ProjectWrite};
 use model::RunningTime;
+use scheduler::data_steps::revertible_items;
 use scheduler::verdict::{Evidence, SiteVerdict};
+use scheduler::watch::OVERTIME;
 use scheduler::watch::domains::current_baselines;
-use scheduler::watch::rollback::{RollbackBlocker, RollbackInputs, name_jobs};
-use scheduler::watch::{Finding, OVERTIME, WatchInputs};
-use scheduler::{Change, HostView, migration};
+use scheduler::watch::rollback::{RollbackBlocker, RollbackInputs};
+use scheduler::{Change, Input, Observed};
 use store::StoreError;
 
 use super::Services;
-
-/// The result of watching a project's deployments.
-pub(super) enum WatchStep {
-    /// Nothing to do until a report arrives, or until this time.
-    Wait(Option<RunningTime>),
-    /// Changes to the deployment of this snapshot, which may have finished before, and the writes that go with them.
-    Change(Box<ProjectSnapshot>, Vec<Change>, Vec<ProjectWrite>),
-}
+use super::views::{HostViewQuery, has_ports};
+use crate::domains::snapshot::Snapshot;
 
 impl Services {
-    /// Judges the project's running deployment and those that are still watched.
-    pub(super) async fn step_watches(
+    /// The project's finished deployments that are still watched, and the project including their releases.
+    pub(super) async fn watched<'a>(
         &self,
-        snapshot: &ProjectSnapshot,
-        hosts: &[HostView],
+        snapshot: &'a ProjectSnapshot,
         now: RunningTime,
-    ) -> Result<WatchStep, StoreError> {
+    ) -> Result<(Vec<Deployment>, Cow<'a, ProjectSnapshot>), StoreError> {
         let (watched, releases) =
             self.store.watched_deployments(snapshot.project.id.clone(), now.before(OVERTIME)).await?;
         let mut snapshot = Cow::Borrowed(snapshot);
         for release in releases {
             snapshot.to_mut().releases.entry(release.id.clone()).or_insert(release);
         }
-        let snapshot = &*snapshot;
-        let mut rechecks = Vec::new();
-        for deployment in snapshot.deployment.iter().chain(&watched) {
-            let with_deployment =
-                || Box::new(ProjectSnapshot { deployment: Some(deployment.clone()), ..snapshot.clone() });
-            if let Some((change, tasks)) = self.read_schemas(snapshot, deployment, now).await? {
-                return Ok(WatchStep::Change(with_deployment(), vec![change], tasks));
-            }
-            let traffic = &self.ingress.traffic_of(snapshot);
-            let mut inputs =
-                WatchInputs { snapshot, deployment, hosts, is_transferring: false, traffic, now };
-            if inputs.judge() == Finding::Quiet {
-                continue;
-            }
-            let transfers = TaskFilter {
-                kinds: vec![TaskKind::Backup, TaskKind::Restore],
-                project: Some(snapshot.project.name.clone()),
-                unfinished: true,
-                ..TaskFilter::default()
-            };
-            inputs.is_transferring = !self.store.tasks(transfers).await?.is_empty();
-            let (mut changes, confirmations) = match inputs.judge() {
-                Finding::Quiet => continue,
-                Finding::Recheck(at) => {
-                    rechecks.push(at);
-                    continue;
-                }
-                Finding::Changed(changes) => (changes, Vec::new()),
-                Finding::Failed(item, cause) if migration::looks_first(deployment) => {
-                    if deployment.undecided_failure().is_some() {
-                        rechecks.push(now.after(migration::POLL_INTERVAL));
-                        continue;
-                    }
-                    let outcome = ItemOutcome::Failed(cause);
-                    (vec![Change::Item { service_id: item.service_id.clone(), outcome }], Vec::new())
-                }
-                Finding::Failed(item, cause) => {
-                    let runs = self.pre_deploy_runs(snapshot).await?;
-                    let blocker = self.rollback_blocker(&inputs, item, &runs).await?;
-                    let reverts_current = blocker.is_none() && deployment.state == DeploymentState::Done;
-                    let confirmations =
-                        if reverts_current { confirm_removals(deployment) } else { Vec::new() };
-                    (inputs.conclude(item, &cause, blocker.as_ref(), &runs), confirmations)
-                }
-            };
-            let snapshot = with_deployment();
-            self.name_jobs(&snapshot, &mut changes).await?;
-            return Ok(WatchStep::Change(snapshot, changes, confirmations));
-        }
-        Ok(WatchStep::Wait(rechecks.into_iter().min()))
+        Ok((watched, snapshot))
     }
 
-    /// Explains why a deployment must not be rolled back without a person.
-    async fn rollback_blocker(
+    /// Whether a backup or restore of the project is running.
+    pub(super) async fn is_transferring(&self, snapshot: &ProjectSnapshot) -> Result<bool, StoreError> {
+        let kinds = vec![TaskKind::Backup, TaskKind::Restore];
+        let project = Some(snapshot.project.name.clone());
+        let filter = TaskFilter { kinds, project, unfinished: true, ..TaskFilter::default() };
+        Ok(!self.store.tasks(filter).await?.is_empty())
+    }
+
+    /// Adds an input that the scheduler has asked for. `ingress` keeps what that borrows.
+    pub(super) async fn observe<'a>(
         &self,
-        inputs: &WatchInputs<'_>,
-        failed: &DeploymentItem,
-        runs: &[Task],
-    ) -> Result<Option<RollbackBlocker>, StoreError> {
-        let WatchInputs { snapshot, deployment, .. } = *inputs;
-        let latest = self.store.deployments(Some(snapshot.project.id.clone()), i64::MAX, 1).await?;
-        let previous_service = failed.replaces.as_ref().unwrap_or(&failed.service_id);
-        let deployed: BTreeSet<_> = self.store.successful_releases(previous_service.clone()).await?;
-        let past = RollbackInputs {
-            runs,
-            deployed: &deployed,
-            is_latest: latest.first().is_some_and(|latest| latest.id == deployment.id),
-            is_frozen: self.store.history_state().await?.frozen_since().is_some(),
-        };
-        if let Some(blocker) = inputs.rollback_blocker(failed, &past) {
-            return Ok(Some(blocker));
+        snapshot: &'a ProjectSnapshot,
+        input: Input<'_>,
+        ingress: &'a OnceLock<Arc<Snapshot>>,
+        observed: &mut Observed<'a>,
+    ) -> Result<(), StoreError> {
+        match input {
+            Input::AllHosts => {
+                let query = HostViewQuery::project_hosts(snapshot, has_ports(snapshot)).all_hosts();
+                observed.all_hosts = Some(self.host_views(&query).await?);
+            }
+            Input::Ingress => {
+                let current = self.ingress.snapshot().await?;
+                let ingress = ingress.get_or_init(|| current);
+                observed.ingress = Some(self.ingress.facts(ingress, snapshot, &self.topology.get()));
+            }
+            Input::Past(deployment) => {
+                let project = Some(snapshot.project.name.clone());
+                let filter =
+                    TaskFilter { kinds: vec![TaskKind::PreDeploy], project, ..TaskFilter::default() };
+                let latest = self.store.deployments(Some(snapshot.project.id.clone()), i64::MAX, 1).await?;
+                observed.past = Some(RollbackInputs {
+                    runs: self.store.tasks(filter).await?,
+                    deployed: self.deployed_releases(deployment).await?,
+                    latest: latest.first().map(|latest| latest.id),
+                    is_frozen: self.store.history_state().await?.frozen_since().is_some(),
+                });
+            }
+            Input::Objections(deployment) => {
+                let project = observed.watched.map_or(snapshot, |(_, with_releases)| with_releases);
+                let plan = self.plan_revert(project.clone(), revertible_items(deployment)).await?;
+                let refusals = plan.refusals.iter().map(|it| RollbackBlocker::Refused(it.to_string()));
+                let risks = plan.destructive.iter().map(|it| RollbackBlocker::Destructive(it.to_string()));
+                observed.objections = Some(refusals.chain(risks).collect());
+            }
         }
-        if deployment.state == DeploymentState::Running {
-            return Ok(None);
-        }
-        let snapshot = ProjectSnapshot { deployment: Some(deployment.clone()), ..snapshot.clone() };
-        let plan = self.plan_revert(snapshot).await?;
-        if let Some(refusal) = plan.refusals.first() {
-            return Ok(Some(RollbackBlocker::Refused(refusal.to_string())));
-        }
-        Ok(plan.destructive.first().map(|risk| RollbackBlocker::Destructive(risk.to_string())))
+        Ok(())
     }
 
     /// How the site of `services` answers now, before their data is replaced.
@@ -162,9 +122,8 @@ impl Services {
         snapshot: &ProjectSnapshot,
         changes: &[Change],
     ) -> Result<Vec<ProjectWrite>, StoreError> {
-        let is_done =
-            changes.iter().any(|it| matches!(it, Change::Deployment { state: DeploymentState::Done, .. }));
-        let Some(deployment) = snapshot.deployment.as_ref().filter(|_| is_done) else {
+        let (Some(deployment), Some(DeploymentState::Done)) = (&snapshot.deployment, new_state(changes))
+        else {
             return Ok(Vec::new());
         };
         let Some(replaced) = &deployment.data.replaced else { return Ok(Vec::new()) };
@@ -178,33 +137,20 @@ impl Services {
         let writes = ids.clone().map(|id| ProjectWrite::TrashVolume(id.clone(), deletion.clone())).collect();
         Ok(Consent::default().detach(ids.clone()).delete(ids).confirm(writes))
     }
-
-    /// Names the jobs that have run for a deployment in the reason why it fails or is rolled back.
-    pub(super) async fn name_jobs(
-        &self,
-        snapshot: &ProjectSnapshot,
-        changes: &mut [Change],
-    ) -> Result<(), StoreError> {
-        for change in changes {
-            if let (Change::Deployment { reason: Some(reason), .. }, Some(deployment)) =
-                (change, &snapshot.deployment)
-            {
-                name_jobs(reason, snapshot, deployment, &self.pre_deploy_runs(snapshot).await?);
-            }
-        }
-        Ok(())
-    }
-
-    async fn pre_deploy_runs(&self, snapshot: &ProjectSnapshot) -> Result<Vec<Task>, StoreError> {
-        let project = Some(snapshot.project.name.clone());
-        self.store
-            .tasks(TaskFilter { kinds: vec![TaskKind::PreDeploy], project, ..TaskFilter::default() })
-            .await
-    }
 }
 
 /// A rollback removes the services that its deployment added. Once those are current, the guard would hold that.
-fn confirm_removals(deployment: &Deployment) -> Vec<ProjectWrite> {
+pub(super) fn confirm_removals(deployment: &Deployment, changes: &[Change]) -> Vec<ProjectWrite> {
+    if deployment.state != DeploymentState::Done || new_state(changes) != Some(DeploymentState::RollingBack) {
+        return Vec::new();
+    }
     let added = deployment.items.iter().filter(|item| item.from.is_none());
     added.map(|item| ProjectWrite::Confirm(Effect::ServiceRemoved(item.service_id.clone()))).collect()
+}
+
+pub(super) fn new_state(changes: &[Change]) -> Option<DeploymentState> {
+    changes.iter().find_map(|change| match change {
+        Change::Deployment { state, .. } => Some(*state),
+        _ => None,
+    })
 }

@@ -178,7 +178,7 @@ fn failure(deployment: &Deployment) -> Option<String> {
         ItemOutcome::Failed(cause) => Some(format!("{}: {cause}", item.service_name)),
         ItemOutcome::Waiting | ItemOutcome::Done => None,
     });
-    cause.or_else(|| deployment.reason.clone())
+    cause.or_else(|| deployment.failure.as_ref().map(ToString::to_string))
 }
 
 impl Run<'_> {
@@ -294,11 +294,7 @@ impl Run<'_> {
             .service(service)
             .and_then(|service| copy.replicas_of(&service.id).find(|replica| replica.is_active()));
         let replica = replica.ok_or_else(|| ApiError::conflict(format!("{service} has no container")))?;
-        let host = volumes::require_host(self.context, &replica.host_id).await?;
-        if !services.live.supports(&replica.host_id, EXEC_JOBS) {
-            let text = format!("the agent on {host} is too old to run the check; see muster hosts upgrade");
-            return Err(ApiError::conflict(text));
-        }
+        volumes::require_host(self.context, &replica.host_id).await?;
         let id = hosting_core::services::tasks::new_id()?;
         let names = [self.layout.name.as_str(), service, "check"];
         let mut task = Task::new(id.clone(), TaskKind::Restore, names, &author(self.record), clock::now());

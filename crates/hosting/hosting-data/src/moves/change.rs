@@ -227,7 +227,7 @@ impl<'a> Change<'a> {
             phase: phase(slot),
         };
         let changes = self.record.leg.slots.iter().flatten().map(add).collect();
-        self.context.services.allocate(snapshot, &self.hosts, changes, self.now).await
+        self.context.services.allocate(snapshot, None, &self.hosts, changes, self.now).await
     }
 
     /// Has the new host pull the images and create the containers, which it does not start.

@@ -212,8 +212,9 @@ impl Change<'_> {
             return Facts { is_source_safe, ..Facts::of(Progress::Orphaned) };
         }
         let original = self.usage(&leg.from.id, self.engine_names(&self.originals())).await;
-        let is_copy_in_doubt =
-            self.host(&leg.to.id).is_some_and(|view| view.host.adopting || copy == Usage::Unknown);
+        // Production's hosts never connect to a drill, and its spare machines have no writes.
+        let is_copy_in_doubt = !self.context.history.is_drill()
+            && self.host(&leg.to.id).is_some_and(|view| view.host.adopting || copy == Usage::Unknown);
         let in_use = match copy {
             _ if original == Usage::InUse => InUse::Old,
             Usage::InUse if self.has_all_originals() && self.has_all_copies() => InUse::New,

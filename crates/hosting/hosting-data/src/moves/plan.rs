@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytesize::ByteSize;
 use futures_util::future::join_all;
 use host_proto::task::sync::FEATURE;
 use hosting::context::scope::may_place;
@@ -317,7 +318,7 @@ fn describe(snapshot: &ProjectSnapshot, service: &str, group: &Group<'_>, sizes:
     for (volume, size) in group.volumes.iter().zip(sizes) {
         let name = &volume.spec.name;
         if is_copied(volume) {
-            let size = space::format_bytes(*size);
+            let size = ByteSize(*size);
             lines.push(format!("+ volume {name} ({size}) is copied; the old copy goes to the trash"));
         } else {
             lines.push(format!("+ volume {name} is mounted on {to}, and is not copied"));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use host_proto::id::HostId;
-use hosting_api::volumes::{NewRestore, SERVER_TARGET};
+use hosting_api::volumes::{BackupMode, NewRestore, SERVER_TARGET};
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_store::backups::{Filter, Record};
 use model::RunningTime;
@@ -14,7 +14,7 @@ use store::StoreError;
 
 use super::audit_entry;
 use crate::Context;
-use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState};
+use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord, RestoreState};
 use crate::volumes::{lines, restore, scan};
 
 /// A restart of the server or the host fails a restore, so it is tried again.
@@ -45,7 +45,24 @@ pub(super) async fn always_empty(
     snapshot: &ProjectSnapshot,
 ) -> Result<BTreeSet<String>, StoreError> {
     let all: Vec<BackupRecord> = store.records(Filter::Project(Some(snapshot.project.name.clone()))).await?;
-    Ok(all.iter().filter(|backup| backup.is_still_empty(&all)).map(|backup| backup.volume.clone()).collect())
+    Ok(only_seen_empty(&all))
+}
+
+/// A backup whose file was lost with its server still shows what the volume had.
+fn only_seen_empty(all: &[BackupRecord]) -> BTreeSet<String> {
+    let saw_nothing = |backup: &BackupRecord| backup.found_nothing() || backup.is_empty();
+    let mut names = BTreeSet::new();
+    for backup in all.iter().filter(|backup| backup.scheduled && backup.mode == BackupMode::Live) {
+        if saw_nothing(backup) {
+            names.insert(backup.volume.clone());
+        }
+    }
+    for backup in all.iter().filter(|backup| !saw_nothing(backup)) {
+        if backup.is_restorable() || matches!(backup.state, BackupState::Verifying | BackupState::Missing) {
+            names.remove(&backup.volume);
+        }
+    }
+    names
 }
 
 fn is_candidate(backup: &BackupRecord) -> bool {
@@ -176,4 +193,32 @@ fn share_a_service(snapshot: &ProjectSnapshot, first: &str, second: &str) -> boo
     services_of(snapshot, second)
         .iter()
         .any(|other| users.iter().any(|user| user.service.id == other.service.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recovery::handover::disown;
+    use crate::volumes::records::BackupFailure;
+
+    #[test]
+    fn a_directory_that_was_always_empty_is_known_as_such_after_a_recovery() {
+        let run = |volume: &str, state, failure| BackupRecord {
+            volume: volume.to_owned(),
+            scheduled: true,
+            mode: BackupMode::Live,
+            state,
+            failure,
+            ..BackupRecord::default()
+        };
+        let mut all = [
+            run("./plugins", BackupState::Failed, Some(BackupFailure::EmptyVolume)),
+            run("./uploads", BackupState::Failed, Some(BackupFailure::EmptyVolume)),
+            run("./uploads", BackupState::Missing, None),
+            run("data", BackupState::Succeeded, None),
+        ];
+        all.iter_mut().for_each(disown);
+        assert_eq!(Vec::from_iter(only_seen_empty(&all)), ["./plugins"]);
+        assert!(!all[2].scheduled && !all[3].scheduled, "a backup with files could expire");
+    }
 }

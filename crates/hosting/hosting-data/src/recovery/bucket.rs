@@ -53,6 +53,8 @@ pub(super) struct IndexedHost {
     pub(super) id: HostId,
     pub(super) name: String,
     pub(super) host_access: bool,
+    #[serde(default)]
+    pub(super) labels: model::Labels,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -172,7 +174,7 @@ impl Bucket {
             let path = root.join(directory);
             server_base::tasks::blocking(move || list_files(&path, "")).await.map_err(describe)?
         } else {
-            let objects = self.object(directory)?.list_except(crate::volumes::continuous::folder::ROOT).await;
+            let objects = self.object(directory)?.list_except(crate::volumes::UNLISTED).await;
             objects.map(BTreeMap::from_iter)
         };
         listed.map_err(|error| format!("cannot list {}: {error}", self.location))

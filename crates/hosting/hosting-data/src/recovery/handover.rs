@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use host_proto::desired::VolumeKind;
 use host_proto::id::HostId;
+use hosting_api::volumes::SERVER_TARGET;
 use hosting_model::hosting::{Host, Phase, VolumePlacement};
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
@@ -61,9 +62,7 @@ async fn take_over(context: &Context) -> Result<(), ApiError> {
 
 async fn inherit_backups(context: &Context) -> Result<(), StoreError> {
     for mut backup in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
-        // The server that took it may have survived, so it never expires here.
-        backup.scheduled = false;
-        backup.deployment = None;
+        disown(&mut backup);
         let mut writes = Vec::new();
         if backup.state == BackupState::Running {
             backup.state = BackupState::Failed;
@@ -73,6 +72,13 @@ async fn inherit_backups(context: &Context) -> Result<(), StoreError> {
         context.store.put_record(backup, writes, None, clock::now()).await?;
     }
     Ok(())
+}
+
+/// The server that took a backup may have survived, so it never expires here. A run without a file in a bucket has
+/// nothing to lose, and stays its schedule's evidence that a volume was always empty.
+pub(super) fn disown(backup: &mut BackupRecord) {
+    backup.scheduled &= backup.found_nothing() || (backup.is_empty() && backup.target == SERVER_TARGET);
+    backup.deployment = None;
 }
 
 /// A drill's hosts must neither mount the real network shares, nor repeat the jobs that were running. A share becomes

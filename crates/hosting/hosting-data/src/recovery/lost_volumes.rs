@@ -123,6 +123,23 @@ pub(super) async fn mark_removed_directories(
     });
     let backups = backups::on_host(&context.store, snapshot, host).await?;
     let lost = needed(&context.store, snapshot, missing.clone(), &backups).await?;
+    // It held only uploaded files and data that needs no backup, so the host can make it again.
+    if !lost
+        .iter()
+        .any(|volume| matches!(volume.storage(), StorageKind::Directory | StorageKind::DirectoryVolume))
+        && marked.is_empty()
+    {
+        missing.retain(|volume| volume.storage() == StorageKind::DirectoryVolume);
+        let writes = give_up_rest(missing, &[]);
+        return restore::write(
+            context,
+            snapshot,
+            Expected::OneOf(vec![snapshot.project.version]),
+            writes,
+            None,
+        )
+        .await;
+    }
     let mut directories = lost.iter().filter(|volume| volume.storage() == StorageKind::Directory);
     if !directories.any(|directory| backups.iter().any(|backup| backup.volume == directory.spec.name.base)) {
         return Ok(());

@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use futures_util::TryStreamExt;
 use host_proto::id::HostId;
 use host_proto::records::server_backups;
@@ -23,7 +24,6 @@ use store::{DatabaseCopy, StoreError};
 use super::RecoveryFile;
 use super::bucket::{Bucket, Index, IndexedVolume, Location, SUFFIX, blob_name, key_directory};
 use super::choice::{self, Chosen, NotChosen, Wanted};
-use crate::space::format_bytes;
 use crate::volumes::backup::key_segment;
 use crate::volumes::continuous::folder::{self, Folder};
 use crate::volumes::installation::{Installation, ORIGIN, Origin};
@@ -130,6 +130,7 @@ pub struct FoundVolume {
 
 #[derive(Debug, Clone)]
 pub struct FoundBackup {
+    pub id: String,
     pub size: u64,
     key: String,
     restores_to: WallTime,
@@ -140,6 +141,11 @@ pub struct FoundBackup {
 impl FoundBackup {
     pub fn age(&self) -> Duration {
         clock::wall().since(self.restores_to)
+    }
+
+    /// The time that a restore returns to, in whole seconds.
+    pub fn time(&self) -> String {
+        format!("{:.19}Z", clock::rfc3339(self.restores_to))
     }
 }
 
@@ -171,6 +177,13 @@ fn list_backups(volume: &IndexedVolume, objects: &BTreeMap<String, u64>) -> Vec<
     backups
 }
 
+/// Whether a backup has data that was replaced, so that `lines::latest` passes it over however new it is.
+fn is_set_aside(volume: &IndexedVolume, written: &BackupRecord, key: &str) -> bool {
+    // The server's own choice stands: the volume may have returned to that backup, or have no other.
+    let has_other_latest = volume.latest.as_ref().is_some_and(|location| !location.ends_with(key));
+    written.is_of_replaced_volume && has_other_latest
+}
+
 /// The newest backup and the newest base that the recovered server will take for its volume's.
 async fn ends_of_line(
     bucket: &Bucket,
@@ -191,6 +204,9 @@ async fn ends_of_line(
             if own.line_of(&written) != Line::Own || !lines::holds(&written, data_set) {
                 continue;
             }
+            if is_set_aside(volume, &written, &backup.record.key) {
+                continue;
+            }
         }
         ends.push(backup);
         if is_base {
@@ -204,6 +220,7 @@ async fn ends_of_line(
 async fn latest_backup(bucket: &Bucket, backups: &[ListedBackup]) -> Result<Option<FoundBackup>, String> {
     let Some(newest) = backups.iter().max_by_key(|backup| backup.record.created_at) else { return Ok(None) };
     let newest = FoundBackup {
+        id: newest.record.id.clone(),
         size: newest.size,
         key: newest.record.key.clone(),
         restores_to: newest.record.created_at,
@@ -218,6 +235,7 @@ async fn latest_backup(bucket: &Bucket, backups: &[ListedBackup]) -> Result<Opti
         return Ok(Some(newest));
     }
     Ok(Some(FoundBackup {
+        id: base.id.clone(),
         size: *size,
         key: base.key.clone(),
         restores_to: log_end,
@@ -369,11 +387,10 @@ impl Found {
             return Ok(());
         }
         let path = data_dir.display();
-        let needed = format_bytes(needed);
-        // Rounded down to a mebibyte.
-        let free = format_bytes(free & !0xf_ffff);
+        let needed = ByteSize(needed);
+        let free = ByteSize(free);
         Err(format!(
-            "not enough space for {path}: {needed} is needed and {free} is free; make room, or pass --data-dir"
+            "not enough space for {path}: {needed:.2} is needed and {free:.2} is free; make room, or pass --data-dir"
         ))
     }
 
@@ -512,5 +529,25 @@ mod tests {
         let objects = [1, 2, 4].map(|day| (key(day), 1)).into();
         let listed = list_backups(&serde_json::from_value(volume).unwrap(), &objects);
         assert_eq!(Vec::from_iter(listed.into_iter().map(|backup| backup.record.key)), [key(4), key(1)]);
+    }
+
+    #[tokio::test]
+    async fn a_volume_is_shown_with_the_backup_and_the_time_that_it_returns_to() {
+        let key = |day: u8| format!("shop/db/2027010{day}T030405Z-bak_{day}.tar.zst.age");
+        let listed = [1, 2].map(|day| ListedBackup { record: scan::from_key(&key(day)).unwrap(), size: 1 });
+        let bucket =
+            Bucket { location: Location::Directory("unused".into()), identities: Default::default() };
+        let found = latest_backup(&bucket, &listed).await.unwrap().unwrap();
+        assert_eq!([found.time().as_str(), found.id.as_str()], ["2027-01-02T03:04:05Z", "bak_2"]);
+    }
+
+    #[test]
+    fn the_backup_before_a_file_restore_is_not_shown_as_the_one_to_recover() {
+        let volume = serde_json::json!({ "project": "shop", "name": "media", "host": "h1", "latest": "s3://bucket/daily" });
+        let volume: IndexedVolume = serde_json::from_value(volume).unwrap();
+        let replaced = BackupRecord { is_of_replaced_volume: true, ..BackupRecord::default() };
+        assert!(is_set_aside(&volume, &replaced, "later"));
+        assert!(!is_set_aside(&volume, &BackupRecord::default(), "later"));
+        assert!(!is_set_aside(&volume, &replaced, "daily"), "the server had chosen it");
     }
 }

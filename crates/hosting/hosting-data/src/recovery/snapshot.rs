@@ -82,7 +82,7 @@ async fn index(
     let mut hosts = Vec::new();
     for host in context.store.hosts().await.map_err(describe)? {
         let host_access = host.facts.docker.as_ref().is_some_and(|docker| docker.host_access == Some(true));
-        hosts.push(IndexedHost { id: host.id, name: host.name, host_access });
+        hosts.push(IndexedHost { id: host.id, name: host.name, host_access, labels: host.labels });
     }
     Ok(Index {
         taken_at,

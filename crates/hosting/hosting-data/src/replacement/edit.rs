@@ -142,9 +142,14 @@ impl Edit {
             self.delete(&volume.id, disposal, deletion);
         }
         for volume in &volumes.previous {
-            if self.volume(&volume.id).is_some() && !self.has_successor(volume) {
-                self.put(volume.clone());
+            let Some(current) = self.volume(&volume.id) else { continue };
+            if self.has_successor(volume) {
+                continue;
             }
+            let mut previous = volume.clone();
+            // Its host's machine may have been replaced meanwhile, and only the mark gets its data restored.
+            previous.state.lost |= current.state.lost;
+            self.put(previous);
         }
     }
 

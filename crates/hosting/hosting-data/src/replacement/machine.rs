@@ -37,6 +37,11 @@ pub(crate) enum Method {
     LoadInPlace,
     /// The old volumes are copied while they change, so the new ones end up with all their writes.
     Sync,
+    /// They have the data from before an earlier replacement, which may exist nowhere else.
+    SwitchBack {
+        /// Whether a host swaps the files of a directory, after the switch.
+        has_swap: bool,
+    },
 }
 
 /// Who acts on the verdict about the services on their new data.
@@ -228,6 +233,7 @@ impl Machine {
         let disposal = match self.stage {
             Stage::Open => return self.end(Ending::Stayed(cause)),
             _ if self.history != History::Intact => Disposal::Keep,
+            _ if matches!(self.config.method, Method::SwitchBack { .. }) => Disposal::Keep,
             Stage::Loading | Stage::CatchingUp if is_source_safe => Disposal::Purge,
             Stage::Loading | Stage::CatchingUp | Stage::Isolated => Disposal::Trash,
         };
@@ -242,7 +248,8 @@ impl Machine {
         let History::Lost { has_holds } = self.history else { return None };
         if facts.in_use == InUse::New {
             let ending = Ending::Stayed(Interruption::HistoryLost.into());
-            return Some(vec![Action::Switch { is_isolated: false }, Action::End(ending)]);
+            let switch = (self.stage != Stage::Isolated).then_some(Action::Switch { is_isolated: false });
+            return Some(switch.into_iter().chain([Action::Open, Action::End(ending)]).collect());
         }
         if facts.in_use == InUse::Unknown && facts.cancellation != Some(Cancellation::Forced) {
             return Some(vec![Action::Wait(Waiting::LostSwitch)]);
@@ -260,7 +267,9 @@ impl Machine {
     fn after_verification<F>(self) -> Vec<Action<F>> {
         let mut actions = match (self.stage, self.config.method) {
             (Stage::Loading, Method::Sync) => return vec![Action::CatchUp],
-            (Stage::Loading, Method::LoadInPlace) => return vec![Action::Switch { is_isolated: true }],
+            (Stage::Loading, Method::LoadInPlace | Method::SwitchBack { has_swap: true }) => {
+                return vec![Action::Switch { is_isolated: true }];
+            }
             (Stage::Loading | Stage::CatchingUp, _) => vec![Action::Switch { is_isolated: false }],
             (Stage::Isolated | Stage::Open, _) => Vec::new(),
         };
@@ -284,8 +293,10 @@ impl Machine {
             return self.end(Ending::Stayed(obstacle));
         }
         let may_move_back = self.config.judge == Judge::MoveBack;
+        // A move that is on its way back has nowhere else to go.
+        let heeds_cancellation = may_move_back || self.config.method != Method::Sync;
         let failure = match facts.progress {
-            _ if may_move_back && facts.cancellation.is_some() => Interruption::Cancelled.into(),
+            _ if heeds_cancellation && facts.cancellation.is_some() => Interruption::Cancelled.into(),
             Progress::Failed(failure) => failure,
             Progress::Verified => return self.end(Ending::Succeeded),
             Progress::Due | Progress::Pending | Progress::Orphaned => {

@@ -23,6 +23,11 @@ fn configurations() -> Vec<Config> {
             all.push(Config { method, judge, old_data });
         }
     }
+    for has_swap in [false, true] {
+        for judge in [Judge::Report, Judge::Revert] {
+            all.push(Config { method: Method::SwitchBack { has_swap }, judge, old_data: Disposal::Keep });
+        }
+    }
     all
 }
 
@@ -98,5 +103,24 @@ fn a_restore_that_breaks_a_working_site_puts_the_old_data_back_and_deletes_nothi
         let world = run(config, &[(0, Fault::DoesNotStart)]);
         assert!(!world.has_succeeded() && !world.live_rows().contains(&BACKUP), "{}", world.name);
         assert_eq!(world.volumes_in_trash(), 0, "{}", world.name);
+    }
+}
+
+#[test]
+fn a_restore_that_is_cancelled_before_its_switch_keeps_the_old_data_in_use() {
+    for config in configurations().into_iter().filter(|config| config.method != Method::Sync) {
+        let world = run(config, &[(0, Fault::Cancel)]);
+        assert!(!world.has_succeeded() && !world.live_rows().contains(&BACKUP), "{}", world.name);
+    }
+}
+
+#[test]
+fn a_restore_that_the_hosts_have_finished_stays_in_use_when_the_database_returns_to_its_middle() {
+    for config in configurations().into_iter().filter(|config| config.method != Method::Sync) {
+        // Before the first step, the database does not know the new volume.
+        for since in 1..FAULTY_STEPS {
+            let world = run(config, &[(FAULTY_STEPS, Fault::HistoryLost { since })]);
+            assert!(world.live_rows().contains(&BACKUP), "{}", world.name);
+        }
     }
 }

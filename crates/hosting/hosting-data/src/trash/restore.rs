@@ -10,11 +10,11 @@ use hosting_core::services::deploy::{DeployError, render};
 use hosting_core::services::trash;
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{Phase, ProjectSnapshot, RiskKind, VolumePlacement};
-use hosting_model::service::{StorageKind, VolumeRole};
+use hosting_model::service::StorageKind;
 use hosting_store::trash::{Entry, Item};
 use hosting_store::{Consent, ProjectWrite};
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{OtherVolumes, SwitchRefusal, retired, switch};
+use scheduler::restore::{SwitchRefusal, retired};
 use scheduler::{HostView, Presence};
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -22,6 +22,7 @@ use server_base::http::problem::ApiError;
 use store::{AuditEntry, StoreError};
 
 use crate::Context;
+use crate::volumes::restore::switch_back;
 use crate::volumes::{backup, notify_changed};
 
 #[derive(Debug, Clone, Copy)]
@@ -190,9 +191,7 @@ fn switch_to(
             id: volume.id.clone(),
         });
     }
-    let mut staged = volume.clone();
-    staged.spec.name.role = VolumeRole::Restoring;
-    let switch = switch(snapshot, hosts, host, &[staged], OtherVolumes::Refuse)
+    let switch = switch_back(snapshot, hosts, std::slice::from_ref(volume))
         .map_err(|reason| Refusal::Switch { host: host.host.name.clone(), reason: Box::new(reason) })?;
     let consent =
         Consent::default().detach(switch.volumes.iter().map(|changed| &changed.id)).forget(&switch.forget);
@@ -200,13 +199,7 @@ fn switch_to(
     let mut destructive = Vec::new();
     for changed in switch.volumes {
         if changed.id == volume.id {
-            let mut restored = volume.clone();
-            restored.spec.name = changed.spec.name;
-            restored.state.claims = changed.state.claims;
-            if scheduler::desired::has_own_name(snapshot, &restored) {
-                restored.spec.engine_name = None;
-            }
-            writes.push(ProjectWrite::RestoreVolume(restored));
+            writes.push(ProjectWrite::RestoreVolume(changed));
         } else {
             let name = &changed.spec.name.base;
             let kept = engine_volume_name(snapshot, &changed);

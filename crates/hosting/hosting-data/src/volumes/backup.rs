@@ -2,20 +2,21 @@
 
 mod deletion;
 mod progress;
-pub(super) mod request;
+pub(crate) mod request;
 
 pub(crate) use deletion::{delete, expire, keep, mark_for_purge, purge};
 use host_proto::Secret;
 use host_proto::id::TaskId;
 use host_proto::task::JobKind;
-use host_proto::task::backup::{Backup, BackupLocation, DIRECTORIES, XATTRS};
+use host_proto::task::backup::{Backup, BackupLocation};
+use host_proto::task::repository::FEATURE;
 use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use hosting_core::services::tasks::new_id;
 use hosting_model::hosting::{ProjectSnapshot, Task, TaskKind, VolumePlacement};
-use hosting_model::service::{StorageKind, bind};
+use hosting_model::service::StorageKind;
 use hosting_model::{dump, wal};
 use hosting_store::backups::Filter;
-pub(crate) use progress::{await_host, report_failure, transfer};
+pub(crate) use progress::{accept_snapshot, await_host, has_reported_snapshot, report_failure, transfer};
 pub(crate) use request::{check_command, is_lost};
 use request::{
     database_on, dump_replica, find_volume, find_volume_for_mode, is_automatic_dump, require_commands,
@@ -34,7 +35,7 @@ pub(crate) use super::policy::Need;
 use super::records::{BackupRecord, HostTask, RestoreRecord, mode_warning};
 use super::refusal::BackupRefusal;
 use super::target::TargetRecord;
-use super::{continuous, declared, installation, lines, notify_changed};
+use super::{continuous, declared, installation, lines, notify_changed, repository};
 use crate::Context;
 
 /// What starts a backup, which decides how long it is kept.
@@ -130,24 +131,13 @@ pub(crate) async fn start(
     let volume = find_volume(&snapshot, volume)?;
     let is_default = matches!(need, Need::Default(_));
     let Method { options, may_stop } = declared::policy(context, &snapshot, volume).await?.method(need)?;
-    let mut request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
-    let copies_files = request.options.mode != Some(BackupMode::Dump);
-    if trigger.is_scheduled() && !is_default && copies_files && needs_whole_bind_volume(context, volume) {
-        request.volume = bind::DATA_VOLUME.to_owned();
-        request.options.mode = Some(BackupMode::Stop);
-    }
+    let request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
     let mut backup = BackupRecord { may_stop, is_default, ..record(context, &request, &entry, trigger)? };
     if trigger == Trigger::Schedule && backup.mode == BackupMode::Dump {
         backup.log = continuous::new_log(context, &snapshot, volume).await?;
     }
-    dispatch(context, &snapshot, &request, backup, entry).await
-}
-
-/// An older agent copies relative bind mounts only all at once.
-fn needs_whole_bind_volume(context: &Context, volume: &VolumePlacement) -> bool {
-    let Some(name) = volume.spec.name.as_live() else { return false };
-    let is_relative = StorageKind::of(name) == StorageKind::Directory;
-    is_relative && context.services.live.has_feature(&volume.host_id, DIRECTORIES) == Some(false)
+    // Boxed, so that the futures of its many callers stay small.
+    Box::pin(dispatch(context, &snapshot, &request, backup, entry)).await
 }
 
 /// Sends a request with resolved options to the volume's host. The caller holds the lock on changes.
@@ -189,44 +179,60 @@ async fn dispatch(
         return Err(BackupRefusal::Lost { volume: backup.volume }.into());
     }
 
-    let source = match prepare_dump(snapshot, volume, &request.options, &mut backup)? {
-        Some(command) => command,
-        None => files_of(context, snapshot, volume)?,
-    };
-    if backup.mode != BackupMode::Dump {
-        backup.xattrs = context.services.live.supports(&volume.host_id, XATTRS);
-        if !backup.xattrs {
-            let text = "its backups omit extended attributes, ACLs and file capabilities; upgrade its agent";
-            context.services.alert(&volume.host_id, text.to_owned());
-        }
-    }
+    let work = job(context, snapshot, volume, &request.options, &mut backup).await?;
     backup.key = key(&backup);
     backup.location = format!("{location}/{}", backup.key);
 
     let names = [backup.project.as_str(), "", &backup.volume];
     let mut task = Task::new(new_id()?, TaskKind::Backup, names, &backup.created_by, entry.at);
-    let only_if_needed = backup.may_stop && backup.mode == BackupMode::Live;
-    let stop = only_if_needed || backup.mode == BackupMode::Stop;
-    task.details.stops_volume = stop.then(|| engine_volume_name(snapshot, volume));
+    task.details.stops_volume = work.stop.then(|| engine_volume_name(snapshot, volume));
     backup.task = Some(HostTask { id: task.id.clone(), host: volume.host_id.clone() });
-    let work = JobKind::Backup(Backup {
-        backup_id: backup.id.clone(),
-        source,
-        stop,
-        only_if_needed,
-        fail_if_stop_needed: backup.fails_if_stop_needed && !stop,
-        data_set: backup.data_set.clone().filter(|_| !backup.temporary && volume.spec.name.is_live()),
-    });
     if backup.is_quick {
         task.details.timeout_ms = QUICK.as_secs() * 1000;
     }
-    let writes = super::launch(context, task, &volume.host_id, work)?;
+    let writes = super::launch(context, task, &volume.host_id, JobKind::Backup(work))?;
     let after = json!({ "backup": backup.id, "options": request.options });
     let entry =
         entry.with_object(format!("volume/{}/{}", backup.project, backup.volume)).with(None, Some(after));
     context.store.put_record(backup.clone(), writes, Some(entry), clock::now()).await?;
     notify_changed(context, &backup.project);
     Ok(backup)
+}
+
+/// What the host is to do. Notes in the record which kind of backup that gives.
+async fn job(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    volume: &VolumePlacement,
+    options: &BackupOptions,
+    backup: &mut BackupRecord,
+) -> Result<Backup, ApiError> {
+    let mut measure = None;
+    let mut repository = None;
+    let source = if let Some(command) = prepare_dump(snapshot, volume, options, backup)? {
+        measure = files_of(snapshot, volume).ok().map(Box::new);
+        command
+    } else {
+        let files = files_of(snapshot, volume)?;
+        // An older agent sends a tar archive.
+        if context.services.live.supports(&volume.host_id, FEATURE) {
+            repository = Some(Box::new(Box::pin(repository::prepare(context, backup)).await?));
+        }
+        files
+    };
+    backup.xattrs = backup.mode != BackupMode::Dump;
+    let only_if_needed = backup.may_stop && backup.mode == BackupMode::Live;
+    let stop = only_if_needed || backup.mode == BackupMode::Stop;
+    Ok(Backup {
+        backup_id: backup.id.clone(),
+        source,
+        stop,
+        only_if_needed,
+        fail_if_stop_needed: backup.fails_if_stop_needed && !stop,
+        data_set: backup.data_set.clone().filter(|_| !backup.temporary && volume.spec.name.is_live()),
+        repository,
+        measure,
+    })
 }
 
 /// Returns the command that writes a dump, and notes its engine and service in the record. `None` for a copy of files.
@@ -256,8 +262,7 @@ fn prepare_dump(
     Ok(Some(BackupLocation::Command { replica_id: replica.id.clone(), command }))
 }
 
-fn files_of(
-    context: &Context,
+pub(crate) fn files_of(
     snapshot: &ProjectSnapshot,
     volume: &VolumePlacement,
 ) -> Result<BackupLocation, BackupRefusal> {
@@ -266,9 +271,6 @@ fn files_of(
     let Some(name) = volume.spec.name.as_live() else { return Ok(whole_volume()) };
     if !StorageKind::of(name).is_bind_mount() {
         return Ok(whole_volume());
-    }
-    if !context.services.live.supports(&volume.host_id, DIRECTORIES) {
-        return Err(BackupRefusal::AgentLacksDirectories { directory: name.to_owned() });
     }
     match locate(snapshot, name, &volume.host_id, &[]) {
         Some(directory) => Ok(BackupLocation::Directory(directory)),
@@ -300,11 +302,14 @@ pub(crate) fn key_segment(text: &str) -> String {
     text.chars().take(128).map(|character| if is_safe(character) { character } else { '_' }).collect()
 }
 
-/// `PROJECT/VOLUME/TIME-ID.tar.zst.age`, which is enough to find a backup without the database.
-fn key(backup: &BackupRecord) -> String {
+/// `PROJECT/VOLUME/TIME-ID.FORMAT.zst.age`, which is enough to find a backup without the database.
+pub(crate) fn key(backup: &BackupRecord) -> String {
     let time = clock::rfc3339(backup.created_at).replace(['-', ':'], "");
     let format = match backup.log {
         Some(_) => "base",
+        // No scan takes this for a backup of the volume.
+        None if backup.is_import => "import",
+        None if backup.snapshot.is_some() => "restic",
         None if backup.is_archive() => "tar",
         None => "dump",
     };

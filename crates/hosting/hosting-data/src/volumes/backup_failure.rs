@@ -35,6 +35,9 @@ pub(crate) enum BackupFailure {
     Upload { target: String, error: String },
     #[error("cannot verify the copy at {target}: {error}")]
     Verification { target: String, error: String },
+    /// Its repository lacks data of its snapshot.
+    #[error("its repository at {target} is damaged: {error}; the next backup starts a new one")]
+    Incomplete { target: String, error: String },
     #[error("its file is not at {target}")]
     FileMissing { target: String },
     #[error("its file was replaced: checksum mismatch")]

@@ -45,6 +45,7 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
 
     let mut subjects = Vec::new();
     let mut on_server = Vec::new();
+    let mut gone = 0;
     for snapshot in context.store.project_snapshots().await? {
         // The recovery sleeps, and this is the one task that watches all inventories.
         if scheduler::storage::data_sets::host_without_bind_volume(&snapshot, &hosts).is_some() {
@@ -67,11 +68,39 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
                 on_server.push(schedule.clone());
             }
         }
-        subjects.extend(protection.conditions(&snapshot, &hosts).into_iter().map(|volume| volume.subject));
+        for volume in protection.conditions(&snapshot, &hosts) {
+            if is_gone_copy(&snapshot, &volume) {
+                gone += 1;
+            } else {
+                subjects.push(volume.subject);
+            }
+        }
     }
+    subjects.extend(gone_copies(gone));
     // The lack of a bucket is on the set-up list.
     subjects.extend(offsite.and_then(|target| only_on_server(&on_server, &target)));
     Ok(subjects)
+}
+
+/// Whether it is a replaced volume that its host no longer has.
+fn is_gone_copy(snapshot: &ProjectSnapshot, volume: &VolumeConditions) -> bool {
+    let placed = snapshot.volumes.iter().find(|placed| volume.id.as_ref() == Some(&placed.id));
+    let is_gone = |condition: &Condition| condition.rule == Rule::VolumeMissing && condition.is_notice;
+    placed.is_some_and(|placed| placed.spec.name.is_replaced())
+        && volume.subject.conditions.iter().any(is_gone)
+}
+
+/// One notice for all of them, because a new machine lacks every one that the old machine had.
+fn gone_copies(count: usize) -> Option<Subject> {
+    let message = match count {
+        0 => return None,
+        1 => "1 replaced volume is gone from its host. No service uses it.".to_owned(),
+        _ => format!("{count} replaced volumes are gone from their hosts. No service uses them."),
+    };
+    let condition = Condition::unmet(Rule::VolumeMissing, "not_found", message)
+        .next_step("muster volumes rm --replaced")
+        .notice();
+    Some(Subject::new("replaced volumes", Owner::Server, "/volumes", vec![condition]))
 }
 
 /// A backup of another line protects nothing that runs here.

@@ -3,7 +3,7 @@
 //!
 //! Reading order: [`log`], [`ship`], [`exec`], [`folder`], [`replay`], [`fallback`].
 
-mod exec;
+pub(super) mod exec;
 pub(super) mod fallback;
 pub(crate) mod folder;
 pub(crate) mod log;
@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use host_proto::id::ReplicaId;
 use host_proto::task::JOBS;
-use host_proto::task::backup::REPLAY;
 use hosting_api::volumes::NewBackup;
 use hosting_model::hosting::{ProjectSnapshot, Replica, VolumePlacement};
 use hosting_store::backups::Filter;
@@ -28,7 +27,6 @@ use store::{AuditEntry, StoreError};
 use tokio::time::{Instant, timeout};
 
 use super::records::{BackupRecord, BackupState, RestorePoint, ScheduleRecord};
-use super::refusal::BackupRefusal;
 use super::{backup, declared, notify_changed};
 use crate::Context;
 
@@ -140,11 +138,7 @@ pub(super) async fn new_log(
     volume: &VolumePlacement,
 ) -> Result<Option<Log>, ApiError> {
     let Some(name) = volume.spec.name.as_live() else { return Ok(None) };
-    let Some(max_mib) = max_log_mib(context, snapshot, name).await? else { return Ok(None) };
-    if context.services.live.has_feature(&volume.host_id, REPLAY) == Some(false) {
-        return Err(BackupRefusal::AgentLacksReplay.into());
-    }
-    Ok(Some(Log { max_mib, ..Log::default() }))
+    Ok(max_log_mib(context, snapshot, name).await?.map(|max_mib| Log { max_mib, ..Log::default() }))
 }
 
 /// The backup that a continuous schedule needs between its occurrences: a base if it has no log to extend, or a dump if

@@ -54,6 +54,7 @@ pub(super) fn record(
         declared_by: Some(declaration.service.to_owned()),
         is_default: declaration.is_default,
         retry_at: None,
+        new_data_at: None,
         // Adding the line must not stop a service.
         starts_early: mode != BackupMode::Stop && declaration.max_log_mib().is_none(),
         max_log_mib: declaration.max_log_mib(),
@@ -88,6 +89,7 @@ fn with_progress(mut new: ScheduleRecord, old: &ScheduleRecord) -> ScheduleRecor
     }
     new.lost_at = old.lost_at;
     new.retry_at = old.retry_at;
+    new.new_data_at = old.new_data_at;
     new
 }
 

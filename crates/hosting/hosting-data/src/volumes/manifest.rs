@@ -10,7 +10,7 @@ const MAGIC: [u8; 4] = 0x184D_2A5B_u32.to_le_bytes();
 const HEADER_SIZE: u64 = 8;
 const MAX_SIZE: u32 = 1 << 20;
 
-pub(super) fn frame(backup: &BackupRecord) -> io::Result<Vec<u8>> {
+pub(crate) fn frame(backup: &BackupRecord) -> io::Result<Vec<u8>> {
     let json = serde_json::to_vec(backup)?;
     let size = u32::try_from(json.len()).map_err(io::Error::other)?;
     Ok([&MAGIC[..], &size.to_le_bytes(), &json].concat())

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use host_proto::id::HostId;
 use host_proto::task::backup::{LAST_HEADER, MAX_PART};
+use server_base::blobs::s3::Chunks;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathParam;
 use server_base::lock;
@@ -24,6 +25,8 @@ use crate::Context;
 
 /// How long an upload waits for its next part, and how long its outcome is kept for retries.
 const PART_TIMEOUT: Duration = Duration::from_secs(600);
+/// How long the body of a `PUT` may pause.
+const STALL_TIMEOUT: Duration = Duration::from_secs(100);
 /// Interval at which a waiting upload checks that its backup is still running.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -42,16 +45,24 @@ fn interrupted() -> ApiError {
     ApiError::conflict("the transfer was interrupted; take the backup again")
 }
 
-/// Receives one part, skipping any bytes that the server already has.
+/// Receives one part, skipping any bytes that the server already has. The one part of a `PUT` is the whole backup.
 pub(super) async fn receive(
     State(context): State<Context>,
     PathParam(id): PathParam,
+    method: Method,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
     let host = transfer::authenticate_host(&context, &headers).await?;
+    if transfer::running_backup(&context, &id, &host).await?.snapshot.is_some() {
+        return Err(ApiError::conflict("this backup goes into a repository"));
+    }
+    // It has no size limit, and a repeated one starts afresh.
+    if method == Method::PUT {
+        transfer::store(&context, &id, &host, chunks_of(body)).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
     let offset = transfer::offset(&headers)?;
-    transfer::running_backup(&context, &id, &host).await?;
     let part = axum::body::to_bytes(body, MAX_PART).await.map_err(|_| ApiError::too_large(MAX_PART))?;
     let upload = {
         let mut uploads = lock(&context.backups.uploads);
@@ -77,8 +88,21 @@ pub(super) async fn receive(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Fails if the body breaks off or stalls.
+fn chunks_of(body: Body) -> Chunks {
+    let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
+        match timeout(STALL_TIMEOUT, body.next()).await {
+            Ok(Some(Ok(chunk))) => Ok(Some((chunk, body))),
+            Ok(None) => Ok(None),
+            Ok(Some(Err(_))) | Err(_) => Err(io::Error::from(io::ErrorKind::ConnectionAborted)),
+        }
+    });
+    chunks.boxed()
+}
+
 fn start(context: &Context, id: &str, host: HostId) -> Upload {
-    let (parts, queue) = mpsc::channel(1);
+    // Room for a part and the end, so that a request which is dropped while it waits cannot queue only the first.
+    let (parts, queue) = mpsc::channel(2);
     let (report, outcome) = watch::channel(None);
     let context = context.clone();
     let id = id.to_owned();

@@ -1,24 +1,26 @@
 //! The stored forms of backups, restores and schedules, and their API views.
 
+mod schedule;
+#[cfg(test)]
+mod tests;
+
 use host_proto::id::{DataSetId, HostId, TaskId, VolumeId};
-use hosting_api::volumes::{
-    Backup, BackupMode, BackupOptions, BackupRetention, BackupSchedule, ContinuousPart, Restore,
-    RestoreTestSchedule,
-};
+use hosting_api::volumes::{Backup, BackupMode, BackupOptions, ContinuousPart, Restore};
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
-use hosting_model::schedule::Schedule;
 use hosting_model::service::StorageKind;
-use hosting_model::service::backup::{CONTINUOUS, Engine};
+use hosting_model::service::backup::Engine;
 pub(crate) use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::{Record, Table};
 use model::{RunningTime, WallTime};
-use scheduler::storage::{DatabaseElsewhere, MountPoints, database_elsewhere, database_service};
+pub(crate) use schedule::ScheduleRecord;
+use scheduler::storage::{DatabaseElsewhere, database_elsewhere, database_service};
 use serde::{Deserialize, Serialize, Serializer};
 use server_base::clock;
 
 pub(crate) use super::backup_failure::BackupFailure;
 use super::continuous::log::{Log, Replay};
 use super::lines::{self, Line};
+use super::repository::SnapshotRecord;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -64,6 +66,15 @@ pub(crate) struct BackupRecord {
     pub(crate) key: String,
     pub(crate) location: String,
     pub(crate) file: Option<BackupFile>,
+    /// Set for a backup in a repository. Its `file` then only names the snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) snapshot: Option<SnapshotRecord>,
+    /// The space that its data needs when it is restored, if known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) data_bytes: Option<u64>,
+    /// Whether it is an outside dump that waits to be loaded. It is also `temporary`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_import: bool,
     /// The file size at the last verification triggered by a scan.
     pub(crate) scanned_size: Option<u64>,
     /// Whether the archive may have extended attributes.
@@ -180,6 +191,17 @@ pub(crate) struct RestoreRecord {
     /// How the site of its services answered before the switch.
     #[serde(default)]
     pub(crate) baselines: hosting_model::hosting::traffic::Baselines,
+    /// Whether the files of its directories are swapped.
+    #[serde(default)]
+    pub(crate) has_swapped: bool,
+    #[serde(default)]
+    pub(crate) is_cancelled: bool,
+    /// The restore whose replaced volumes it returns to. Its items then have no backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) undoes: Option<String>,
+    /// Whether the data from before it is in use again.
+    #[serde(default)]
+    pub(crate) is_undone: bool,
 }
 
 /// The services that leave a dead host at a restore's switch, including those that have nothing to restore.
@@ -215,6 +237,22 @@ pub(crate) struct RestoreVolume {
     pub(crate) replay: Option<Replay>,
     #[serde(default)]
     pub(crate) xattrs: bool,
+    /// How much its host reads.
+    #[serde(default)]
+    pub(crate) bytes: u64,
+    /// Where its new volume goes. Absent for a deployment, whose volumes stay on their hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) host: Option<HostId>,
+    /// Absent if the volume had no data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replaces: Option<PreviousData>,
+}
+
+/// Where a volume's data was before a restore. A directory has no placement that would say so.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PreviousData {
+    pub(crate) host: HostId,
+    pub(crate) data_set: DataSetId,
 }
 
 /// The command that loads a dump, and the service that runs it. Stored as a pair.
@@ -228,50 +266,6 @@ impl Serialize for DumpLoad {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (&self.service, &self.command).serialize(serializer)
     }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ScheduleRecord {
-    pub(crate) project: String,
-    pub(crate) volume: String,
-    pub(crate) cron: String,
-    pub(crate) time_zone: String,
-    pub(crate) retention: BackupRetention,
-    pub(crate) options: BackupOptions,
-    /// Occurrences until this time have been handled.
-    pub(crate) checked_at: RunningTime,
-    /// When an operator set it.
-    #[serde(default)]
-    pub(crate) set_at: RunningTime,
-    /// `History::lost_at` at that time.
-    #[serde(default)]
-    pub(crate) lost_at: Option<RunningTime>,
-    /// Where services have written to the volume since then.
-    #[serde(default)]
-    pub(crate) covered: MountPoints,
-    /// The service whose `x-muster.backup` or data it follows; `None` if it was set by command.
-    #[serde(default)]
-    pub(crate) declared_by: Option<String>,
-    /// Whether it is the default of data whose file says nothing about backups.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_default: bool,
-    /// When a default backup that failed is tried again, or last was.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) retry_at: Option<RunningTime>,
-    /// Whether it was set by command, and has left the mode to the volume's policy.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_declared_mode: bool,
-    /// Whether it was set by command, and nobody has named its target. It then follows the off-site target.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_default_target: bool,
-    /// Whether its first backup is due without waiting for an occurrence.
-    #[serde(default)]
-    pub(crate) starts_early: bool,
-    /// Set if it is continuous.
-    #[serde(default)]
-    pub(crate) max_log_mib: Option<u32>,
-    #[serde(default)]
-    pub(crate) restore_test: Option<RestoreTestSchedule>,
 }
 
 impl Record for BackupRecord {
@@ -306,18 +300,6 @@ impl Record for RestoreRecord {
     }
 }
 
-impl Record for ScheduleRecord {
-    const TABLE: Table = Table::Schedules;
-
-    fn id(&self) -> String {
-        format!("{}/{}", self.project, self.volume)
-    }
-
-    fn project(&self) -> &str {
-        &self.project
-    }
-}
-
 /// A warning about a backup or a schedule.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupWarning {
@@ -325,6 +307,8 @@ pub(crate) enum BackupWarning {
         "{service} is a database, and a live copy of its files may not restore; use --mode stop or --dump-command"
     )]
     LiveDatabase { service: String },
+    #[error("it has what the restore of {path} replaced; a restore or a recovery takes it only by its ID")]
+    BeforeFileRestore { path: String },
     #[error(transparent)]
     Elsewhere(DatabaseElsewhere),
     #[error(
@@ -339,6 +323,8 @@ pub(crate) enum BackupWarning {
         "its services were stopped, because its files include a database other than SQLite; x-muster.backup.mode: live copies them in use"
     )]
     Stopped,
+    #[error("the volume is empty; {last_with_files} is its last backup with files")]
+    Emptied { last_with_files: String },
     #[error(
         "later changes to x-muster.backup of {service} have no effect until muster backups unschedule {schedule}"
     )]
@@ -377,7 +363,14 @@ impl BackupRecord {
 
     /// Its failure, for display.
     pub(crate) fn error(&self) -> Option<String> {
-        self.failure.as_ref().map(ToString::to_string)
+        let failure = self.failure.as_ref()?;
+        // The server refuses an empty snapshot only of a volume that should have files.
+        if self.found_nothing() && self.snapshot.is_some() {
+            return Some(format!(
+                "{failure}; restore it if its data is lost, or put a file such as .keep into it if it may be empty"
+            ));
+        }
+        Some(failure.to_string())
     }
 
     pub(crate) fn is_running_for(&self, project: &str, volume: &str) -> bool {
@@ -389,9 +382,34 @@ impl BackupRecord {
         self.is_running_for(project, volume) && !self.is_default
     }
 
-    /// The size of its file, as received or as a scan found it. `None` if it never had a file.
+    pub(super) fn is_running_on(&self, host: &HostId) -> bool {
+        self.state == BackupState::Running && self.task.as_ref().is_some_and(|task| task.host == *host)
+    }
+
+    /// The size of its file, as received or as a scan found it, and of what it added to its repository. `None` if it never
+    /// had a file.
     pub(super) fn stored_size(&self) -> Option<u64> {
-        self.file.as_ref().map(|file| file.size).or(self.scanned_size)
+        let file = self.file.as_ref().map(|file| file.size).or(self.scanned_size)?;
+        Some(file.saturating_add(self.snapshot.as_ref().map_or(0, |snapshot| snapshot.added_bytes)))
+    }
+
+    /// The path of its repository below its target.
+    pub(super) fn repository(&self) -> Option<&str> {
+        self.snapshot.as_ref().map(|snapshot| snapshot.repository.as_str())
+    }
+
+    /// Whether it is a backup of a volume without files.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_empty)
+    }
+
+    /// Whether a backup among `others` shows that its volume has had data.
+    pub(super) fn volume_had_files(&self, others: &[Self]) -> bool {
+        let has_files = |other: &Self| {
+            let is_kept = other.is_restorable() || other.state == BackupState::Verifying;
+            is_kept && !other.is_empty()
+        };
+        others.iter().any(|other| other.volume == self.volume && has_files(other))
     }
 
     /// Enters a state whose transfer is due at once.
@@ -410,8 +428,8 @@ impl BackupRecord {
     /// Whether it found nothing in the files of an app, and no backup among `others` ever has. That is no fault.
     pub(crate) fn is_still_empty(&self, others: &[Self]) -> bool {
         let is_scheduled_live_copy = self.scheduled && self.mode == BackupMode::Live;
-        let had_files = |other: &Self| other.volume == self.volume && other.is_restorable();
-        is_scheduled_live_copy && self.found_nothing() && !others.iter().any(had_files)
+        let has_no_files = self.found_nothing() || (self.is_empty() && self.is_restorable());
+        is_scheduled_live_copy && has_no_files && !self.volume_had_files(others)
     }
 
     pub(crate) fn is_restorable(&self) -> bool {
@@ -425,7 +443,7 @@ impl BackupRecord {
         self.state == BackupState::Succeeded && (is_on_target || !self.is_quick)
     }
 
-    /// Whether it is a tar archive of the volume, and needs no command to load it.
+    /// Whether it has the files of the volume, and needs no command to load it.
     pub(crate) fn is_archive(&self) -> bool {
         self.mode != BackupMode::Dump || self.engine.is_some_and(Engine::dumps_archive)
     }
@@ -453,7 +471,10 @@ impl BackupRecord {
             mode: self.mode,
             target: self.target.clone(),
             location: self.location.clone(),
-            size_bytes: self.file.as_ref().map(|file| file.size),
+            size_bytes: self.stored_size().filter(|_| self.file.is_some()),
+            data_bytes: self.data_bytes,
+            repository: self.repository().map(str::to_owned),
+            snapshot: self.snapshot.as_ref().and_then(|snapshot| snapshot.id.clone()),
             sha256: self.file.as_ref().map(|file| file.sha256.clone()),
             restorable: self.is_restorable(),
             restore_command: self.restore_command.clone(),
@@ -469,6 +490,26 @@ impl BackupRecord {
 }
 
 impl RestoreVolume {
+    /// An item whose new volume has its data already.
+    pub(super) fn without_backup(volume: String, volume_id: VolumeId) -> Self {
+        Self {
+            backup: String::new(),
+            digest: String::new(),
+            volume,
+            volume_id,
+            data_set: None,
+            load: None,
+            is_postgres_dump: false,
+            trial: None,
+            is_beside: false,
+            replay: None,
+            xattrs: false,
+            bytes: 0,
+            host: None,
+            replaces: None,
+        }
+    }
+
     /// The backup whose file is restored.
     pub(crate) fn source(&self) -> &str {
         self.replay.as_ref().map_or(&self.backup, |replay| &replay.base)
@@ -507,11 +548,23 @@ impl RestoreRecord {
         self.items.iter().any(|item| item.backup == backup || item.source() == backup)
     }
 
+    /// Whether it has ended with other data in use. A deployment's restore is undone with that deployment.
+    pub(super) fn can_be_undone(&self) -> bool {
+        let has_effect = (self.is_loaded || self.has_swapped) && !self.is_undone;
+        has_effect && !self.is_active() && self.deployment.is_none()
+    }
+
     pub(crate) fn view(&self) -> Restore {
+        let backups = self.items.iter().filter(|_| self.undoes.is_none()).map(|item| item.backup.clone());
         Restore {
             id: self.id.clone(),
             project: self.project.clone(),
-            backups: self.items.iter().map(|item| item.backup.clone()).collect(),
+            backups: backups.collect(),
+            progress: None,
+            awaited_host: None,
+            cancelled: self.is_cancelled,
+            undoes: self.undoes.clone(),
+            undoable: self.can_be_undone(),
             volumes: self.items.iter().map(|item| item.volume.clone()).collect(),
             services: self.services.clone(),
             host: self.host.clone(),
@@ -521,104 +574,5 @@ impl RestoreRecord {
             created_at: clock::rfc3339(self.created_at),
             finished_at: (!self.is_active()).then(|| clock::rfc3339(self.since)),
         }
-    }
-}
-
-impl ScheduleRecord {
-    /// Its schedule, as a command gives it.
-    pub(super) fn timing(&self) -> &str {
-        if self.max_log_mib.is_some() { CONTINUOUS } else { &self.cron }
-    }
-
-    /// Whether no command has chosen its mode.
-    pub(super) const fn follows_default_mode(&self) -> bool {
-        self.declared_by.is_some() || self.keeps_declared_mode
-    }
-
-    pub(crate) fn schedule(&self) -> Option<Schedule> {
-        Schedule::parse(&self.cron, Some(&self.time_zone)).ok().map(|schedule| schedule.on(clock::calendar()))
-    }
-
-    pub(crate) fn view(&self, snapshot: &ProjectSnapshot) -> BackupSchedule {
-        let warning = mode_warning(snapshot, &self.volume, self.options.mode.unwrap_or_default());
-        BackupSchedule {
-            cron: self.cron.clone(),
-            time_zone: self.time_zone.clone(),
-            retention: self.retention,
-            options: self.options.clone(),
-            declared_by: self.declared_by.clone().filter(|_| !self.is_default),
-            by_default: self.is_default,
-            continuous: self.max_log_mib.is_some(),
-            restore_test: self.restore_test.clone(),
-            next_at: self.schedule().and_then(|schedule| schedule.next(clock::now())).map(clock::rfc3339),
-            warnings: warning.iter().map(ToString::to_string).collect(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use host_proto::task::backup::EMPTY_VOLUME_ERROR;
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    #[test]
-    fn a_quick_backup_is_no_success_of_a_volume_that_goes_to_a_bucket() {
-        let quick = BackupRecord {
-            is_quick: true,
-            target: "server".to_owned(),
-            state: BackupState::Succeeded,
-            ..BackupRecord::default()
-        };
-        let to = |target: &str| BackupOptions { target: Some(target.to_owned()), ..BackupOptions::default() };
-        assert!(quick.protects_like(&to("server")));
-        assert!(!quick.protects_like(&to("offsite")));
-    }
-
-    fn read(stored: &Value) -> BackupRecord {
-        serde_json::from_str(&stored.to_string()).unwrap()
-    }
-
-    #[test]
-    fn an_older_record_found_nothing_only_with_the_exact_error() {
-        for (mode, error, found_nothing) in [
-            ("stop", Some("cannot archive the volume: it is empty"), true),
-            ("stop", Some("cannot archive the volume: queue.db: it is empty"), false),
-            ("stop", Some("cannot upload to s3: it is empty"), false),
-            ("stop", None, false),
-            ("dump", Some("cannot archive the volume: it is empty"), false),
-        ] {
-            let backup = read(&json!({ "mode": mode, "error": error }));
-            assert_eq!(backup.found_nothing(), found_nothing, "{mode}: {error:?}");
-            assert_eq!(backup.error().as_deref(), error);
-        }
-    }
-
-    #[test]
-    fn the_stored_kind_of_a_failure_decides_and_not_its_text() {
-        let lookalike = BackupFailure::Storage(EMPTY_VOLUME_ERROR.to_owned());
-        for (failure, found_nothing) in [(BackupFailure::EmptyVolume, true), (lookalike, false)] {
-            let mut stored = json!(BackupRecord { failure: Some(failure), ..BackupRecord::default() });
-            assert_eq!(stored["error"], EMPTY_VOLUME_ERROR);
-            assert_eq!(read(&stored).found_nothing(), found_nothing);
-            stored["error"] = json!("reworded");
-            assert_eq!(read(&stored).found_nothing(), found_nothing);
-        }
-    }
-
-    #[test]
-    fn times_and_pairs_keep_their_released_stored_form() {
-        let released = json!({
-            "task": ["tsk_1", "hst_1"], "point": ["bak_1", 4], "error": null,
-            "created_at": 1, "finished_at": 2, "retry_at": 3,
-        });
-        let stored = json!(read(&released));
-        for (field, value) in released.as_object().unwrap() {
-            assert_eq!(stored.get(field), Some(value), "{field}");
-        }
-        let load: DumpLoad = serde_json::from_str(r#"["db","load"]"#).unwrap();
-        assert_eq!(load.service, "db");
-        assert_eq!(json!(load), json!(["db", "load"]));
     }
 }

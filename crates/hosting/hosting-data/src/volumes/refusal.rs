@@ -39,10 +39,6 @@ pub(crate) enum BackupRefusal {
     IsolatedCopy,
     #[error("{volume} was lost, and is not restored yet")]
     Lost { volume: String },
-    #[error("its host's agent is too old to copy {directory}; see muster hosts upgrade")]
-    AgentLacksDirectories { directory: String },
-    #[error("its host's agent is too old for continuous backups; see muster hosts upgrade")]
-    AgentLacksReplay,
     #[error("no service writes to {directory}")]
     NoWriter { directory: String },
     #[error("volume {volume} is busy with {operation}; wait for it to end")]
@@ -110,14 +106,8 @@ pub(crate) enum RestoreRefusal {
     UnknownService { project: String, service: String },
     #[error("volume {volume} has been deleted, or is on several hosts")]
     NoPrimaryCopy { volume: String },
-    #[error(
-        "the agent on {host} would drop the backup's extended attributes; upgrade it, or choose another host"
-    )]
-    AgentLacksXattrs { host: String },
-    #[error("the agent on {host} is too old to restore {directory}; see muster hosts upgrade")]
-    AgentLacksDirectories { host: String, directory: String },
-    #[error("the agent on {host} is too old to restore a continuous backup; see muster hosts upgrade")]
-    AgentLacksReplay { host: String },
+    #[error("{host} uses the published wire format, which has no restores; choose another host")]
+    PublishedFormat { host: String },
     #[error("host {host:?} not found; see muster hosts list")]
     UnknownHost { host: String },
     #[error("no host is online")]

@@ -1,27 +1,38 @@
 //! Starts restores (R75), on request or for a deployment that waits for one. [`plan`] decides about them, and [`steps`]
 //! configures `crate::replacement` to carry them out, with the work in [`jobs`] and the plan of the [`switch`].
+//! A restore needs [`room`], reports its [`progress`], and has a way to cancel and to undo it.
 
+mod cancel;
 mod failure;
+mod in_use;
 mod jobs;
 mod loader;
 mod lock;
 mod plan;
+mod progress;
+mod room;
 mod steps;
 mod switch;
+mod undo;
 
+use std::collections::BTreeMap;
+
+pub(crate) use cancel::cancel;
 use host_proto::id::{HostId, VolumeId};
-use host_proto::task::backup::{DIRECTORIES, REPLAY, XATTRS};
+use host_proto::task::repository::SnapshotAccess;
 use hosting_api::services::Plan;
 use hosting_api::volumes::NewRestore;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{Deployment, ProjectSnapshot};
-use hosting_model::service::StorageKind;
 use hosting_store::ProjectWrite;
 use hosting_store::backups::Filter;
 pub(crate) use lock::advance;
 pub(crate) use plan::destination;
+pub(crate) use progress::{Meter, Restores};
+use room::Demand;
 use scheduler::HostView;
+use scheduler::restore::VolumeSwitch;
 use scheduler::storage::directories::with_directories;
 use scheduler::storage::primary_copy;
 use serde_json::json;
@@ -29,8 +40,10 @@ use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected, StoreError};
 pub(crate) use switch::abandon;
+pub(crate) use undo::{switch_back, undo};
 
 use super::continuous::replay;
+use super::points::{self, Selection, Source};
 use super::records::{BackupRecord, Evacuation, RestoreRecord, RestoreState, RestoreVolume};
 use super::refusal::RestoreRefusal;
 use super::routes::find;
@@ -51,7 +64,8 @@ pub(crate) async fn start(
     request: NewRestore,
     entry: AuditEntry,
 ) -> Result<(RestoreRecord, Plan), ApiError> {
-    start_with(context, request, None, entry).await
+    // The future is large, and every caller's stack frame would hold copies of it.
+    Box::pin(start_with(context, request, None, entry)).await
 }
 
 /// Like [`start`], for a restore that may also take other services off a dead host.
@@ -61,34 +75,34 @@ pub(crate) async fn start_with(
     evacuation: Option<Evacuation>,
     entry: AuditEntry,
 ) -> Result<(RestoreRecord, Plan), ApiError> {
-    if !(1..=MAX_BACKUPS).contains(&request.backups.len()) {
-        return Err(RestoreRefusal::BackupCount { max: MAX_BACKUPS }.into());
-    }
-    replay::store_latest(context, &request).await?;
-    let _changes = context.backups.changes.lock().await;
-    let first: BackupRecord = find(context, "backup", &request.backups[0]).await?;
-    let snapshot = super::project(context, request.project.as_ref().unwrap_or(&first.project)).await?;
-    let items = items(context, &snapshot, &first.project, &request).await?;
-    if brings_back_lost_data(&snapshot, &items) {
-        crate::busy::require_no_replacement(context, &snapshot).await?;
-    } else {
-        crate::busy::require_idle(context, &snapshot).await?;
-    }
-    for load in items.iter().filter_map(|item| item.load.as_ref()) {
-        if snapshot.service(&load.service).is_none() {
-            let project = snapshot.project.name.clone();
-            return Err(RestoreRefusal::UnknownService { project, service: load.service.clone() }.into());
+    match &request.all_of {
+        Some(project) => points::store_logs(context, project).await?,
+        None if (1..=MAX_BACKUPS).contains(&request.backups.len()) => {
+            replay::store_latest(context, &request).await?
         }
+        None => return Err(RestoreRefusal::BackupCount { max: MAX_BACKUPS }.into()),
     }
-    let hosts = all_hosts(context, &snapshot).await?;
-    let plan::Placement { target, switch } = plan::choose_host(&snapshot, &hosts, &items, &request)?;
-    let host = check_host(context, &target.host.id, &items).await?;
-    let origin = context.store.project(&first.project).await?;
-    let mut risks = Vec::new();
+    let _changes = context.backups.changes.lock().await;
+    let origin = match &request.all_of {
+        Some(project) => project.clone(),
+        None => find::<BackupRecord>(context, "backup", &request.backups[0]).await?.project,
+    };
+    let snapshot = super::project(context, request.project.as_ref().unwrap_or(&origin)).await?;
+    let Selection { sources, mut risks, notes } = select(context, &snapshot, &request).await?;
+    let items = items(context, &snapshot, &origin, &sources, &request).await?;
+    require_as_planned(&request, &items)?;
+    require_ready(context, &snapshot, &items).await?;
+    let Placed { items, host, hosts, switch, space } = place(context, &snapshot, items, &request).await?;
+    // Services without their data are down anyway, and that data should come back.
+    if evacuation.is_none() && !brings_back_lost_data(&snapshot, &items) {
+        require_restartable(context, &snapshot, &switch).await?;
+    }
+    let origin = context.store.project(&origin).await?;
     let mut backups = Vec::new();
     for item in &items {
         let backup: BackupRecord = find(context, "backup", &item.backup).await?;
         risks.push(plan::earlier_data(item, &backup));
+        risks.extend(plan::lost_by_import(item, &backup));
         risks.extend(plan::files_outside_dump(&snapshot, &backup, &item.volume));
         risks.extend(
             origin.as_ref().and_then(|origin| plan::other_database_name(origin, &snapshot, &item.volume)),
@@ -96,8 +110,9 @@ pub(crate) async fn start_with(
         backups.push(backup);
     }
     let arrival = lock::Arrival::plan(&snapshot, origin.as_ref(), &backups, request.kind.as_deref())?;
-    let mut plan = plan::describe(&snapshot, &items, &switch, &host.name, risks);
+    let mut plan = plan::describe(&snapshot, &items, &switch, &hosts, risks);
     plan.text.extend(arrival.describe(&snapshot.project.name));
+    plan.text.extend(notes.into_iter().chain(space));
     for item in &items {
         plan.warnings.extend(warnings(context, &snapshot, item).await?);
     }
@@ -113,6 +128,106 @@ pub(crate) async fn start_with(
         save(context, &restore, entry).await?;
     }
     Ok((restore, plan))
+}
+
+/// The backups that a request names, or those that the server chooses for a whole project.
+async fn select(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    request: &NewRestore,
+) -> Result<Selection, ApiError> {
+    if let Some(origin) = &request.all_of {
+        return points::select(context, snapshot, origin, request.at.as_deref()).await;
+    }
+    let sources = request.backups.iter().map(|id| Source { backup: id.clone(), at: request.at.clone() });
+    Ok(Selection { sources: sources.collect(), ..Selection::default() })
+}
+
+/// Refuses the restore of a project if a backup has been taken or deleted since its plan was shown.
+fn require_as_planned(request: &NewRestore, items: &[RestoreVolume]) -> Result<(), ApiError> {
+    let Some(project) = request.all_of.as_ref().filter(|_| !request.backups.is_empty()) else {
+        return Ok(());
+    };
+    if items.len() == request.backups.len() && items.iter().all(|item| request.backups.contains(&item.backup))
+    {
+        return Ok(());
+    }
+    Err(ApiError::conflict(format!("the backups of {project} have changed since the plan; try again")))
+}
+
+/// Refuses a project that is busy, or lacks the service that loads a dump.
+async fn require_ready(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    items: &[RestoreVolume],
+) -> Result<(), ApiError> {
+    if brings_back_lost_data(snapshot, items) {
+        crate::busy::require_no_replacement(context, snapshot).await?;
+    } else {
+        crate::busy::require_idle(context, snapshot).await?;
+    }
+    for load in items.iter().filter_map(|item| item.load.as_ref()) {
+        if snapshot.service(&load.service).is_none() {
+            let project = snapshot.project.name.clone();
+            return Err(RestoreRefusal::UnknownService { project, service: load.service.clone() }.into());
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a switch that would stop a service for good.
+async fn require_restartable(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    switch: &VolumeSwitch,
+) -> Result<(), ApiError> {
+    for name in &switch.services {
+        let Some(service) = snapshot.service(name) else { continue };
+        let Some(release) = snapshot.desired(service).release else { continue };
+        context.services.require_stored_uploads(name, release).await?;
+    }
+    Ok(())
+}
+
+/// A restore's items on their hosts.
+struct Placed {
+    items: Vec<RestoreVolume>,
+    /// The first host.
+    host: CheckedHost,
+    /// The names of all hosts, and a line about the space of each, for the plan.
+    hosts: String,
+    space: Vec<String>,
+    switch: VolumeSwitch,
+}
+
+async fn place(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    items: Vec<RestoreVolume>,
+    request: &NewRestore,
+) -> Result<Placed, ApiError> {
+    let views = all_hosts(context, snapshot).await?;
+    let is_spread = request.all_of.is_some() && request.host.is_none();
+    let groups = if is_spread { plan::by_host(snapshot, items) } else { vec![items] };
+    let mut by_target = BTreeMap::<HostId, Vec<RestoreVolume>>::new();
+    let mut switch = VolumeSwitch::default();
+    for group in groups {
+        let placement = plan::choose_host(snapshot, &views, &group, request)?;
+        by_target.entry(placement.target.host.id.clone()).or_default().extend(group);
+        switch.merge(placement.switch);
+    }
+    let demand = if request.ignore_space { Demand::Least } else { Demand::Estimate };
+    let mut items = Vec::new();
+    let mut checked = Vec::new();
+    let mut space = Vec::new();
+    for (host, group) in by_target {
+        checked.push(check_host(context, &host, &group).await?);
+        space.push(room::require(context, &host, &group, demand).await?);
+        items.extend(group.into_iter().map(|item| RestoreVolume { host: Some(host.clone()), ..item }));
+    }
+    let hosts = checked.iter().map(|host| host.name.as_str()).collect::<Vec<_>>().join(" and ");
+    let host = checked.into_iter().next().ok_or(StoreError::Missing("host"))?;
+    Ok(Placed { items, host, hosts, space, switch })
 }
 
 /// Why an item may not have the data that a person expects.
@@ -169,6 +284,8 @@ pub(crate) async fn start_reloads(
         }
         let host = require_host_of(snapshot, &reload.from)?;
         let checked = check_host(context, host, std::slice::from_ref(&item)).await?;
+        // The deployment has checked the size of the volume itself.
+        room::require(context, host, std::slice::from_ref(&item), Demand::Least).await?;
         first_host.get_or_insert(checked);
         items.push(item);
     }
@@ -196,34 +313,30 @@ fn reload_host(snapshot: &ProjectSnapshot, into: &str) -> Option<HostId> {
     require_host_of(&with_directories(snapshot), &reload.from).ok().cloned()
 }
 
-/// Checks that a host has the features and the space to restore the items.
+/// Checks that a host can restore the items.
 async fn check_host(
     context: &Context,
     id: &HostId,
     items: &[RestoreVolume],
 ) -> Result<CheckedHost, ApiError> {
     let host = super::require_host(context, id).await?;
-    let live = &context.services.live;
-    if items.iter().any(|item| item.xattrs) && !live.supports(id, XATTRS) {
-        return Err(RestoreRefusal::AgentLacksXattrs { host }.into());
+    if context.store.host(id.as_str()).await?.is_some_and(|found| found.facts.published_format) {
+        return Err(RestoreRefusal::PublishedFormat { host }.into());
     }
-    if let Some(item) = items.iter().find(|item| StorageKind::of(&item.volume).is_bind_mount())
-        && !live.supports(id, DIRECTORIES)
-    {
-        return Err(RestoreRefusal::AgentLacksDirectories { host, directory: item.volume.clone() }.into());
-    }
-    if items.iter().any(|item| item.replay.is_some()) && !live.supports(id, REPLAY) {
-        return Err(RestoreRefusal::AgentLacksReplay { host }.into());
-    }
-    // Only the compressed size of a backup is known, which is the least that it needs.
-    let mut bytes = 0;
     for item in items {
-        let backup: Option<BackupRecord> = context.store.record(item.source()).await?;
-        bytes += backup.and_then(|backup| backup.file).map_or(0, |file| file.size);
-        bytes += item.replay.as_ref().map_or(0, |replay| replay.log_bytes);
+        snapshot_access(context, item, id).await?;
     }
-    crate::space::require(context, id, bytes).await?;
     Ok(CheckedHost { id: id.clone(), name: host })
+}
+
+/// What a host needs to read an item from its repository. `None` for an archive or a dump.
+async fn snapshot_access(
+    context: &Context,
+    item: &RestoreVolume,
+    host: &HostId,
+) -> Result<Option<SnapshotAccess>, ApiError> {
+    let Some(backup) = context.store.record::<BackupRecord>(item.source()).await? else { return Ok(None) };
+    super::repository::access(context, &backup, host).await
 }
 
 fn record(
@@ -256,6 +369,10 @@ fn record(
         was_interrupted: false,
         evacuation: None,
         baselines: hosting_model::hosting::traffic::Baselines::new(),
+        has_swapped: false,
+        is_cancelled: false,
+        undoes: None,
+        is_undone: false,
     })
 }
 
@@ -272,17 +389,19 @@ async fn items(
     context: &Context,
     snapshot: &ProjectSnapshot,
     origin: &str,
+    sources: &[Source],
     request: &NewRestore,
 ) -> Result<Vec<RestoreVolume>, ApiError> {
     let mut items = Vec::<RestoreVolume>::new();
-    for id in &request.backups {
-        let backup: BackupRecord = find(context, "backup", id).await?;
+    for source in sources {
+        let backup: BackupRecord = find(context, "backup", &source.backup).await?;
         let volume = destination(snapshot, &backup);
         let volume = scheduler::anonymous::successor(snapshot, &volume).unwrap_or(volume);
         if backup.project != origin || plan::is_restored(&items, &volume) {
             return Err(RestoreRefusal::MixedBackups.into());
         }
-        items.push(item(context, snapshot, backup, volume, request).await?);
+        let request = NewRestore { at: source.at.clone(), ..request.clone() };
+        items.push(item(context, snapshot, backup, volume, &request).await?);
     }
     Ok(items)
 }
@@ -307,6 +426,9 @@ async fn item(
         is_postgres_dump: plan::is_postgres_dump(&backup, request),
         trial: loader::trial(snapshot, &backup, &volume),
         data_set: plan::continued_data_set(snapshot, &backup, &volume),
+        replaces: plan::replaced(snapshot, &volume),
+        bytes: room::read_bytes(&backup),
+        host: None,
         is_beside: false,
         backup: if is_to_restore_point { requested_id } else { backup.id.clone() },
         digest,

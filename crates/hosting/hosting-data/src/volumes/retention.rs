@@ -81,7 +81,8 @@ pub(super) fn expired<'a>(backups: &[&'a BackupRecord], keep: BackupRetention) -
     let failures = BackupRetention { last: KEPT_FAILURES, ..BackupRetention::default() };
     let mut lines = BTreeMap::<_, Vec<_>>::new();
     for &backup in backups {
-        lines.entry(&backup.data_set).or_default().push(backup);
+        // Nor does an empty backup displace one with files.
+        lines.entry((&backup.data_set, backup.is_empty())).or_default().push(backup);
     }
     let mut expired = Vec::new();
     for line in lines.values() {

@@ -5,28 +5,28 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use bytesize::ByteSize;
 use hosting_store::backups::Filter;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::AuditEntry;
 
-use super::backup;
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
+use super::{backup, repository};
 use crate::Context;
-use crate::space::format_bytes;
 
 /// A tenth of the disk stays free, up to this much.
 const MAX_RESERVE: u64 = 5 << 30;
 
 /// The space on the disk of `path`, or of the directory that will hold it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Disk {
+pub(crate) struct Disk {
     free: u64,
     total: u64,
 }
 
 impl Disk {
-    pub(super) fn of(path: &Path) -> io::Result<Self> {
+    pub(crate) fn of(path: &Path) -> io::Result<Self> {
         let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("."));
         let disk = nix::sys::statvfs::statvfs(existing)?;
         let bytes =
@@ -39,11 +39,11 @@ impl Disk {
     }
 
     /// Fails once only the reserve is left.
-    pub(super) fn require_reserve(self) -> io::Result<()> {
+    pub(crate) fn require_reserve(self) -> io::Result<()> {
         if self.free > self.reserve() {
             return Ok(());
         }
-        let reserve = format_bytes(self.reserve());
+        let reserve = ByteSize(self.reserve());
         Err(io::Error::new(
             io::ErrorKind::QuotaExceeded,
             format!("it would leave less than {reserve} free on the server's disk; free some space there"),
@@ -78,6 +78,9 @@ pub(super) async fn make(context: &Context, schedule: &ScheduleRecord) -> Result
     if local.iter().any(|backup| backup.state == BackupState::Deleting) {
         return Ok(Room::BeingFreed);
     }
+    if repository::prune::is_freeing_disk(context).await? {
+        return Ok(Room::BeingFreed);
+    }
     let mut room = Room::Ready;
     for old in dispensable(&local, lacking) {
         let entry = AuditEntry::system(clock::now(), "backup.expire", format!("backup/{}", old.id));
@@ -96,7 +99,7 @@ fn dispensable(backups: &[BackupRecord], lacking: u64) -> Vec<&BackupRecord> {
     let mut older = Vec::new();
     for backup in backups.iter().filter(|backup| backup.is_default && backup.state == BackupState::Succeeded)
     {
-        let is_latest = seen.insert((&backup.project, &backup.volume, &backup.data_set));
+        let is_latest = seen.insert((&backup.project, &backup.volume, &backup.data_set, backup.is_empty()));
         let is_pinned = backup.is_ahead || backup.restored_at.is_some() || backup.deployment.is_some();
         if !is_latest && !is_pinned {
             older.push(backup);
@@ -106,10 +109,17 @@ fn dispensable(backups: &[BackupRecord], lacking: u64) -> Vec<&BackupRecord> {
     let mut freed = 0;
     while freed < lacking {
         let Some(oldest) = older.pop() else { return Vec::new() };
-        freed += oldest.stored_size().unwrap_or(0);
+        freed += freed_by(oldest, backups);
         chosen.push(oldest);
     }
     chosen
+}
+
+/// An estimate for a snapshot: it shares its data with the next one, apart from what that one has replaced.
+fn freed_by(backup: &BackupRecord, backups: &[BackupRecord]) -> u64 {
+    let mut sharing = backups.iter().rev().filter(|other| other.repository() == backup.repository());
+    let next = sharing.find(|other| other.id > backup.id && other.is_restorable());
+    next.filter(|_| backup.snapshot.is_some()).unwrap_or(backup).stored_size().unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Routes for volumes, and the router of this feature.
 
 mod backups;
+mod projects;
+mod restores;
 mod targets;
 
 use std::collections::BTreeSet;
@@ -53,6 +55,13 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(backups::restores))
         .merge(with_plan(routes!(backups::restore)))
         .routes(routes!(backups::show_restore))
+        .merge(with_plan(routes!(restores::cancel)))
+        .merge(with_plan(routes!(restores::undo)))
+        .merge(with_plan(routes!(projects::start)))
+        .routes(routes!(projects::show))
+        .routes(routes!(projects::timeline))
+        .merge(super::files::router())
+        .merge(super::imports::router())
         .routes(routes!(targets::list))
         .routes(routes!(targets::set, targets::delete))
         .routes(routes!(targets::scan))
@@ -88,8 +97,14 @@ fn backup_view(caller: &Caller, backup: &BackupRecord) -> Backup {
     view
 }
 
-fn restore_view(caller: &Caller, restore: &RestoreRecord) -> Restore {
+fn restore_view(context: &Context, caller: &Caller, restore: &RestoreRecord) -> Restore {
     let mut view = restore.view();
+    view.progress = context.backups.restores.progress(restore);
+    let is_in_doubt =
+        restore.is_active() && !restore.is_loaded && restore.lost_at != context.history.lost_at();
+    if is_in_doubt && context.services.live.presence(&restore.host_id) != Presence::Online {
+        view.awaited_host = Some(restore.host.clone());
+    }
     hide_task_output(caller, &mut view.error);
     hide_addresses(caller, &mut view.error);
     view
@@ -223,7 +238,8 @@ impl ProjectVolumes<'_> {
         let own = backups.iter().filter(|backup| super::lines::holds(backup, Some(&data_set)));
         let verified = own.filter(|backup| backup.protects_like(&policy.schedule.options));
         let last_test = protection.tests.iter().find(|test| name.is_live_named(&test.volume));
-        let restored_at = name.as_live().and_then(|name| last_restored(name, &protection.tests, restores));
+        let tested_at = name.as_live().and_then(|name| last_passed_test(name, &protection.tests));
+        let restored_at = name.as_live().and_then(|name| last_restore(name, restores));
         HostVolume {
             id: volume.id.to_string(),
             project: snapshot.project.name.clone(),
@@ -247,7 +263,8 @@ impl ProjectVolumes<'_> {
             supports_continuous: name.as_live().is_some_and(|name| volume_refusal(snapshot, name).is_none()),
             database: database_on(snapshot, volume).map(|found| found.database.engine.title().to_owned()),
             last_restore_test: last_test.map(|test| test.view(caller)),
-            last_restored_at: restored_at.map(clock::rfc3339),
+            last_restored_at: restored_at.max(tested_at).map(clock::rfc3339),
+            last_restore_was_test: tested_at > restored_at,
             conditions: context.status.json(&subject.name, subject.conditions),
         }
     }
@@ -263,13 +280,16 @@ fn restorable_periods(backups: &[&BackupRecord]) -> Vec<RestorablePeriod> {
         .collect()
 }
 
-/// When a restore of a volume last worked, in a test or for real.
-fn last_restored(volume: &str, tests: &[TestRecord], restores: &[RestoreRecord]) -> Option<RunningTime> {
-    let tested = tests.iter().filter(|test| test.volume == volume && test.state == CopyState::Passed);
+fn last_passed_test(volume: &str, tests: &[TestRecord]) -> Option<RunningTime> {
+    let passed = tests.iter().filter(|test| test.volume == volume && test.state == CopyState::Passed);
+    passed.filter_map(|test| test.finished_at).max()
+}
+
+fn last_restore(volume: &str, restores: &[RestoreRecord]) -> Option<RunningTime> {
     let restored = restores
         .iter()
         .filter(|restore| restore.state == RestoreState::Succeeded && restore.restores(volume));
-    tested.filter_map(|test| test.finished_at).chain(restored.map(|restore| restore.since)).max()
+    restored.map(|restore| restore.since).max()
 }
 
 /// Moves an unused or replaced volume to the trash. Its backups are kept. Requires the admin role.

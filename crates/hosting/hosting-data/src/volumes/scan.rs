@@ -17,11 +17,11 @@ use server_base::tasks::workflow::{self, Runner, Trigger, Wake, Workflow};
 use store::StoreError;
 
 use super::backup::{key_segment, target_location};
-use super::continuous::folder;
 use super::records::{BackupFailure, BackupRecord, BackupState};
+use super::repository::snapshots::{self, Fault};
 use super::target::{TargetRecord, is_safe_name, remote};
 use super::transfer::Inspection;
-use super::{installation, notify_changed, transfer};
+use super::{UNLISTED, installation, notify_changed, repository, schedule, transfer};
 use crate::Context;
 
 const SCAN_INTERVAL: Duration = Duration::from_hours(1);
@@ -38,6 +38,8 @@ struct Listing {
     files: BTreeMap<String, u64>,
     /// The files on the server's disk, where uploads wait.
     local: BTreeMap<String, u64>,
+    /// The backups whose repository has lost an object.
+    in_doubt: BTreeSet<String>,
 }
 
 impl Listing {
@@ -50,6 +52,7 @@ impl Listing {
         let size = self.size_of(backup);
         let belongs_here = backup.target == self.target;
         match backup.state {
+            BackupState::Succeeded if belongs_here && self.in_doubt.contains(&backup.id) => true,
             BackupState::Succeeded => belongs_here && size != backup.file.as_ref().map(|file| file.size),
             BackupState::Uploading => belongs_here && !self.local.contains_key(&backup.key),
             BackupState::Missing => size.is_some(),
@@ -129,7 +132,8 @@ pub(crate) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRe
         .await
         .unwrap_or_else(|_| Err("timed out".to_owned()))
         .map_err(|error| ApiError::conflict(format!("cannot scan backup target {target}: {error}")))?;
-    let listing = Listing { target: target.to_owned(), location, ..listing };
+    let in_doubt = repository::in_doubt(context, target, &known).await?;
+    let listing = Listing { target: target.to_owned(), location, in_doubt, ..listing };
     let mut queued = Vec::new();
     for candidate in backups_to_verify(&known, &listing) {
         queued.extend(queue_verification(context, candidate).await?);
@@ -171,7 +175,7 @@ async fn list(context: &Context, target: Option<TargetRecord>) -> Result<Listing
     let local = local.map_err(describe)?.map_err(describe)?;
     let bucket = remote(context, target, "")?;
     let files = match &bucket {
-        Some(prefix) => prefix.list_except(folder::ROOT).await.map_err(describe)?.into_iter().collect(),
+        Some(prefix) => prefix.list_except(UNLISTED).await.map_err(describe)?.into_iter().collect(),
         None => local.clone(),
     };
     Ok(Listing { is_bucket: bucket.is_some(), files, local, ..Listing::default() })
@@ -188,7 +192,7 @@ fn list_directory(root: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>
     for entry in entries {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let key = format!("{prefix}{name}");
-        if key == folder::ROOT {
+        if UNLISTED.contains(&key.as_str()) {
             continue;
         }
         let Ok(metadata) = root.join(&key).metadata() else { continue };
@@ -222,7 +226,7 @@ pub(crate) fn from_key(key: &str) -> Option<BackupRecord> {
     let (time, rest) = name.split_once("Z-")?;
     let (id, mode) = match rest.split_once('.')? {
         // The key does not show whether the containers were stopped.
-        (id, "tar.zst.age") => (id, BackupMode::Live),
+        (id, "restic.zst.age" | "tar.zst.age") => (id, BackupMode::Live),
         (id, "dump.zst.age" | "base.zst.age") => (id, BackupMode::Dump),
         _ => return None,
     };
@@ -294,6 +298,7 @@ pub(super) async fn verify(
             complete_record(context, &mut backup, manifest)
                 .await
                 .map_err(|error| error.detail().to_owned())?;
+            verify_snapshot(context, &mut backup).await?;
         }
     }
     if let Some(failure) = &backup.failure {
@@ -303,6 +308,7 @@ pub(super) async fn verify(
             backup.project,
             backup.volume
         );
+        schedule::replace_lost(context, &backup).await.map_err(|error| error.detail().to_owned())?;
     }
     let id = backup.id.clone();
     let finish = move |stored: &mut BackupRecord| {
@@ -317,6 +323,22 @@ pub(super) async fn verify(
         true
     };
     context.store.change_record(&id, None, finish).await.map_err(describe)?;
+    Ok(())
+}
+
+/// Marks a backup as missing if its repository lacks any of its data. Later scans see if that returns.
+async fn verify_snapshot(context: &Context, backup: &mut BackupRecord) -> Result<(), String> {
+    if backup.snapshot.is_none() {
+        return Ok(());
+    }
+    match snapshots::verify(context, backup).await {
+        Ok(()) => {}
+        Err(Fault::Unavailable(error)) => return Err(error.detail().to_owned()),
+        Err(damage) => {
+            backup.state = BackupState::Missing;
+            backup.failure = Some(damage.of(backup));
+        }
+    }
     Ok(())
 }
 
@@ -346,6 +368,11 @@ async fn complete_record(
     backup: &mut BackupRecord,
     manifest: Option<Box<BackupRecord>>,
 ) -> Result<(), ApiError> {
+    // A record that was restored with the server may be from before its snapshot.
+    if let Some(manifest) = &manifest {
+        backup.snapshot.clone_from(&manifest.snapshot);
+        backup.data_bytes = backup.data_bytes.or(manifest.data_bytes);
+    }
     if backup.host.is_empty()
         && let Some(manifest) = manifest
     {
@@ -367,6 +394,7 @@ async fn complete_record(
         backup.service = manifest.service;
         backup.restore_command = manifest.restore_command;
         backup.xattrs = manifest.xattrs;
+        backup.is_of_replaced_volume = manifest.is_of_replaced_volume;
         backup.created_by = manifest.created_by;
     } else if let Some(snapshot) = context.store.project(&backup.project).await? {
         backup.volume = volume_name(&snapshot, backup);

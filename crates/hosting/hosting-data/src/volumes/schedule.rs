@@ -5,7 +5,7 @@ pub(super) mod change;
 use std::time::Duration;
 
 use hosting::context::scope::require_no_host_access;
-use hosting_api::volumes::{BackupOptions, NewBackup};
+use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup};
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_store::backups::{Filter, Record};
 use model::RunningTime;
@@ -21,7 +21,7 @@ use store::accounts::owners::Kind;
 use super::backup::{Need, Trigger};
 use super::records::{BackupFailure, BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use super::tested::TestRecord;
-use super::{backup, continuous, declared, lines, notify_changed, retention, room};
+use super::{backup, continuous, declared, lines, notify_changed, points, retention, room};
 use crate::Context;
 
 /// How long after its declaration a schedule takes its first backup. A new database initialises meanwhile.
@@ -29,6 +29,8 @@ const FIRST_DELAY: Duration = Duration::from_mins(1);
 /// How long a due backup waits for other work on its project.
 const MAX_WAIT: Duration = Duration::from_hours(1);
 const MIN_EMPTY_DELAY: Duration = Duration::from_mins(2);
+/// Backups that are due within this time belong to one round.
+const ROUND: Duration = Duration::from_secs(10);
 /// A default backup is tried again once in this time.
 const RETRY_PERIOD: Duration = Duration::from_hours(12);
 
@@ -61,6 +63,33 @@ async fn must_wait(
     Ok(is_backing_up || is_restoring || (follows_data && snapshot.deployment.is_some()))
 }
 
+/// Whether files that are due at a time must wait for a database of their project. Copied first, they could lack the
+/// file of a row in its dump.
+async fn awaits_database(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    record: &ScheduleRecord,
+    due_at: RunningTime,
+) -> Result<bool, ApiError> {
+    let schedules: Vec<ScheduleRecord> =
+        context.store.records(Filter::Project(Some(record.project.clone()))).await?;
+    if points::is_database(snapshot, &record.volume, &schedules) {
+        return Ok(false);
+    }
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
+    // A log has the state for any time of the files.
+    for other in schedules.iter().filter(|other| other.max_log_mib.is_none()) {
+        if !points::is_database(snapshot, &other.volume, &schedules) {
+            continue;
+        }
+        let is_running = backups.iter().any(|backup| backup.is_running_for(&other.project, &other.volume));
+        if is_running || due(context, other, due_at.after(ROUND)).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Whether another default backup is running on a volume's host. All of them are due at once, and would slow its apps down.
 fn is_host_busy(snapshot: &ProjectSnapshot, record: &ScheduleRecord, active: &[BackupRecord]) -> bool {
     let Some(volume) = scheduler::storage::primary_copy(snapshot, &record.volume) else { return false };
@@ -83,29 +112,83 @@ async fn has_backup(
         .iter()
         .filter(|backup| backup.volume == record.volume && Some(&backup.target) == target)
         .filter(|backup| {
-            backup.is_restorable() && !backup.temporary && lines::holds(backup, data_set.as_ref())
+            backup.is_restorable()
+                && !backup.is_empty()
+                && !backup.temporary
+                && lines::holds(backup, data_set.as_ref())
         })
         .any(|backup| backup.started_at() >= since))
 }
 
-/// Makes a first backup due where a restore has brought the data of another volume or project, which no backup of this
-/// volume has.
+/// Makes a backup due where a restore has brought the data of another volume, project or server, which no backup of this
+/// volume has. The project's files get one too, or it could not return to that data as a whole.
 pub(super) async fn protect_new_data(context: &Context, restore: &RestoreRecord) -> Result<(), ApiError> {
-    for item in &restore.items {
+    let mut new = Vec::new();
+    // An undo returns to the data that the earlier backups are of.
+    for item in restore.items.iter().filter(|_| restore.undoes.is_none()) {
         let backup: Option<BackupRecord> = context.store.record(&item.backup).await?;
-        if backup.is_some_and(|backup| backup.project == restore.project && backup.volume == item.volume) {
-            continue;
+        let lasting = backup.filter(|backup| !backup.is_import);
+        if lasting.is_none_or(|backup| backup.project != restore.project || backup.volume != item.volume) {
+            new.push(item.volume.clone());
         }
-        let start_early = |schedule: &mut ScheduleRecord| {
-            schedule.starts_early = true;
-            true
-        };
-        context
-            .store
-            .change_record(&format!("{}/{}", restore.project, item.volume), None, start_early)
-            .await?;
+    }
+    if new.is_empty() {
+        return Ok(());
+    }
+    let now = clock::now();
+    let schedules: Vec<ScheduleRecord> =
+        context.store.records(Filter::Project(Some(restore.project.clone()))).await?;
+    for schedule in schedules {
+        if new.contains(&schedule.volume) || schedule.options.mode == Some(BackupMode::Live) {
+            let make_due = move |stored: &mut ScheduleRecord| {
+                stored.new_data_at = Some(now);
+                true
+            };
+            context.store.change_record(&schedule.id(), None, make_due).await?;
+        }
     }
     Ok(())
+}
+
+/// Makes another backup due, because a scan has found this one unusable. The delay lets the scan finish, so that it can
+/// find a backup that stands in, and so that a project's dumps and files are taken in one round.
+pub(super) async fn replace_lost(context: &Context, lost: &BackupRecord) -> Result<(), ApiError> {
+    let id = format!("{}/{}", lost.project, lost.volume);
+    let Some(schedule) = context.store.record::<ScheduleRecord>(&id).await? else { return Ok(()) };
+    let backups: Vec<BackupRecord> =
+        context.store.records(Filter::Project(Some(lost.project.clone()))).await?;
+    if !needs_replacement(&schedule, lost, &backups) {
+        return Ok(());
+    }
+    let due_at = clock::now().after(FIRST_DELAY);
+    let make_due = move |stored: &mut ScheduleRecord| {
+        stored.retry_at = Some(due_at);
+        true
+    };
+    context.store.change_record(&id, None, make_due).await?;
+    Ok(())
+}
+
+/// Whether a lost backup was the latest at its schedule's target. `backups` are those of its project.
+fn needs_replacement(schedule: &ScheduleRecord, lost: &BackupRecord, backups: &[BackupRecord]) -> bool {
+    // A continuous schedule takes a base whenever it has none.
+    if schedule.max_log_mib.is_some() {
+        return false;
+    }
+    // A service stops only at the times that someone has chosen.
+    if schedule.options.mode == Some(BackupMode::Stop) || (lost.may_stop && lost.mode == BackupMode::Stop) {
+        return false;
+    }
+    let counts = |backup: &BackupRecord| {
+        let is_at_target = schedule.options.target.as_ref() == Some(&backup.target);
+        backup.volume == schedule.volume && is_at_target && backup.is_on_line() && lines::is_lasting(backup)
+    };
+    // One that is still being verified comes here itself if it is lost.
+    let is_usable = |backup: &BackupRecord| backup.is_restorable() || backup.state == BackupState::Verifying;
+    let is_superseded =
+        backups.iter().any(|other| counts(other) && is_usable(other) && other.created_at > lost.created_at);
+    // A file without a host is one that a scan has found and could not read.
+    counts(lost) && !lost.host.is_empty() && !is_superseded
 }
 
 /// Replaces a default backup that has failed by one more attempt, and returns whether it did. Deployments and restores do
@@ -136,7 +219,7 @@ pub(super) async fn retry_default(context: &Context, failed: &BackupRecord) -> R
 
 /// A new app's volume is empty until its first upload, which must not wait for the night. The attempts get rarer as the
 /// volume ages, and only the latest stays on record.
-async fn look_again(context: &Context, empty: &BackupRecord) -> Result<(), ApiError> {
+pub(super) async fn look_again(context: &Context, empty: &BackupRecord) -> Result<(), ApiError> {
     let backups: Vec<BackupRecord> =
         context.store.records(Filter::Project(Some(empty.project.clone()))).await?;
     if !empty.is_still_empty(&backups) {
@@ -152,7 +235,9 @@ async fn look_again(context: &Context, empty: &BackupRecord) -> Result<(), ApiEr
         .change_record(&format!("{}/{}", empty.project, empty.volume), None, schedule_attempt)
         .await?;
     for earlier in backups.iter().filter(|other| other.volume == empty.volume && other.id != empty.id) {
-        if earlier.state == BackupState::Failed && earlier.is_default && earlier.found_nothing() {
+        let was_empty =
+            earlier.is_empty() || (earlier.state == BackupState::Failed && earlier.found_nothing());
+        if earlier.is_default && was_empty && earlier.deployment.is_none() {
             let entry = AuditEntry::system(now, "backup.expire", format!("backup/{}", earlier.id));
             backup::purge(context, earlier, entry).await?;
         }
@@ -165,7 +250,10 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
     if context.history.is_drill() {
         return Ok(());
     }
-    for record in context.store.records::<ScheduleRecord>(Filter::Project(None)).await? {
+    let mut schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
+    // Files that have waited for a dump get their turn before the next one begins.
+    schedules.sort_by_key(|record| record.options.mode == Some(BackupMode::Dump));
+    for record in schedules {
         start_if_due(context, &record).await?;
     }
     Ok(())
@@ -186,6 +274,10 @@ async fn due(context: &Context, record: &ScheduleRecord, now: RunningTime) -> Re
         && occurrence <= now
     {
         return Ok(Some(Due { since: occurrence, stand_in_since: None, trigger: Trigger::Schedule }));
+    }
+    if let Some(since) = record.new_data_at {
+        let stand_in_since = needed.is_none().then_some(since);
+        return Ok(Some(Due { since, stand_in_since, trigger: Trigger::Schedule }));
     }
     if let Some(since) = record.retry_at.filter(|at| record.checked_at < *at && *at <= now) {
         return Ok(Some(Due { since, stand_in_since: Some(record.checked_at), trigger: Trigger::Schedule }));
@@ -221,6 +313,9 @@ async fn start_if_due(context: &Context, record: &ScheduleRecord) -> Result<(), 
         return Ok(());
     }
     if now.since(due.since) < MAX_WAIT && must_wait(context, &snapshot, record).await? {
+        return Ok(());
+    }
+    if now.since(due.since) < MAX_WAIT && awaits_database(context, &snapshot, record, due.since).await? {
         return Ok(());
     }
     if let Some(since) = due.stand_in_since
@@ -286,6 +381,7 @@ async fn mark_handled(
         stored.covered.extend(covered.iter().cloned());
         stored.checked_at = now;
         stored.starts_early = false;
+        stored.new_data_at = stored.new_data_at.filter(|at| *at > now);
         true
     };
     context.store.change_record(&record.id(), None, mark).await?;
@@ -344,4 +440,43 @@ pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) ->
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use hosting_api::volumes::SERVER_TARGET;
+    use hosting_model::service::backup::BackupSpec;
+    use model::WallTime;
+    use scheduler::storage::Declared;
+
+    use super::*;
+
+    #[test]
+    fn only_the_latest_lost_backup_is_replaced_and_no_service_stops_for_it() {
+        let snapshot = crate::replacement::tests::empty_project();
+        let daily = BackupSpec::daily();
+        let declaration = Declared::for_volume(&snapshot, "data", &daily);
+        let mut schedule = declared::record("shop", "data".to_owned(), &declaration, None);
+        let taken = |at: i64, state: BackupState, target: &str| BackupRecord {
+            volume: "data".to_owned(),
+            host: "h1".to_owned(),
+            target: target.to_owned(),
+            created_at: WallTime(at),
+            state,
+            ..BackupRecord::default()
+        };
+        let lost = taken(2, BackupState::Missing, SERVER_TARGET);
+        for (other, expected) in [
+            (taken(1, BackupState::Succeeded, SERVER_TARGET), true),
+            (taken(3, BackupState::Failed, SERVER_TARGET), true),
+            (taken(3, BackupState::Succeeded, "other"), true),
+            (taken(3, BackupState::Succeeded, SERVER_TARGET), false),
+            (taken(3, BackupState::Verifying, SERVER_TARGET), false),
+        ] {
+            let backups = [other];
+            assert_eq!(needs_replacement(&schedule, &lost, &backups), expected, "{backups:?}");
+        }
+        schedule.options.mode = Some(BackupMode::Stop);
+        assert!(!needs_replacement(&schedule, &lost, &[]));
+    }
 }

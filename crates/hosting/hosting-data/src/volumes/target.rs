@@ -25,7 +25,7 @@ pub(crate) const OFFSITE: &str = "offsite_target";
 pub(crate) const FILE_SAVED: &str = "recovery_file_saved";
 
 /// A stored target.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TargetRecord {
     pub(crate) name: String,
     pub(crate) location: String,

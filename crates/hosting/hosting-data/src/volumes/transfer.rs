@@ -5,15 +5,14 @@ use std::fs::{DirBuilder, File};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use age::x25519::{Identity, Recipient};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::put;
+use axum::routing::patch;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use host_proto::id::HostId;
@@ -31,21 +30,20 @@ use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
 
 use super::manifest;
 use super::ranges::RangeReader;
-use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
+use super::records::{BackupFile, BackupRecord, RestoreRecord};
+use super::restore::Meter;
 use super::room::Disk;
 use super::target::{TargetRecord, remote};
 use crate::Context;
 
 /// The directory of files that are being received. No project has this name.
-pub(super) const INCOMING: &str = ".incoming";
+pub(crate) const INCOMING: &str = ".incoming";
 const CHUNK_SIZE: usize = 256 << 10;
-/// Timeout for a stalled upload. Hosts send data at least every 20 seconds.
-const STALL_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// The routes that host agents call for backup data.
 pub(crate) fn backup_endpoint() -> Router<Context> {
-    Router::new()
-        .route(&format!("{BACKUPS_PATH}/{{id}}"), put(receive).patch(super::parts::receive).get(send))
+    let methods = patch(super::parts::receive).put(super::parts::receive).get(send);
+    Router::new().route(&format!("{BACKUPS_PATH}/{{id}}"), methods).merge(super::repository::routes())
 }
 
 pub(crate) async fn authenticate_host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
@@ -68,29 +66,8 @@ pub(super) async fn running_backup(
     id: &str,
     host: &HostId,
 ) -> Result<BackupRecord, ApiError> {
-    let is_running_here = |backup: &BackupRecord| {
-        backup.state == BackupState::Running && backup.task.as_ref().is_some_and(|task| task.host == *host)
-    };
-    let backup = context.store.record(id).await?.filter(is_running_here);
+    let backup = context.store.record::<BackupRecord>(id).await?.filter(|backup| backup.is_running_on(host));
     backup.ok_or_else(|| ApiError::not_found("no such backup is running on this host"))
-}
-
-/// Receives a whole backup in one request.
-async fn receive(
-    State(context): State<Context>,
-    PathParam(id): PathParam,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<StatusCode, ApiError> {
-    let host = authenticate_host(&context, &headers).await?;
-    let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
-        let chunk = tokio::time::timeout(STALL_TIMEOUT, body.next())
-            .await
-            .ok()
-            .and_then(|next| next.transpose().ok());
-        io::Result::Ok(chunk.ok_or(io::ErrorKind::ConnectionAborted)?.map(|chunk| (chunk, body)))
-    });
-    store(&context, &id, &host, chunks.boxed()).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 /// Encrypts a backup into its file and records the file.
@@ -269,21 +246,50 @@ async fn send(
     let mut restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
     restores.retain(|restore| restore.host_id == host);
     // A log is fetched by the ID of the volume that it is replayed into.
-    let mut items = restores.iter().flat_map(|restore| &restore.items);
-    let replay = items.find(|item| item.volume_id.as_str() == id).and_then(|item| item.replay.clone());
-    if let Some(replay) = replay {
-        let log = super::continuous::replay::read_log(&context, &replay, offset).await?;
-        return respond(log, offset).await.map_err(|error| ApiError::conflict(error.to_string()));
+    let replaying = restores.iter().find_map(|restore| {
+        let item = restore.items.iter().find(|item| item.volume_id.as_str() == id)?;
+        Some((item.replay.clone()?, context.backups.restores.meter(restore, &id)))
+    });
+    if let Some((replay, meter)) = replaying {
+        let log = meter.wait(super::continuous::replay::read_log(&context, &replay, offset)).await?;
+        let sent = respond(meter.watch(log, offset), offset).await;
+        return sent.map_err(|error| ApiError::conflict(error.to_string()));
     }
-    let is_needed = restores.iter().any(|restore| restore.reads(&id));
-    match context.store.record::<BackupRecord>(&id).await? {
-        Some(backup) if is_needed => send_file(&context, &backup, offset).await,
-        _ => Err(ApiError::not_found("no restore on this host needs that backup")),
-    }
+    let meter = restore_reading(&context, &host, &id).await?;
+    let Some((backup, meter)) = context.store.record::<BackupRecord>(&id).await?.zip(meter) else {
+        return Err(ApiError::not_found("no restore on this host needs that backup"));
+    };
+    let content = meter.wait(read_stream(&context, &backup, offset)).await?;
+    respond(meter.watch(content, offset), offset).await.map_err(|error| {
+        ApiError::conflict(format!("cannot read {}: corrupt or incomplete ({error})", backup.location))
+    })
 }
 
-async fn send_file(context: &Context, backup: &BackupRecord, offset: u64) -> Result<Response, ApiError> {
+/// The meter of the restore for which a host needs a backup. `None` if it may not read that backup.
+pub(super) async fn restore_reading(
+    context: &Context,
+    host: &HostId,
+    backup: &str,
+) -> Result<Option<Meter>, ApiError> {
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let restore = restores.iter().find(|restore| restore.host_id == *host && restore.reads(backup));
+    if let Some(restore) = restore {
+        return Ok(Some(context.backups.restores.meter(restore, backup)));
+    }
+    Ok(super::files::restore::is_read_by(context, host, backup).await?.then(Meter::default))
+}
+
+/// The zstd stream of a tar archive or a dump, from an offset.
+pub(crate) async fn read_stream(
+    context: &Context,
+    backup: &BackupRecord,
+    offset: u64,
+) -> Result<Chunks, ApiError> {
     let unreadable = |error| ApiError::conflict(format!("cannot read {}: {error}", backup.location));
+    // Its file only names the snapshot.
+    if backup.snapshot.is_some() {
+        return Err(unreadable("it is a snapshot in a repository; see muster hosts upgrade".to_owned()));
+    }
     let target = context.store.record::<TargetRecord>(&backup.target).await?;
     let size = backup.file.as_ref().ok_or_else(|| unreadable("it has no file".to_owned()))?.size;
     let input: Box<dyn SeekableFile> =
@@ -297,8 +303,7 @@ async fn send_file(context: &Context, backup: &BackupRecord, offset: u64) -> Res
             },
         };
     let identities = super::identities(context).await?;
-    let plaintext = decrypt_from(input, identities, offset.min(size), backup.id.clone());
-    respond(plaintext, offset).await.map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))
+    Ok(decrypt_from(input, identities, offset.min(size), backup.id.clone()))
 }
 
 /// The stream that the host sent for the backup `id`, from an offset. A blocking thread decrypts it.
@@ -325,7 +330,7 @@ fn decrypt_from(input: Box<dyn SeekableFile>, identities: Vec<Identity>, offset:
 }
 
 /// An error in the first chunk, which is all of a small backup, can still be reported in the response status.
-async fn respond(chunks: Chunks, offset: u64) -> io::Result<Response> {
+pub(crate) async fn respond(chunks: Chunks, offset: u64) -> io::Result<Response> {
     let mut chunks = chunks.fuse();
     let body = stream::iter(chunks.try_next().await?.map(Ok)).chain(chunks);
     let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];

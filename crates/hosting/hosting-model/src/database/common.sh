@@ -54,6 +54,17 @@ refused() {
 # Copies its input. BusyBox's cat would move a dump in blocks of 4 KiB.
 copy() { dd bs=65536 2>/dev/null; }
 
+# A script that copies the dump of a locked database. Writers wait for that dump, so it ends its whole process group when
+# the reader is gone, or when 4 MiB take longer than $1 seconds.
+# shellcheck disable=SC2016,SC2034
+steady_copy='while copied=$(LC_ALL=C timeout "$1" dd bs=65536 count=64 2>&1 >&3 3>&-); do
+  case $copied in "0+0 records in"*) exit 0 ;; esac
+done 3>&1
+trap "" PIPE
+echo "the dump has stalled, and was ended so that the database accepts writes again" >&2
+kill 0'
+stall_seconds=${stall_seconds:-60}
+
 # Copies its input, and fails if that begins like an SQL dump but does not end like one. The SQL clients accept a
 # truncated dump. With an argument, it must be such a dump.
 whole_dump() {

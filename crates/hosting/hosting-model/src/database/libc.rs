@@ -51,7 +51,7 @@ impl Libc {
         GLIBC_REPOSITORIES.into_iter().any(is_from).then_some(Self::Glibc)
     }
 
-    fn in_word(word: &str) -> Option<Self> {
+    pub(super) fn in_word(word: &str) -> Option<Self> {
         if word.starts_with("alpine") {
             return Some(Self::Musl);
         }

@@ -69,12 +69,50 @@ inventory() {
     s/.*done dumping \(.*\) (\([0-9]*\) document.*/\2 \1/p'
 }
 
+# The server keeps its write lock when the client that took it is gone. So this script runs in a session of its own, which
+# no signal to the dump reaches, and unlocks however mongodump ends. Its arguments are the options to connect with.
+# shellcheck disable=SC2016
+locked_dump='trap "status=1" TERM PIPE
+status=0
+if said=$("$shell" "$@" --quiet --norc --eval "var reply = db.adminCommand({fsync: 1, lock: true});
+  if (!reply.ok) throw Error(reply.errmsg)" 2>&1); then
+  tries=600
+  { mongodump "$@" --archive || kill 0; } | sh -c "$steady_copy" sh "$stall_seconds" || status=1
+else
+  # The server may have taken the lock before the shell failed.
+  tries=1 status=1
+  echo "cannot hold back writes for the dump: $said" >&2
+fi
+until "$shell" "$@" --quiet --norc --eval "try { db.adminCommand({fsyncUnlock: 1}) } catch (error) {
+  if (error.codeName != \"IllegalOperation\" && !/not locked/.test(error.message)) throw error }" >/dev/null 2>&1; do
+  [ $((tries -= 1)) -gt 0 ] || { echo "if writes still wait, run db.fsyncUnlock() or restart the service" >&2; exit 1; }
+  sleep 1
+done
+exit "$status"'
+
+detached() {
+  HOME=/tmp shell=$shell steady_copy=${steady_copy:?} stall_seconds=${stall_seconds:?} setsid sh -c "$locked_dump" sh "$@" </dev/null
+}
+
+# Writes an archive of one moment. A standalone server has no log to replay, so its writers wait.
+archive() {
+  if [ -n "$member" ]; then
+    run mongodump --archive --oplog
+  elif shell=$(command -v mongosh || command -v mongo) && command -v setsid >/dev/null; then
+    # The end of this copy tells the other session that the dump was killed.
+    run detached | copy
+  else
+    echo 'the image cannot hold back writes without mongosh and setsid, so each collection is of its own moment' >&4
+    run mongodump --archive
+  fi
+}
+
 # An archive has no room for another manifest, so it is compared with the server at once.
 dump() {
   member=$(member) || exit
   [ -z "$member" ] || echo "#member $member"
   before=$(first_records)
-  report=$(run mongodump --archive ${member:+--oplog} 2>&1 >&3) || fail "$report"
+  report=$(archive 4>&2 2>&1 >&3) || fail "$report"
   lasting=$(printf '%s\n' "$before" "$(first_records)" | sort | uniq -d | sed -n 's/^[^ ]* /1 /p')
   compare "$lasting" 'check the configuration of mongodump, or set mode: stop'
 } 3>&1

@@ -142,11 +142,30 @@ manifest() {
     LC_ALL=C sed "s/.*/SELECT _binary'&' FROM DUAL WHERE @muster_manifest;/"
 }
 
+# Prints a table that no snapshot covers, and that may be in use. Only MyISAM's files tell when they were last written.
+unversioned_table() {
+  sql -e "SELECT $table_label FROM $own_tables AND engine IN ('MyISAM', 'Aria', 'ARCHIVE', 'CSV')
+    AND IF(engine = 'MyISAM', update_time IS NULL OR update_time > NOW() - INTERVAL 8 DAY, table_rows > 0) LIMIT 1"
+}
+
+# Runs the dump tool so that all tables are of one moment. Its locks end with its connection, however it dies.
+dump_tables() {
+  unversioned=$(unversioned_table) || return
+  if [ -n "$unversioned" ]; then
+    # Another user can lock only one database at a time.
+    if $is_root; then lock=--lock-all-tables; else lock=--lock-tables; fi
+    run "$dumper" "$lock" "$@" | sh -c "${steady_copy:?}" sh "${stall_seconds:?}"
+    return
+  fi
+  run "$dumper" --single-transaction "$@" && unversioned=$(unversioned_table) || return
+  [ -z "$unversioned" ] || fail "$unversioned has no transactions, and was written during the dump; the next dump locks it"
+}
+
 dump() {
   $is_root || require_every_database
   dumper=$(tool mariadb-dump mysqldump) || exit
   own="user NOT IN ('root', 'healthcheck', 'mysql', 'mariadb.sys', 'PUBLIC') AND user NOT LIKE 'mysql.%'"
-  set -- --single-transaction --routines --events --no-tablespaces --add-drop-database --comments
+  set -- --routines --events --no-tablespaces --add-drop-database --comments
   # This doubles the size of a BLOB, and only root can raise max_allowed_packet to load that.
   if $is_root; then set -- "$@" --hex-blob; fi
   # Only root can keep events from deleting restored rows before those are counted.
@@ -176,7 +195,7 @@ dump() {
     while IFS= read -r database; do set -- "$@" "$database"; done <<NAMES
 $databases
 NAMES
-    run "$dumper" "$@" | whole_dump strictly | copy || exit
+    dump_tables "$@" | whole_dump strictly | copy || exit
   fi
   if $is_root; then accounts 'GRANTS FOR' TRUE || exit; fi
   manifest "$survey" || exit

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use model::shell::quote;
+
 use crate::ContainerSpec;
-use crate::dump::quote;
 
 pub(super) fn arguments(container: &ContainerSpec) -> impl Iterator<Item = &str> {
     container.entrypoint.iter().chain(&container.command).flatten().map(String::as_str)

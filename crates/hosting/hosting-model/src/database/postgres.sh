@@ -149,20 +149,6 @@ dump_data() {
 
 force_option() { sql -c "SELECT ' WITH (FORCE)' WHERE current_setting('server_version_num')::int >= 130000" </dev/null; }
 
-# For older agents: copies a dump, and changes two things outside its rows. It drops a database even if a worker such as pg_cron's is
-# connected. And it sets a search path, for functions in indexes and constraints that do not qualify their names.
-# Everything but the rows also goes to descriptor 4.
-adapt_statements() {
-  force=$(force_option) || exit
-  path="SELECT pg_catalog.set_config('search_path', concat_ws(', ', 'pg_catalog, public',"
-  path="$path string_agg(extnamespace::regnamespace::text, ', ')), false) FROM pg_catalog.pg_extension;"
-  LC_ALL=C sed "/^COPY .* FROM stdin;\$/,/^\\\\\\.\$/b
-    w /dev/fd/4
-    s/^\(DROP DATABASE .*\);\$/\1$force;/
-    s/^SELECT pg_catalog.set_config('search_path', '', false);\$/$path/
-    s/^CREATE EXTENSION IF NOT EXISTS .* WITH SCHEMA .*;\$/& $path/"
-}
-
 # An image such as PostGIS creates a template, which cannot be dropped. The dump marks it again.
 unmark_template() {
   set -- "${1% :force;}"
@@ -243,15 +229,6 @@ preamble() {
   case $opening in *'-- PostgreSQL database dump'*) ;; *) globals ;; esac
 }
 
-# Rows pass through one filter only, because BusyBox's are slow. The manifest goes to descriptor 6, and the dump must be
-# whole without it.
-adapt() {
-  { preamble | { adapt_globals && cat; } | adapt_statements && adapt_statements; } 4>&1 >&5 |
-    LC_ALL=C sed '/^-- muster manifest/!b
-      s/^-- muster manifest: //w /dev/fd/6
-      d' | whole_dump strictly >/dev/null
-} 5>&1
-
 # Prints a directory in which the agent can make pipes for the server, or an empty line.
 offer_pipes() {
   pipes=''
@@ -263,16 +240,12 @@ offer_pipes() {
 
 # Prints the dump's manifest. Without the terse options, an error would quote a row.
 import() {
-  if [ -n "${MUSTER_ADAPTS_DUMP:-}" ]; then
-    force=$(force_option) || exit
-    { preamble | { adapt_globals && cat; } && copy; } | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never -v force="$force" -o /dev/null || exit
-    [ -z "$pipes" ] || rmdir "$pipes" 2>/dev/null
-  else
-    adapt | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null || exit
-  fi
+  force=$(force_option) || exit
+  { preamble | { adapt_globals && cat; } && copy; } | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never -v force="$force" -o /dev/null || exit
+  [ -z "$pipes" ] || rmdir "$pipes" 2>/dev/null
   renew_graphql >/dev/null || exit
   admit_md5_roles
-} 6>&1
+}
 
 # In Supabase, an event trigger adds the entry point of pg_graphql to that extension. No dump has the function or the
 # grants on its schema, and the triggers are loaded last. The extension keeps no data.
@@ -342,6 +315,61 @@ SELECT format('SELECT count(*) FROM ONLY %I.%I', nspname, relname) FROM pg_class
 WHERE relkind = 'r' AND nspname !~ '^(pg_|information_schema$)' AND has_table_privilege(c.oid, 'SELECT') \gexec
 SQL
   done | summary
+}
+
+# Rebuilds the text indexes that were built with another version of the C library or of ICU, which may sort differently.
+# The version is recorded last, so the next run repeats an interrupted one. Before 15, only named collations have one.
+reindex() {
+  databases=$(list_databases "current_setting('server_version_num')::int >= 130000 AND NOT pg_is_in_recovery()") || exit
+  printf '%s\n' "$databases" | {
+    status=0
+    while IFS= read -r PGDATABASE; do
+      [ -n "$PGDATABASE" ] || continue
+      # psql exits with 3 for a failed statement, and with 2 if the database is gone.
+      reindex_database || case $? in
+        3) status=3 && drop_unfinished_indexes ;;
+        *) [ "$status" = 3 ] || status=2 ;;
+      esac
+    done
+    return "$status"
+  }
+}
+
+# An index whose rebuild has failed leaves a copy, which every write would go on updating.
+drop_unfinished_indexes() {
+  sql <<'SQL'
+SET search_path = pg_catalog;
+SELECT format('DROP INDEX CONCURRENTLY %s', c.oid::regclass) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+WHERE NOT indisvalid AND relname ~ '_cc(new|old)[0-9]*$' AND NOT EXISTS (SELECT FROM pg_stat_progress_create_index) \gexec
+SQL
+}
+
+# Without the terse options, the error for a duplicate would quote it.
+reindex_database() {
+  sql -v VERBOSITY=terse -v SHOW_CONTEXT=never -v is_superuser="$is_superuser" <<'SQL'
+SET search_path = pg_catalog; SET client_min_messages = error;
+SELECT current_setting('server_version_num')::int >= 150000 AS has_version \gset
+SELECT coalesce(array_agg(oid), '{}') AS stale, coalesce(bool_or(collprovider = 'c'), false) AS has_other_libc FROM pg_collation
+WHERE CASE WHEN collprovider = 'c' OR collprovider = 'i' AND oid IN (SELECT unnest(indcollation) FROM pg_index)
+  THEN collversion IS DISTINCT FROM pg_collation_actual_version(oid) END \gset
+\if :has_version
+  SELECT datcollversion IS DISTINCT FROM pg_database_collation_actual_version(oid) AS is_default_stale
+  FROM pg_database WHERE datname = current_database() \gset
+\else
+  SELECT :'has_other_libc' AND datcollate NOT IN ('C', 'POSIX') AS is_default_stale FROM pg_database WHERE datname = current_database() \gset
+\endif
+SELECT :'stale'::oid[] || ARRAY(SELECT oid FROM pg_collation WHERE collprovider = 'd' AND :'is_default_stale') AS changed \gset
+SELECT format('REINDEX INDEX %s %s', CASE WHEN NOT indisexclusion THEN 'CONCURRENTLY' END, c.oid::regclass),
+  format('SELECT %L', format('rebuilt %s in %s', c.oid::regclass, current_database()))
+FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+WHERE relkind = 'i' AND indisvalid AND relpersistence <> 't' AND relnamespace <> 'pg_catalog'::regnamespace
+AND (indcollation::oid[] && :'changed' OR :'is_default_stale' AND (indexprs IS NOT NULL OR indpred IS NOT NULL)) \gexec
+SELECT 'UPDATE pg_collation SET collversion = pg_collation_actual_version(oid) WHERE oid = ANY (' || quote_literal(:'stale') || ')'
+WHERE :'is_superuser' AND :'stale' <> '{}' \gexec
+SELECT CASE WHEN :'is_superuser'
+  THEN 'UPDATE pg_database SET datcollversion = pg_database_collation_actual_version(oid) WHERE datname = current_database()'
+  ELSE format('ALTER DATABASE %I REFRESH COLLATION VERSION', current_database()) END WHERE :'has_version' AND :'is_default_stale' \gexec
+SQL
 }
 
 # Partitions come and go by themselves. Nothing here waits for a lock, except the rows of the migration tables.

@@ -34,6 +34,12 @@ impl Database {
         }
     }
 
+    /// Whether a replica's image states the version of this server, and so has its programs.
+    pub fn is_stated_by(&self, replica: &Replica) -> bool {
+        let image = replica.report.as_ref().and_then(|report| report.resolved_image.as_ref());
+        image.is_some_and(|image| stated_version(self.engine, &image.versions).is_some())
+    }
+
     /// The data directory that a replica's image sets, if it is none that the engine's images usually have.
     pub fn unusual_directory<'a>(container: &ContainerSpec, replica: &'a Replica) -> Option<&'a str> {
         let variables = &replica.report.as_ref()?.resolved_image.as_ref()?.versions;

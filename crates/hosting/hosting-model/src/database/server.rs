@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use host_proto::task::schema;
+use model::shell::quote;
 
 use super::detect::{image_family, is_auxiliary, last_segment};
 use super::libc::Libc;
 use super::{Engine, LOAD, Profile, options, profiles};
-use crate::dump::{quote, with_pipefail};
+use crate::dump::with_pipefail;
 use crate::service::Mount;
 use crate::{ContainerSpec, ServiceSpec};
+
+/// The exit code of psql for a failed statement.
+pub const REINDEX_FAILED: i64 = 3;
 
 /// A database server that Muster has commands for.
 #[derive(Clone, PartialEq, Eq)]
@@ -19,6 +23,8 @@ pub struct Database {
     /// The version that a host has reported, or else the one in the tag of a stock image.
     pub major: Option<u32>,
     pub minor: Option<u32>,
+    /// Whether its tag follows the newest release, as `latest` and `alpine` do.
+    follows_newest: bool,
     /// `None` if it is unknown, or does not matter for the engine's files.
     pub(super) libc: Option<Libc>,
     /// Where it may keep its files.
@@ -62,6 +68,7 @@ impl Database {
             engine,
             major: version_number(version, 0),
             minor: version_number(version, 1),
+            follows_newest: is_plain_server(profile, image) && tag.is_some_and(is_rolling_tag),
             libc: if stock_engine == Some(Engine::Postgres) { Libc::in_image_name(container) } else { None },
             directories: data_directories(profile, container, version_number(version, 0)),
             subpaths: container.mounts.iter().filter_map(subpath).collect(),
@@ -70,6 +77,11 @@ impl Database {
             is_replica_set_member: profiles().any(|profile| (profile.is_replica_set_member)(container)),
             is_stock_image,
         })
+    }
+
+    /// Its major version, or one after all others if its tag follows the newest release.
+    pub(super) fn assumed_major(&self) -> Option<u32> {
+        self.major.or(self.follows_newest.then_some(u32::MAX))
     }
 
     /// Whether another service may hold a part of its state, so that its dump alone would not restore it.
@@ -141,6 +153,12 @@ impl Database {
         upgrades_accounts.then(|| self.engine.script(&self.variables, "await 45; try_login"))
     }
 
+    /// A command that rebuilds the indexes which were built with another collation, for an engine that takes that from
+    /// its image. It exits with [`REINDEX_FAILED`] if the server refuses a rebuild.
+    pub fn reindex_command(&self) -> Option<String> {
+        (self.engine == Engine::Postgres).then(|| self.engine.script(&self.variables, "await 300; reindex"))
+    }
+
     /// A command that compares a server on an unpacked dump with that dump's manifest, and then runs `next`.
     pub fn compare_command(&self, mount_point: &str, next: &str) -> String {
         let variables = format!("{}mount={}\n", self.variables, quote(mount_point));
@@ -180,9 +198,21 @@ pub fn mount_at<'a>(spec: &'a ServiceSpec, target: &str) -> Option<&'a Mount> {
 
 /// The mount point of a database's files: one of its mounts, or the `VOLUME` of the official image.
 pub fn data_target(spec: &ServiceSpec, database: &Database) -> String {
-    let volume = (database.engine.profile().image_volume)(database.major);
+    let image_volume = database.engine.profile().image_volume;
+    // An image of unknown version may have the newest layout, and its author's mount is the best evidence.
+    let has_newest_layout = mount_at(spec, image_volume(Some(u32::MAX))).is_some();
+    let volume = image_volume(database.assumed_major().or(has_newest_layout.then_some(u32::MAX)));
     let targets = spec.container.mounts.iter().map(|mount| mount.target.as_str());
     database.data_mount(targets.chain([volume])).unwrap_or(volume).to_owned()
+}
+
+/// Whether an image has the server's own name. An extension's `latest` can stay on an old server.
+fn is_plain_server(profile: &Profile, image: &str) -> bool {
+    profile.server_program.starts_with(image_family(image))
+}
+
+fn is_rolling_tag(tag: &str) -> bool {
+    tag == "latest" || Libc::in_word(tag).is_some()
 }
 
 fn engine_of_image(image: &str) -> Option<Engine> {

@@ -125,7 +125,7 @@ fn the_data_is_in_the_innermost_mount_above_the_data_directory() {
 #[test]
 fn a_password_in_the_command_stays_text_unless_a_shell_expands_it() {
     let cases: [(&[&str], _); 6] = [
-        (&["redis-server", "--requirepass", "a'b $(c)"], r"'a'\''b $(c)'"),
+        (&["redis-server", "--requirepass", "a'b $(c)"], r#""a'b "'$(c)'"#),
         (&["redis-server", "--requirepass $x"], "'$x'"),
         (&["sh", "-c", "redis-server --requirepass $PASS --save 1 1"], "$PASS"),
         (
@@ -245,12 +245,26 @@ fn redis_and_valkey_read_only_their_own_and_shared_earlier_formats() {
         ("redis:custom", "redis:6", false),
         ("valkey:8", "redis:7", false),
     ] {
-        let [old_tag, new_tag] = [from, to].map(|image| image.rsplit(':').next());
-        assert_eq!(
-            rdb::is_unreadable(&stock(from), old_tag, &stock(to), new_tag),
-            is_unreadable,
-            "{from} to {to}"
-        );
+        assert_eq!(rdb::is_unreadable(&stock(from), &stock(to)), is_unreadable, "{from} to {to}");
+    }
+}
+
+#[test]
+fn a_series_after_the_known_ones_may_have_a_format_of_its_own() {
+    for (from, to, is_unreadable) in [
+        ("redis:8.10", "redis:8.8", true),
+        ("redis:8.40", "redis:8.10", true),
+        ("redis:8.42", "redis:8.40", true),
+        ("redis:12.0", "redis:8", true),
+        ("redis:trixie", "redis:8.10", true),
+        ("valkey:12.1", "valkey:9.0", true),
+        ("redis:8.8", "redis:8.10", false),
+        ("redis:8.40.2", "redis:8.40.1-alpine", false),
+        ("redis:8.40", "redis:8", false),
+        ("redis:8.40", "redis:12.0", false),
+        ("valkey:12.1", "valkey:latest", false),
+    ] {
+        assert_eq!(rdb::is_unreadable(&stock(from), &stock(to)), is_unreadable, "{from} to {to}");
     }
 }
 

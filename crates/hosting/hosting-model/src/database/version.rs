@@ -40,7 +40,7 @@ impl fmt::Display for Series {
     }
 }
 
-/// The `VOLUME` of an official image before and after an upgrade that moves it.
+/// The `VOLUME` of an official image before and after the version that moved it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MovedVolume {
     pub old: &'static str,
@@ -59,14 +59,6 @@ impl Engine {
     pub fn upgrade_advice(self, from: Series) -> Option<String> {
         (self.profile().upgrades?.advice)(from)
     }
-
-    pub fn moved_volume(self, from: Series, to: Series) -> Option<MovedVolume> {
-        let profile = self.profile();
-        let old = (profile.image_volume)(Some(from.major));
-        let new = (profile.image_volume)(Some(to.major));
-        let variable = profile.directory_variable?;
-        (to > from && old != new).then_some(MovedVolume { old, new, variable })
-    }
 }
 
 /// A change to a server that may not read the same files, and that Muster has no upgrade for.
@@ -82,7 +74,7 @@ pub enum FormatChange {
         from: Engine,
         to: Engine,
     },
-    /// The second image does not know the RDB format of the first.
+    /// The second image may not know the RDB format of the first.
     Rdb {
         from: String,
         to: String,
@@ -100,6 +92,16 @@ impl fmt::Display for FormatChange {
 }
 
 impl Database {
+    /// How its image's `VOLUME` differs from that of earlier versions, unless the container chooses its own directory.
+    pub fn moved_volume(&self, container: &ContainerSpec) -> Option<MovedVolume> {
+        let profile = self.engine.profile();
+        let variable =
+            profile.directory_variable.filter(|variable| !container.env.contains_key(*variable))?;
+        let old = (profile.image_volume)(None);
+        let new = (profile.image_volume)(self.assumed_major());
+        (old != new).then_some(MovedVolume { old, new, variable })
+    }
+
     /// What a plan can know of the server in `to`. `self` is the one that runs in `from`.
     pub fn successor(&self, from: &ServiceSpec, to: &ServiceSpec) -> Option<Self> {
         let mut new = Self::of(&to.container)?;
@@ -144,8 +146,7 @@ pub fn format_change(old: &Database, from: &ServiceSpec, to: &ServiceSpec) -> Op
     let old_image = &from.container.image;
     let new_image = &to.container.image;
     let reads_rdb = matches!(new.engine, Engine::Redis | Engine::Valkey);
-    if reads_rdb && old_image != new_image && rdb::is_unreadable(old, old_image.tag(), &new, new_image.tag())
-    {
+    if reads_rdb && old_image != new_image && rdb::is_unreadable(old, &new) {
         return Some(FormatChange::Rdb { from: old_image.short(), to: new_image.short() });
     }
     let has_other_format = old.engine != new.engine && !new.engine.dumps_archive();

@@ -21,6 +21,9 @@ pub struct DataSteps {
     /// What those checks found. A rollback has the migration that it leaves in the data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub migration: Option<Migration>,
+    /// The volumes whose files showed no migration when the deployment had succeeded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmigrated_files: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced: Option<ReplacedData>,
 }

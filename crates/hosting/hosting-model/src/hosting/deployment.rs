@@ -8,7 +8,7 @@ use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
 
-use super::DataSteps;
+use super::{DataSteps, DeploymentFailure};
 
 /// How long the new releases of a done deployment are watched for failures.
 pub const WATCH_PERIOD: Duration = Duration::from_mins(5);
@@ -23,8 +23,9 @@ pub struct Deployment {
     pub id: DeploymentId,
     pub project_id: ProjectId,
     pub state: DeploymentState,
-    /// Reason for the failure or rollback.
-    pub reason: Option<String>,
+    #[serde(default)]
+    pub stage: DeploymentStage,
+    pub failure: Option<DeploymentFailure>,
     /// Whether an operator asked for the rollback.
     #[serde(default)]
     pub aborted: bool,
@@ -48,7 +49,7 @@ impl Deployment {
 
     /// The item that has failed, with the cause, while it is not yet decided whether the deployment rolls back.
     pub fn undecided_failure(&self) -> Option<(&DeploymentItem, &str)> {
-        if !matches!(self.state, DeploymentState::Running | DeploymentState::Done) {
+        if self.stage != DeploymentStage::Examining {
             return None;
         }
         self.items.iter().find_map(|item| match &item.outcome {
@@ -57,10 +58,13 @@ impl Deployment {
         })
     }
 
+    pub fn item(&self, service: &ServiceId) -> Option<&DeploymentItem> {
+        self.items.iter().find(|item| item.service_id == *service)
+    }
+
     /// The item that removes the service which `item` renames.
     pub fn replaced_item(&self, item: &DeploymentItem) -> Option<&DeploymentItem> {
-        let replaced = item.replaces.as_ref()?;
-        self.items.iter().find(|other| other.service_id == *replaced)
+        self.item(item.replaces.as_ref()?)
     }
 
     /// The other service of a rename, in either direction.
@@ -128,9 +132,36 @@ stored_states! {
         /// A new release failed after the deployment was done, and was not rolled back.
         Failed = "failed",
     }
+
+    /// Which part of the scheduler decides about a deployment. Users see only its state.
+    #[derive(Default)]
+    pub enum DeploymentStage {
+        /// Its services wait for its data steps.
+        Data = "data",
+        /// Its services are updated, each after the pre-deploy jobs that it waits for.
+        #[default]
+        Updating = "updating",
+        /// It has taken effect, and is judged for as long as its watch lasts.
+        Watching = "watching",
+        /// A service has failed, and its data is looked at before anything is rolled back.
+        Examining = "examining",
+        RollingBack = "rolling back",
+        Ended = "ended",
+    }
 }
 
 impl DeploymentState {
+    /// The stage in which a deployment enters this state.
+    pub const fn first_stage(self, data: &DataSteps) -> DeploymentStage {
+        match self {
+            Self::Running if data.is_pending() => DeploymentStage::Data,
+            Self::Running => DeploymentStage::Updating,
+            Self::Done | Self::Failed => DeploymentStage::Watching,
+            Self::RollingBack => DeploymentStage::RollingBack,
+            Self::RolledBack | Self::Superseded => DeploymentStage::Ended,
+        }
+    }
+
     pub const fn is_finished(self) -> bool {
         matches!(self, Self::Done | Self::RolledBack | Self::Superseded | Self::Failed)
     }

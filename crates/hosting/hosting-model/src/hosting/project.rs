@@ -1,9 +1,9 @@
 //! Projects, their services and releases, and the placement of their networks and volumes on hosts.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::Ipv4Addr;
 
+use host_proto::cidr::Subnet;
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ServiceId};
 use model::time::RunningTime;
 use serde::{Deserialize, Serialize};
@@ -117,73 +117,24 @@ pub struct FileVersion {
     pub created_at: RunningTime,
 }
 
-/// A block of IPv4 addresses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Subnet {
-    /// Network address.
-    pub base: Ipv4Addr,
-    /// Prefix length in bits.
-    pub prefix: u8,
-}
+/// The stored form of a network's subnet: `{"base": "10.208.4.0", "prefix": 24}`.
+mod stored_subnet {
+    use serde::{Deserializer, Serializer};
 
-/// Error from parsing an IPv4 CIDR.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid IPv4 CIDR {0:?}; use one like 10.208.0.0/12")]
-pub struct InvalidSubnet(String);
+    use super::{Deserialize, Ipv4Addr, Serialize, Subnet};
 
-impl Subnet {
-    /// Returns the number of addresses.
-    pub const fn size(self) -> u64 {
-        1 << (32 - if self.prefix > 32 { 32 } else { self.prefix })
+    #[derive(Serialize, Deserialize)]
+    struct Stored {
+        base: Ipv4Addr,
+        prefix: u8,
     }
 
-    /// Returns the first address as an integer.
-    pub fn first(self) -> u32 {
-        u32::from(self.base)
+    pub(super) fn serialize<S: Serializer>(subnet: &Subnet, serializer: S) -> Result<S::Ok, S::Error> {
+        Stored { base: subnet.base(), prefix: subnet.prefix() }.serialize(serializer)
     }
 
-    /// Whether the subnets share an address.
-    pub fn overlaps(self, other: Self) -> bool {
-        let (a, b) = (u64::from(self.first()), u64::from(other.first()));
-        a < b + other.size() && b < a + self.size()
-    }
-
-    /// Whether an address is in it.
-    pub fn contains(self, ip: Ipv4Addr) -> bool {
-        let (ip, first) = (u64::from(u32::from(ip)), u64::from(self.first()));
-        ip >= first && ip < first + self.size()
-    }
-
-    /// Returns the range from which the engine assigns addresses to foreign containers attached to the network, so that
-    /// they never take a replica's address. It is the last quarter, or `None` for fewer than eight addresses.
-    pub fn dynamic_range(self) -> Option<Self> {
-        let quarter = u32::try_from(self.size() / 4).ok().filter(|size| *size >= 2)?;
-        let base = Ipv4Addr::from(self.first().saturating_add(quarter * 3));
-        Some(Self { base, prefix: self.prefix + 2 })
-    }
-
-    /// Returns the bridge address: the first usable one.
-    pub fn gateway(self) -> Ipv4Addr {
-        Ipv4Addr::from(self.first().saturating_add(1))
-    }
-}
-
-impl std::str::FromStr for Subnet {
-    type Err = InvalidSubnet;
-
-    fn from_str(text: &str) -> Result<Self, InvalidSubnet> {
-        let bad = || InvalidSubnet(text.chars().take(64).collect());
-        let (base, prefix) = text.split_once('/').ok_or_else(bad)?;
-        let (base, prefix) =
-            (base.parse::<Ipv4Addr>().map_err(|_| bad())?, prefix.parse::<u8>().map_err(|_| bad())?);
-        let subnet = Self { base, prefix };
-        if prefix > 32 || u64::from(subnet.first()) % subnet.size() != 0 { Err(bad()) } else { Ok(subnet) }
-    }
-}
-
-impl fmt::Display for Subnet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.base, self.prefix)
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Subnet, D::Error> {
+        Stored::deserialize(deserializer).map(|stored| Subnet::containing(stored.base, stored.prefix))
     }
 }
 
@@ -195,6 +146,7 @@ pub struct NetworkPlacement {
     pub project_id: ProjectId,
     pub host_id: HostId,
     pub spec: NetworkSpec,
+    #[serde(with = "stored_subnet")]
     pub subnet: Subnet,
 }
 
@@ -234,19 +186,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subnet_parses_displays_and_detects_overlap() {
-        let subnet: Subnet = "10.208.4.0/24".parse().unwrap();
-        assert_eq!(
-            (subnet.to_string().as_str(), subnet.gateway()),
-            ("10.208.4.0/24", Ipv4Addr::new(10, 208, 4, 1))
-        );
-        assert!(subnet.overlaps("10.208.0.0/12".parse().unwrap()));
-        assert!(!subnet.overlaps("10.208.5.0/24".parse().unwrap()));
-        assert!(
-            subnet.contains(Ipv4Addr::new(10, 208, 4, 255)) && !subnet.contains(Ipv4Addr::new(10, 208, 5, 0))
-        );
-        for bad in ["10.208.4.1/24", "10.0.0.0", "10.0.0.0/33", "x/8", "::/0"] {
-            assert!(bad.parse::<Subnet>().is_err(), "{bad}");
-        }
+    fn a_stored_network_has_its_subnet_as_base_and_prefix() {
+        let spec = serde_json::to_value(NetworkSpec::default()).unwrap();
+        let stored = serde_json::json!({
+            "id": "net_1", "project_id": "prj_1", "host_id": "hst_1", "spec": spec,
+            "subnet": {"base": "10.208.4.0", "prefix": 24},
+        });
+        let network: NetworkPlacement = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(network.subnet.to_string(), "10.208.4.0/24");
+        assert_eq!(serde_json::to_value(network).unwrap(), stored);
     }
 }

@@ -45,9 +45,7 @@ impl ProjectSnapshot {
     pub fn desired(&self, service: &Service) -> DesiredReplicas<'_> {
         let running =
             self.deployment.as_ref().filter(|deployment| deployment.state == DeploymentState::Running);
-        let item =
-            running.and_then(|deployment| deployment.items.iter().find(|item| item.service_id == service.id));
-        let id = match item {
+        let id = match running.and_then(|deployment| deployment.item(&service.id)) {
             Some(item) => item.to.as_ref(),
             None => service.current.as_ref(),
         };

@@ -1,6 +1,6 @@
 //! Tasks: builds, job runs, backups and restores, which a host runs once.
 
-use host_proto::id::{HostId, ReleaseId, TaskId};
+use host_proto::id::{HostId, ReleaseId, ReplicaId, TaskId};
 use host_proto::task::{Outcome, Status};
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
@@ -47,6 +47,9 @@ pub struct TaskDetails {
     pub repository: Option<String>,
     /// The engine name of the volume whose containers a backup stops.
     pub stops_volume: Option<String>,
+    /// The replica whose indexes it checks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replica_id: Option<ReplicaId>,
 }
 
 states! {
@@ -63,7 +66,7 @@ states! {
         Backup = "backup",
         /// A volume restore.
         Restore = "restore",
-        /// A look at a database's schema, before a deployment or after its failure.
+        /// A look at a database's schema, before a deployment or after its failure, or at its indexes.
         Schema = "schema",
     }
 }

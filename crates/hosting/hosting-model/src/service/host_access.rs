@@ -52,7 +52,7 @@ impl ServiceSpec {
         let subnets = self.shared.networks.iter().filter_map(|network| network.fixed_subnet());
         needs.extend(
             subnets
-                .filter(|subnet| !subnet.base.is_private())
+                .filter(|subnet| !subnet.base().is_private())
                 .map(|subnet| HostAccess::Option(format!("public subnet {subnet}"))),
         );
         needs.extend(self.container.engine.host_access().into_iter().map(HostAccess::Option));

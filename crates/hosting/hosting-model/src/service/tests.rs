@@ -23,6 +23,7 @@ fn minimal_spec() -> ServiceSpec {
         canary: None,
         image_updates: Default::default(),
         preview_password: None,
+        inherited_hashes: Default::default(),
         backup: None,
         rehearse: Default::default(),
         shared: SharedResources::default(),

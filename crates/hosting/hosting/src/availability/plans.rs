@@ -4,7 +4,7 @@ use hosting_api::availability::DrainItem;
 use hosting_api::services::Plan;
 use hosting_model::hosting::{Host, HostMode, ProjectSnapshot, Replica, Risk, RiskKind};
 use hosting_model::states::DrainAction;
-use scheduler::mobility::{Pin, StatefulReplicas, fenced, pin};
+use scheduler::mobility::{Pin, StatefulReplicas, fenced, pin, unreported_data};
 
 /// `mode` is the one that the drain gives the host.
 pub(super) fn drain(host: &Host, mode: HostMode, items: &[DrainItem]) -> Plan {
@@ -93,7 +93,8 @@ fn risk_of_moving(name: &str, pin: &Pin, host: &str) -> Option<Risk> {
             );
             Some(RiskKind::SecondWriter.to(&[name], text))
         }
-        Pin::Global | Pin::Named | Pin::Job | Pin::Namespace | Pin::OldAgent => None,
+        Pin::OutdatedAgent => Some(unreported_data(name, host)),
+        Pin::Global | Pin::Named | Pin::Job | Pin::Namespace => None,
     }
 }
 

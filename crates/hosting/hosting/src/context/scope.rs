@@ -9,8 +9,8 @@ use hosting_model::hosting::{Host, ProjectSnapshot, Release};
 use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::{ServiceSpec, VolumeSpec};
 use hosting_store::Store;
-use model::Scope;
 use model::scope::LabelSet;
+use model::{Role, Scope};
 use scheduler::desired::engine_volume_name;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -278,9 +278,7 @@ fn host_access_refusals(spec: &ServiceSpec, is_unattended: bool) -> Vec<ScopeRef
 
 /// Whether an image is in the built-in registry, under another scope's project.
 pub fn is_foreign_image(context: &Context, scope: &Scope, registry: &str, repository: &str) -> bool {
-    let url = &context.info.public_url;
-    let address =
-        url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).split('/').next().unwrap_or_default();
+    let address = context.public_authority();
     let is_built_in =
         [BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry.trim_end_matches(":443"));
     is_built_in && !scope.allows_repository(repository)
@@ -327,11 +325,26 @@ pub async fn check_host_labels(
     Ok(())
 }
 
+async fn owns_host(store: &Store, scope: &Scope, host: &Host) -> Result<bool, StoreError> {
+    let projects = store.shared_projects_on(host.id.clone()).await?;
+    Ok(projects.iter().all(|snapshot| scope.allows_project(&snapshot.project.name)))
+}
+
+/// Whether the caller's role and scope allow changes to a host that it can see.
+pub(crate) async fn may_change_host(store: &Store, caller: &Caller, host: &Host) -> Result<bool, StoreError> {
+    if caller.role() < Role::Operator {
+        return Ok(false);
+    }
+    match caller.scope() {
+        Some(scope) => owns_host(store, scope, host).await,
+        None => Ok(true),
+    }
+}
+
 impl Runtime {
     /// Whether every project on a host is in the scope.
     pub async fn scope_owns_host(&self, scope: &Scope, host: &Host) -> Result<bool, StoreError> {
-        let projects = self.services.store.projects_on(host.id.clone()).await?;
-        Ok(projects.iter().all(|snapshot| scope.allows_project(&snapshot.project.name)))
+        owns_host(&self.services.store, scope, host).await
     }
 
     /// Whether a DNS name is used, and only by projects of the scope.

@@ -48,7 +48,12 @@ fn affected<'a>(claims: &[Claim<'a>], name: &str) -> Vec<Claim<'a>> {
 
 /// A scoped caller needs an exact name that only its projects serve. `adding` means that the caller is about to claim
 /// the name.
-fn authorize(caller: &Caller, rows: &IngressRows, name: &str, adding: bool) -> Result<(), ApiError> {
+pub(super) fn authorize(
+    caller: &Caller,
+    rows: &IngressRows,
+    name: &str,
+    adding: bool,
+) -> Result<(), ApiError> {
     if name.starts_with('*') {
         return caller.require_unscoped("changing the rules of a wildcard");
     }
@@ -60,6 +65,15 @@ fn authorize(caller: &Caller, rows: &IngressRows, name: &str, adding: bool) -> R
     caller.require_unscoped("changing the rules of a name that is not served by your projects alone")
 }
 
+/// A scoped caller sees the rules that apply to its projects.
+pub(crate) fn is_visible(caller: &Caller, claims: &[Claim<'_>], rules: &Rules) -> bool {
+    caller.scope().is_none()
+        || affected(claims, &rules.name)
+            .iter()
+            .map(|it| &it.project.project.name)
+            .any(|project| caller.can_access_project(project) && rules.applies_to(project))
+}
+
 /// Lists access rules.
 #[utoipa::path(get, path = "/domain-rules", operation_id = "list_domain_rules", tag = "ingress",
     responses((status = OK, description = "By name and path.", body = DomainRulesList)))]
@@ -67,18 +81,11 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Dom
     let ingress = &context.services.ingress;
     let snapshot = ingress.snapshot().await?;
     let claims = snapshot.rows.domains.claims();
-    let is_visible = |rules: &&Rules| {
-        caller.scope().is_none()
-            || affected(&claims, &rules.name)
-                .iter()
-                .map(|it| &it.project.project.name)
-                .any(|project| caller.can_access_project(project) && rules.applies_to(project))
-    };
     let items = snapshot
         .rows
         .rules
         .iter()
-        .filter(is_visible)
+        .filter(|rules| is_visible(&caller, &claims, rules))
         .map(|it| with_warnings(ingress, &snapshot, &claims, it));
     Ok(Json(DomainRulesList { items: items.collect() }))
 }
@@ -228,7 +235,7 @@ fn audit_details(rules: &Rules, old: &Rules) -> Value {
         "forward_auth": forward_auth, "headers": headers})
 }
 
-fn view(rules: &Rules) -> DomainRules {
+pub(super) fn view(rules: &Rules) -> DomainRules {
     let AccessRules { path, redirect, allow, users, forward_auth, headers } = rules.access.clone();
     DomainRules {
         name: rules.name.clone(),

@@ -356,7 +356,12 @@ impl Connection {
         if !services.live.with_entry(id, |entry| std::mem::replace(&mut entry.state.is_compared, true)) {
             services.records_due.notify_one();
         }
-        let waits = !services.live.with_entry(id, |entry| entry.state.has_caught_up)
+        let has_caught_up = services.live.with_entry(id, |entry| entry.state.has_caught_up);
+        // A takeover has no deadline, because its hosts serve only for as long as they keep their states.
+        if !has_caught_up && services.store.recovery_progress().await?.taking_over.contains_key(&*id) {
+            return Ok(true);
+        }
+        let waits = !has_caught_up
             && services.live.supports(id, host_proto::records::FEATURE)
             && self.started.elapsed() < services.live.timers.offline_after * 2
             && services.store.host(id.as_str()).await?.is_some_and(|it| it.adopting);

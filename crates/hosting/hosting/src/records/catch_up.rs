@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::Host;
 use hosting_store::project_records::{Import, ProjectRecord};
+use hosting_store::recovery::RecoveryProgress;
 use scheduler::Presence;
 use server_base::http::problem::ApiError;
 use server_base::{clock, error_chain};
@@ -40,7 +41,7 @@ impl Replicator {
         for host in &unanswered {
             self.import_from(host, &hosts).await;
         }
-        self.resume_states(&hosts);
+        self.resume_states(&hosts, &store.recovery_progress().await?);
         if !self.knows_all_that_runs(&hosts) {
             return Ok(());
         }
@@ -145,11 +146,11 @@ impl Replicator {
     }
 
     /// Lets held hosts be sent states again, once every host that may have a newer record has been asked.
-    fn resume_states(&self, hosts: &[Host]) {
+    fn resume_states(&self, hosts: &[Host], progress: &RecoveryProgress) {
         if hosts.iter().any(|host| self.is_yet_to_be_asked(host)) {
             return;
         }
-        for host in self.by_host.keys() {
+        for host in self.by_host.keys().filter(|host| !progress.taking_over.contains_key(*host)) {
             self.context.services.live.with_entry(host, |entry| entry.state.has_caught_up = true);
         }
     }

@@ -12,6 +12,7 @@ use hosting_core::live::LinkCommand;
 use hosting_core::services::Services;
 use hosting_store::project_records::{FORMAT, ProjectRecord};
 use model::RunningTime;
+use server_base::secrets::Sealer;
 use tokio::sync::mpsc;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,6 +39,12 @@ fn sealed_as(project: &ProjectId) -> String {
 pub(super) fn seal(services: &Services, project: &ProjectId, record: &ProjectRecord) -> Option<String> {
     let sealed = services.sealer.seal(&sealed_as(project), &serde_json::to_vec(record).ok()?).ok()?;
     Some(STANDARD.encode(sealed.ciphertext)).filter(|text| text.len() <= MAX_RECORD)
+}
+
+/// `None` unless this key sealed it for this project.
+pub fn open_record(sealer: &Sealer, project: &ProjectId, content: &str) -> Option<ProjectRecord> {
+    let ciphertext = STANDARD.decode(content).ok()?;
+    serde_json::from_slice(&sealer.open_ciphertext(&sealed_as(project), ciphertext).ok()?).ok()
 }
 
 impl HostRecords {
@@ -76,8 +83,7 @@ impl HostRecords {
     ) -> Option<ProjectRecord> {
         let request =
             RecordsRequest { read: Some(format!("{project}-{version}")), ..RecordsRequest::default() };
-        let ciphertext = STANDARD.decode(self.request(services, request).await?).ok()?;
-        serde_json::from_slice(&services.sealer.open_ciphertext(&sealed_as(project), ciphertext).ok()?).ok()
+        open_record(&services.sealer, project, &self.request(services, request).await?)
     }
 
     pub(super) async fn write(&mut self, services: &Services, subject: &str, version: &str, content: &str) {

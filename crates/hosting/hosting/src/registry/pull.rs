@@ -23,9 +23,9 @@ pub(super) async fn allows(
 ) -> Result<bool, StoreError> {
     let projects = context.store.host_rows(host.clone()).await?.map(|it| it.projects).unwrap_or_default();
     let specs = projects.iter().flat_map(|it| specs_on(it, host));
-    let address = super::address(context);
+    let address = context.public_authority();
     let allowed: BTreeSet<_> =
-        specs.flat_map(|it| references(it, address, repository)).map(str::to_owned).collect();
+        specs.flat_map(|it| references(it, &address, repository)).map(str::to_owned).collect();
     let contents = |references| context.store.image_contents(repository.to_owned(), references);
     if allowed.contains(reference) || contents(Some(allowed)).await?.contains(reference) {
         return Ok(true);

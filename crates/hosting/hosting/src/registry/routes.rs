@@ -59,7 +59,7 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Ima
             .filter(|it| caller.can_access_project(it.split('/').next().unwrap_or_default()))
             .collect(),
     });
-    Ok(Json(ImageList { address: super::address(&context).to_owned(), size_bytes, items: items.collect() }))
+    Ok(Json(ImageList { address: context.public_authority(), size_bytes, items: items.collect() }))
 }
 
 /// Deletes a tag, or a manifest with its tags, unless a release needs it. Requires the operator role.

@@ -7,16 +7,16 @@ use hosting_api::services::{
     Release as ReleaseJson, ReleaseList, Rollback, Scale, Service as ServiceJson, ServiceList,
 };
 use hosting_core::services::Services;
+use hosting_core::services::deploy::release_changes;
 use hosting_core::services::deploy::{DeployError, DeploymentPlan};
 use hosting_model::hosting::{ProjectSnapshot, Release};
 use model::Role;
-use scheduler::describe;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParams};
 
-use super::projects::{deployment_response, find};
+use super::projects::{deployment_response, find, is_in_trash};
 use super::service_json;
 use crate::context::Context;
 use crate::context::plans::{DryRun, preview, retry_on_conflict};
@@ -24,7 +24,7 @@ use crate::context::plans::{DryRun, preview, retry_on_conflict};
 /// Maximum number of releases listed.
 const MAX_RELEASES: u32 = 200;
 
-/// Lists services with their replicas.
+/// Lists services with their replicas. A project in the trash is left out once it has no replicas.
 #[utoipa::path(get, path = "/services", operation_id = "list_services", tag = "services",
     params(("project" = Option<String>, Query, description = "Filter by project.")),
     responses((status = OK, description = "The services, sorted by project and name.", body = ServiceList)))]
@@ -40,8 +40,13 @@ pub(super) async fn list(
         None => context.store.project_snapshots().await?,
     };
     projects.retain(|snapshot| caller.can_access_project(&snapshot.project.name));
-    let projects = projects.iter().map(AsRef::as_ref).collect();
-    let services = service_json::services_of_each(&context, projects, &hosts).await?;
+    let mut listed: Vec<&ProjectSnapshot> = Vec::new();
+    for snapshot in &projects {
+        if !snapshot.replicas.is_empty() || !is_in_trash(&context, snapshot).await? {
+            listed.push(snapshot);
+        }
+    }
+    let services = service_json::services_of_each(&context, listed, &hosts).await?;
     Ok(Json(ServiceList { items: services.into_iter().flatten().collect() }))
 }
 
@@ -93,9 +98,7 @@ pub(super) async fn releases(
         author: release.author.clone(),
         message: release.message.clone(),
         created_at: rfc3339(release.created_at),
-        changes: before(release)
-            .map(|before| describe::changes(&before.spec, &release.spec))
-            .unwrap_or_default(),
+        changes: before(release).map(|before| release_changes(before, release)).unwrap_or_default(),
     });
     Ok(Json(ReleaseList { items: items.collect() }))
 }

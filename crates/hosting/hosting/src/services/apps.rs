@@ -34,20 +34,31 @@ pub fn settings(app: &App, volumes: &[String]) -> Result<Settings, String> {
     settings.validate().map(|()| settings)
 }
 
-/// Gives each database a password. One that is set stays, because a volume may have been set up with it.
+/// A password for each database that has none. One that is set stays, because a volume may have been set up with it.
+async fn new_passwords(
+    store: &Store,
+    project: &str,
+    settings: &Settings,
+) -> Result<BTreeMap<String, String>, ApiError> {
+    let stored = store.project_variables(project.to_owned()).await?;
+    let names = settings.databases.iter().map(|database| database.password_variable());
+    let mut passwords = BTreeMap::new();
+    for name in names.filter(|name| !stored.iter().any(|variable| variable.name == *name)) {
+        let bytes = server_base::random::bytes::<24>().map_err(|error| ApiError::internal(&error))?;
+        passwords.insert(name, hex::encode(bytes));
+    }
+    Ok(passwords)
+}
+
+/// Gives each database a password, and stores it as a project variable.
 pub async fn generate_passwords(
     store: &Store,
     caller: &Caller,
     project: &str,
     settings: &Settings,
 ) -> Result<(), ApiError> {
-    let stored = store.project_variables(project.to_owned()).await?;
-    let names = settings.databases.iter().map(|database| database.password_variable());
-    let mut changes = BTreeMap::new();
-    for name in names.filter(|name| !stored.iter().any(|variable| variable.name == *name)) {
-        let bytes = server_base::random::bytes::<24>().map_err(|error| ApiError::internal(&error))?;
-        changes.insert(name, Some(hex::encode(bytes)));
-    }
+    let passwords = new_passwords(store, project, settings).await?;
+    let changes: BTreeMap<_, _> = passwords.into_iter().map(|(name, value)| (name, Some(value))).collect();
     if changes.is_empty() {
         return Ok(());
     }
@@ -97,13 +108,8 @@ pub async fn require_not_rolled_back(
     Ok(())
 }
 
-/// A project's stored files with more databases and volumes. It stores the passwords, and deploys nothing.
-pub async fn files_with(
-    store: &Store,
-    caller: &Caller,
-    project: &str,
-    additions: Additions,
-) -> Result<Added, ApiError> {
+/// A project's stored files with more databases and volumes. It stores nothing: their redeployment makes the passwords.
+pub async fn files_with(store: &Store, project: &str, additions: Additions) -> Result<Added, ApiError> {
     let invalid = |text: String| ApiError::unprocessable(None, text);
     let Additions { service, databases, volumes } = additions;
     let settings = settings(&App { service, databases, ..App::default() }, &volumes).map_err(invalid)?;
@@ -132,14 +138,13 @@ pub async fn files_with(
     };
     let mut files = request.files;
     if !generated.text.is_empty() {
-        generate_passwords(store, caller, project, &settings).await?;
         files.push(TextFile { name: OVERRIDE_FILE.to_owned(), text: generated.text });
     }
     Ok(Added { source: None, files, warnings: generated.warnings })
 }
 
 /// Returns the Compose files for an image, or adds to given ones, and stores the passwords of new databases as project
-/// variables. It deploys nothing. Requires the operator role.
+/// variables, unless it is a dry run. It deploys nothing. Requires the operator role.
 #[utoipa::path(post, path = "/projects/{project}/app-files", operation_id = "write_app_files", tag = "services",
     request_body = NewApp,
     params(("project" = String, Path, description = "The project's name; it need not be deployed yet.")),
@@ -154,7 +159,8 @@ pub(super) async fn write(
     let project = project_name(&project)?;
     let invalid = |field: &str, text: String| ApiError::unprocessable(Some(field.to_owned()), text);
     let settings = settings(&body.app, &[]).map_err(|error| invalid("app", error))?;
-    let variables = context.services.variables_after(&project, &BTreeMap::new()).await?;
+    let mut variables = context.services.variables_after(&project, &BTreeMap::new()).await?;
+    variables.extend(body.variables);
     let mut files = body.files;
     let (name, generated) = match body.image {
         Some(image) if files.is_empty() => {
@@ -182,7 +188,11 @@ pub(super) async fn write(
     if !generated.text.is_empty() {
         files.push(TextFile { name: name.to_owned(), text: generated.text });
     }
+    if body.dry_run {
+        let passwords = new_passwords(&context.store, &project, &settings).await?;
+        return Ok(Json(AppFiles { files, warnings: generated.warnings, passwords }));
+    }
     generate_passwords(&context.store, &caller, &project, &settings).await?;
     context.hub.projects_changed([project]);
-    Ok(Json(AppFiles { files, warnings: generated.warnings }))
+    Ok(Json(AppFiles { files, warnings: generated.warnings, passwords: BTreeMap::new() }))
 }

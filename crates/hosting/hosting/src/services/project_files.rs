@@ -34,12 +34,21 @@ pub(super) async fn list(
     let snapshot = find(&context, &project).await?;
     let files = context.store.files_of(snapshot.project.id.clone()).await?;
     let items = files.into_iter().filter(|file| file.kind == FileKind::Secret).map(|file| {
-        let uses = |service: &&hosting_model::hosting::Service| {
-            let release = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
-            release.is_some_and(|release| release.files.values().any(|id| *id == file.id))
-        };
+        let key = (file.kind, file.name.clone());
+        let mut used_by = Vec::new();
+        let mut outdated_in = Vec::new();
+        for service in &snapshot.services {
+            let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
+            let mut releases = snapshot.desired(service).release.into_iter().chain(current);
+            let Some(mounted) = releases.find_map(|release| release.files.get(&key)) else { continue };
+            used_by.push(service.name.clone());
+            if *mounted != file.id {
+                outdated_in.push(service.name.clone());
+            }
+        }
         SecretJson {
-            used_by: snapshot.services.iter().filter(uses).map(|service| service.name.clone()).collect(),
+            used_by,
+            outdated_in,
             name: file.name.clone(),
             version: file.number,
             size_bytes: file.size_bytes,

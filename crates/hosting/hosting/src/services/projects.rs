@@ -11,11 +11,12 @@ use hosting_api::services::{
     Deploy, DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson,
     ProjectList, Volume,
 };
-use hosting_core::services::deploy::{DeployError, render};
+use hosting_core::services::deploy::{DeployError, is_removed, render};
 use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica, RiskKind,
 };
 use hosting_model::states::DeployedState;
+use hosting_store::trash::Item;
 use model::Role;
 use model::scope::{owning_project, preview_variables};
 use server_base::clock::rfc3339;
@@ -58,7 +59,9 @@ pub(super) async fn show(
     PathParam(name): PathParam,
 ) -> Result<Json<ProjectJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
-    let snapshot = find(&context, &name).await?;
+    let Some(snapshot) = context.store.project(name.as_str()).await? else {
+        return Err(missing_project(&context, &name).await?);
+    };
     let services = service_json::services(&context, &snapshot, &hosts).await?;
     let origin = Some(hosting_core::services::deploy::origin(&context.store, &snapshot).await?);
     let scheduled = context.store.volumes_scheduled_by_command(&snapshot.project.name).await?;
@@ -303,7 +306,16 @@ pub(super) async fn show_deployment(
     PathParam(id): PathParam,
 ) -> Result<Json<DeploymentJson>, ApiError> {
     let deployment = find_deployment(&context, &id).await?;
-    Ok(Json(service_json::redact_for_caller(&caller, load_deployment_json(&context, &deployment).await?)))
+    let mut json = load_deployment_json(&context, &deployment).await?;
+    if let Some(mut plan) = context.store.deployment_plan(deployment.id).await? {
+        for service in &mut json.services {
+            service.plan = plan.services.remove(&service.name);
+        }
+        // Someone else's plan may name projects outside the caller's scope.
+        let may_read = caller.scope().is_none() || caller.name() == deployment.created_by;
+        json.plan = may_read.then_some(plan.text);
+    }
+    Ok(Json(service_json::redact_for_caller(&caller, json)))
 }
 
 /// Aborts a running deployment and rolls its services back. Requires the operator role.
@@ -371,6 +383,24 @@ pub async fn find(context: &Context, name: &str) -> Result<ProjectSnapshot, ApiE
     found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}")))
 }
 
+/// The error for a name that no project has. The trash may have one that had it.
+async fn missing_project(context: &Context, name: &str) -> Result<ApiError, ApiError> {
+    let trash = context.store.trash().await?;
+    if trash.iter().any(|entry| entry.project == name && matches!(entry.item, Item::Project(_))) {
+        let text = format!("there is no project {name}; it is in the trash: muster trash restore {name}");
+        return Ok(ApiError::in_trash(text));
+    }
+    Ok(ApiError::not_found(format!("there is no project {name}")))
+}
+
+/// A project has its entry from the start of its removal, which can still be aborted.
+pub(super) async fn is_in_trash(context: &Context, snapshot: &ProjectSnapshot) -> Result<bool, ApiError> {
+    if !is_removed(snapshot) || snapshot.services.iter().any(|service| service.current.is_some()) {
+        return Ok(false);
+    }
+    Ok(context.store.trash_entry(snapshot.project.id.as_str()).await?.is_some())
+}
+
 /// Loads a deployment by its number.
 pub async fn find_deployment(context: &Context, id: &str) -> Result<Deployment, ApiError> {
     let number: i64 =
@@ -411,6 +441,7 @@ async fn project_json(
         kind: snapshot.project.kind().into(),
         production: snapshot.project.production().map(str::to_owned),
         lock: super::kinds::lock_json(context, caller, &snapshot.project),
+        in_trash: is_in_trash(context, snapshot).await?,
         conditions: service_json::project_conditions(&services),
         services,
         deployment,
@@ -487,6 +518,7 @@ async fn deployment_json(
             reason,
             waits_for: pending_reason,
             changes: changes.lines,
+            plan: None,
             ready: working(&new),
             old_ready: working(&old),
             wanted: target.map_or(0, |release| snapshot.replica_count(release)),
@@ -496,7 +528,7 @@ async fn deployment_json(
         id: deployment.id.0.to_string(),
         project: snapshot.project.name.clone(),
         state: deployment.state.as_str().to_owned(),
-        reason: deployment.reason.clone(),
+        reason: deployment.failure.as_ref().map(ToString::to_string),
         services,
         created_by: deployment.created_by.clone(),
         message: deployment.message.clone(),
@@ -507,5 +539,6 @@ async fn deployment_json(
         aborted: deployment.aborted,
         next_step: next_step(&snapshot.project.name, deployment, has_other_variables),
         undoes: deployment.data.undoes.map(|id| id.0.to_string()),
+        plan: None,
     })
 }

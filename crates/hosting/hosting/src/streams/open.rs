@@ -81,10 +81,9 @@ impl StreamClient {
         match context.services.live.has_feature(&replica.host_id, FEATURE) {
             None => return Err(StreamFailure(503, format!("host {host} is not connected"))),
             Some(false) => {
-                return Err(StreamFailure(
-                    409,
-                    crate::upgrades::outdated_agent_message(&host, "exec and port-forward"),
-                ));
+                let text =
+                    format!("the agent on {host} is too old; upgrade this host with muster hosts upgrade");
+                return Err(StreamFailure(409, text));
             }
             Some(true) => {}
         }

@@ -19,7 +19,7 @@ use server_base::http::request::{Body, PathParam};
 use server_base::routes;
 use utoipa_axum::router::OpenApiRouter;
 
-use super::{outdated_agent_message, waves};
+use super::waves;
 use crate::Context;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -148,7 +148,6 @@ async fn binaries(context: &Context, new: &NewHostUpgrade) -> Result<Vec<Binary>
         if all.iter().any(|known| known.arch == arch) {
             return Err(invalid("binaries", format!("there are two binaries for {arch}")));
         }
-        let signature = signature.trim_start_matches('\u{feff}').to_owned();
         if !is_signature(&signature) {
             return Err(invalid(
                 "binaries",
@@ -178,7 +177,10 @@ async fn hosts(context: &Context, new: &NewHostUpgrade) -> Result<Vec<HostProgre
         let (name, arch) = (host.name.clone(), host.facts.arch.clone());
         let reason = match context.services.live.has_feature(&host.id, FEATURE) {
             None => Some(format!("{name} is not connected")),
-            Some(false) => Some(outdated_agent_message(&name, "self-upgrade")),
+            Some(false) => Some(format!(
+                "the agent on {name} cannot upgrade itself; upgrade this host: replace its muster binary and \
+                 run `systemctl restart muster-agent` there"
+            )),
             Some(true) => (!new.binaries.iter().any(|known| known.arch == arch))
                 .then(|| format!("{name} needs a binary for {arch}")),
         };

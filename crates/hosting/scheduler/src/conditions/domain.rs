@@ -80,7 +80,7 @@ fn certificate_problem(facts: &DomainFacts<'_>) -> Option<Condition> {
     let warning_start = warn_at(certificate, facts.acme_directory);
     if warning_start <= now {
         let hours = certificate.not_after.since(now).as_secs() / 3600;
-        let left = if hours < 48 { format!("{} h", hours + 1) } else { format!("{} days", hours / 24 + 1) };
+        let left = model::duration::describe_rounded_up(std::time::Duration::from_hours(hours + 1));
         let expiring = Condition::unmet(rule, "expiring", message(&format!("expires within {left}")));
         return Some(expiring.since(facts.calendar.to_running(warning_start, facts.now)));
     }

@@ -69,7 +69,7 @@ pub struct DataAtRisk {
 impl DataAtRisk {
     fn add_to(self, mut offline: Condition, host: &str) -> Condition {
         if let Some(loss) = self.max_loss {
-            let loss = crate::storage::data_sets::rounded_up(loss);
+            let loss = model::duration::describe_rounded_up(loss);
             offline.message =
                 format!("{} Restoring its backups elsewhere loses up to {loss} of writes.", offline.message);
         }
@@ -304,6 +304,13 @@ impl HostFacts<'_> {
             let line = self.describe_adoption(&next_step);
             let summary = "removes nothing, because the server's data is older than its state";
             faults.push(Fault::new("adopting", summary, next_step).listed_as(vec![line]));
+        }
+        if self.host.has_outdated_agent() {
+            let summary = "runs an agent that is too old, so it gets no new containers, jobs or backups";
+            let version = &self.host.agent_version;
+            let line = format!("its agent {version} is too old for this server; see muster hosts upgrade");
+            let next_step = "muster hosts upgrade --help".to_owned();
+            faults.push(Fault::new("agent_outdated", summary, next_step).listed_as(vec![line]));
         }
         if !self.incidents.is_empty() {
             let summary = "had an incident in the last hour";

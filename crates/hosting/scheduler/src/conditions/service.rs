@@ -6,6 +6,7 @@ use std::time::Duration;
 use host_proto::id::ReplicaId;
 use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Service, Task,
+    VolumePlacement,
 };
 use hosting_model::service::image_update::{Action, Check, State, TrackedImage};
 use hosting_model::states::{ReplicaStatus, ServiceState};
@@ -98,11 +99,7 @@ pub fn is_updating(snapshot: &ProjectSnapshot, service: &Service) -> bool {
     snapshot
         .deployment
         .iter()
-        .any(|deployment| !deployment.state.is_finished() && item(deployment, service).is_some())
-}
-
-fn item<'a>(deployment: &'a Deployment, service: &Service) -> Option<&'a DeploymentItem> {
-    deployment.items.iter().find(|item| item.service_id == service.id)
+        .any(|deployment| !deployment.state.is_finished() && deployment.item(&service.id).is_some())
 }
 
 fn has_failed(item: &DeploymentItem) -> bool {
@@ -172,7 +169,14 @@ impl ServiceFacts<'_> {
             let unknown = outage_condition(down, format!("Service {subject} may be down"), awaited);
             return vec![unknown, condition(degraded, &partial)];
         }
-        let unavailable = condition(down, if outage.is_expected { &partial } else { "is down" });
+        let mut unavailable = condition(down, if outage.is_expected { &partial } else { "is down" });
+        // After a recovery, the status lists the data that needs a person, and not each service behind it.
+        if outage.host.is_none()
+            && let Some(lost) = awaited_data(self.snapshot, service)
+        {
+            unavailable =
+                unavailable.restating(Rule::VolumeMissing, crate::storage::subject_name(self.snapshot, lost));
+        }
         // A degraded service that goes down has not recovered.
         let masked = masked_by(&unavailable, degraded, subject);
         vec![unavailable, masked]
@@ -232,7 +236,7 @@ impl ServiceFacts<'_> {
     fn deployed(&self, service: &Service, subject: &str) -> Condition {
         let rule = Rule::DeploymentFailed;
         let Some(deployment) = self.recent_deployment(service) else { return Condition::met(rule) };
-        let is_culprit = item(deployment, service).is_some_and(has_failed);
+        let is_culprit = deployment.item(&service.id).is_some_and(has_failed);
         let (reason, outcome) = match deployment.state {
             DeploymentState::Done | DeploymentState::Superseded => return Condition::met(rule),
             DeploymentState::Running => return self.deploying(service, subject, deployment),
@@ -264,8 +268,7 @@ impl ServiceFacts<'_> {
         if let Some(advice) = crate::migration::advice(&self.snapshot.project.name, deployment) {
             message.push_str(&format!(" {advice}"));
         }
-        // Further lines are logs, which not every role may read.
-        let cause = deployment.reason.as_deref().and_then(|reason| reason.lines().next());
+        let cause = deployment.failure.as_ref().map(|failure| failure.headline());
         let condition = Condition::unmet(rule, reason, message)
             .detail(cause.unwrap_or_default())
             .since(deployment.finished_at)
@@ -279,7 +282,7 @@ impl ServiceFacts<'_> {
     /// The service's latest deployment, unless it ended too long ago to need attention.
     fn recent_deployment(&self, service: &Service) -> Option<&Deployment> {
         let all = self.deployments.iter().chain(&self.snapshot.deployment);
-        let own = all.filter(|deployment| item(deployment, service).is_some());
+        let own = all.filter(|deployment| deployment.item(&service.id).is_some());
         let latest = own.max_by_key(|deployment| deployment.id)?;
         // A service that kept its old release is no part of the rollback.
         let undoes_it = |later: &Deployment| {
@@ -348,6 +351,25 @@ impl ServiceFacts<'_> {
         let masked = masked_by(&unchecked, outdated, subject);
         vec![unchecked, masked]
     }
+}
+
+/// The lost volume that a service waits for, or that one of its dependencies does.
+fn awaited_data<'a>(snapshot: &'a ProjectSnapshot, service: &'a Service) -> Option<&'a VolumePlacement> {
+    let mut seen = BTreeSet::from([&service.name]);
+    let mut waiting = vec![service];
+    while let Some(next) = waiting.pop() {
+        let Some(release) = snapshot.desired(next).release else { continue };
+        let awaited = crate::restore::awaited(snapshot, next, Some(release));
+        if let Some(lost) = awaited.filter(|volume| volume.state.lost) {
+            return Some(lost);
+        }
+        for dependency in &release.spec.depends_on {
+            if seen.insert(&dependency.service) {
+                waiting.extend(snapshot.service(&dependency.service));
+            }
+        }
+    }
+    None
 }
 
 fn outage_condition(rule: Rule, state: String, outage: &Outage) -> Condition {

@@ -61,6 +61,7 @@ pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> R
         canary: None,
         image_updates: Default::default(),
         preview_password: None,
+        inherited_hashes: Default::default(),
         rehearse: Rehearse::Optional,
         backup: None,
     };

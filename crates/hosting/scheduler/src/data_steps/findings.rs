@@ -24,8 +24,9 @@ pub enum DataWarning {
     #[error("{service}: cannot tell whether {from} to {to} is a major upgrade; use tags with a version")]
     UnknownVersion { service: String, from: String, to: String },
     #[error(
-        "{service}: cannot tell whether {to} sorts text as {from} does, which its indexes rely on; run \
-         `reindexdb --all` afterwards, or set x-muster.major_upgrade: reload"
+        "{service}: cannot tell whether {to} sorts text as {from} does, which its indexes rely on; Muster \
+         rebuilds them if an image that is built from the official one reports another collation, and \
+         x-muster.major_upgrade: reload always does"
     )]
     UnknownCollation { service: String, from: String, to: String },
 }

@@ -32,7 +32,7 @@ impl DataInputs<'_> {
         }
         // The deployment that this one replaces may already have migrated, and waiting would bring the old code back.
         let begun = self.snapshot.deployment.as_ref().map(|running| &running.data);
-        if let Some(begun) = begun.filter(|data| !data.is_pending() && !data.schemas.is_empty()) {
+        if let Some(begun) = begun.filter(|data| is_carried_out(data) && !data.schemas.is_empty()) {
             return inherit(plan, begun);
         }
         if !self.targets.iter().any(|(service, _)| self.may_migrate(service)) {
@@ -118,6 +118,12 @@ impl DataInputs<'_> {
             plan.steps.backups.push(backup);
         }
     }
+}
+
+/// An abort or a failure also ends the steps, but leaves work undone. No new code has then run on the data.
+fn is_carried_out(steps: &DataSteps) -> bool {
+    let is_read = steps.schemas.iter().all(|check| !check.before.is_pending());
+    !steps.is_pending() && is_read && !steps.backups.iter().any(LinkedBackup::is_pending)
 }
 
 fn inherit(plan: &mut DataPlan, begun: &DataSteps) {

@@ -83,6 +83,12 @@ fn is_scratch_directory(target: &str) -> bool {
     !is_file && target.split('/').any(|component| SCRATCH_NAMES.contains(&component))
 }
 
+/// Whether [`cut_off`] has made a replica.
+pub(crate) fn is_cut_off(spec: &wire::ReplicaSpec) -> bool {
+    spec.engine.network_mode() == Some("none")
+        && spec.extra_hosts.contains(&format!("{}:127.0.0.1", spec.service))
+}
+
 fn cut_off(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::ReplicaSpec) {
     spec.networks.clear();
     spec.engine.host_config.insert("NetworkMode".to_owned(), "none".into());

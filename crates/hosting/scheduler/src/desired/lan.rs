@@ -15,7 +15,7 @@ use hosting_model::service::TelemetryRole;
 use super::routes;
 
 const fn block(octets: [u8; 4], prefix: u8) -> Subnet {
-    Subnet { base: Ipv4Addr::new(octets[0], octets[1], octets[2], octets[3]), prefix }
+    Subnet::containing(Ipv4Addr::new(octets[0], octets[1], octets[2], octets[3]), prefix)
 }
 
 /// Link-local addresses, and the others at which clouds serve a machine's metadata.
@@ -148,12 +148,12 @@ fn without(range: Subnet, hole: Subnet) -> Vec<Subnet> {
     if !range.overlaps(hole) {
         return vec![range];
     }
-    if range.prefix >= hole.prefix {
+    if range.prefix() >= hole.prefix() {
         return Vec::new();
     }
-    let prefix = range.prefix + 1;
+    let prefix = range.prefix() + 1;
     let halves = [range.first(), range.first() | (1 << (32 - prefix))];
-    halves.into_iter().flat_map(|base| without(Subnet { base: base.into(), prefix }, hole)).collect()
+    halves.into_iter().flat_map(|base| without(Subnet::containing(base.into(), prefix), hole)).collect()
 }
 
 fn outbound(source: &Source, range: Subnet, action: Action) -> Option<FirewallRule> {

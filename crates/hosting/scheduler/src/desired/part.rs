@@ -52,6 +52,11 @@ impl Part {
         part.add_containers(project, host);
         for spec in &mut part.replicas {
             part.joins_namespaces |= namespaces::join_other_projects(all, host, spec);
+            let release = project.releases.get(&spec.release_id);
+            if let Some(hash) = release.and_then(|release| release.spec.inherited_hashes.get(&spec.spec_hash))
+            {
+                spec.spec_hash.clone_from(hash);
+            }
         }
         // The host knows a shared network by its engine ID.
         for attachment in part.replicas.iter_mut().flat_map(|spec| &mut spec.networks) {

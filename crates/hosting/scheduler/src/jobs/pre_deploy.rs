@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{ReleaseId, ServiceId};
 use host_proto::task::QuotingFailure;
-use hosting_model::hosting::{Deployment, ItemOutcome, ProjectSnapshot, Release, Service, Task, TaskKind};
+use hosting_model::hosting::{
+    Deployment, DeploymentStage, ItemOutcome, ProjectSnapshot, Release, Service, Task, TaskKind,
+};
 use hosting_model::service::{JobSpec, Order};
 
 use super::{FailedJob, JobInputs, JobStep, create, dependencies};
@@ -25,12 +27,11 @@ impl<'a> JobInputs<'a> {
     /// Runs each service's pre-deploy jobs in name order, once its dependencies are deployed.
     pub(super) fn pre_deploy(&self, step: &mut JobStep) {
         let Some(deployment) = running_deployment(self.snapshot) else { return };
-        if deployment.data.is_pending() {
-            step.held = crate::data_steps::held(deployment);
+        if self.awaits_rehearsal || deployment.stage != DeploymentStage::Updating {
             return;
         }
-        // An undo restores data that its releases' jobs have already migrated, and a failure ends the rest.
-        if deployment.data.undoes.is_some() || deployment.undecided_failure().is_some() {
+        // An undo restores data that its releases' jobs have already migrated.
+        if deployment.data.undoes.is_some() {
             return;
         }
         let mut pending = PendingJobs::new();

@@ -16,7 +16,7 @@ const PREFIX: u8 = 22;
 const SIZE: u32 = 1 << (32 - PREFIX);
 
 fn block_at(address: u32) -> Subnet {
-    Subnet { base: Ipv4Addr::from(address - address % SIZE), prefix: PREFIX }
+    Subnet::containing(address.into(), PREFIX)
 }
 
 /// Who has routed subnets in a block.
@@ -41,7 +41,7 @@ impl Topology {
     pub(super) fn assign_blocks(&self, pool: Subnet, mesh_range: Subnet) -> BTreeMap<HostId, Vec<Subnet>> {
         let mut blocks: BTreeMap<HostId, Vec<Subnet>> = BTreeMap::new();
         // The pool is smaller than one block.
-        if pool.prefix > PREFIX {
+        if pool.prefix() > PREFIX {
             return blocks;
         }
         let mut owners = BTreeMap::new();
@@ -52,7 +52,7 @@ impl Topology {
                 obstacles.push(segment.network.subnet);
             }
             let Some(routed) = routed else { continue };
-            let is_wider_than_block = routed.prefix < PREFIX;
+            let is_wider_than_block = routed.prefix() < PREFIX;
             if is_wider_than_block {
                 obstacles.push(routed);
                 continue;
@@ -71,7 +71,7 @@ impl Topology {
         obstacles.retain(|obstacle| obstacle.overlaps(pool));
         for (block, owner) in owners {
             let Owner::Host(host) = owner else { continue };
-            if pool.contains(block.base) && !obstacles.iter().any(|obstacle| obstacle.overlaps(block)) {
+            if pool.contains(block.base()) && !obstacles.iter().any(|obstacle| obstacle.overlaps(block)) {
                 blocks.entry(host.clone()).or_default().push(block);
             }
         }

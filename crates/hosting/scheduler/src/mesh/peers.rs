@@ -73,7 +73,7 @@ impl Topology {
     fn encode_peer(&self, id: &HostId, member: &Member, endpoints: Vec<SocketAddr>) -> Item {
         let blocks = self.subnets.blocks_of(id);
         let subnets = self.routes(self.by_host.get(id)).map(|(_, subnet)| subnet);
-        let outside = subnets.filter(|subnet| !blocks.iter().any(|block| block.contains(subnet.base)));
+        let outside = subnets.filter(|subnet| !blocks.iter().any(|block| block.contains(subnet.base())));
         let subnets: BTreeSet<_> =
             outside.chain(blocks.iter().copied()).map(|subnet| subnet.to_string()).collect();
         Item::element(&Peer {

@@ -11,7 +11,7 @@ use super::{Refusal, allows, publishes, requirements, selects};
 use crate::blocks::usable_network;
 use crate::capacity::remaining_capacity;
 use crate::host_view::{HostView, Presence, find_view};
-use crate::mobility::has_old_agent;
+use crate::storage::current_release;
 use crate::{adoption, platform, published};
 
 /// The inputs for checking hosts for one replica.
@@ -40,10 +40,6 @@ impl HostFilter<'_> {
             return Err(refusal);
         }
         check_available(view)?;
-        // The service must stay in the mesh to reach its peers and to be reached.
-        if has_old_agent(host) && self.is_leaving_mesh_member() {
-            return Err(Refusal::AgentOutdated);
-        }
         if let Some(selector) = &placement.selector
             && !selects(selector, host)
         {
@@ -84,14 +80,6 @@ impl HostFilter<'_> {
             }
             _ => Ok(()),
         }
-    }
-
-    fn is_leaving_mesh_member(&self) -> bool {
-        let vacated = self.hosts.iter().filter(|view| view.failed_over || view.host.mode.is_draining());
-        let mut members = vacated.filter(|view| !has_old_agent(&view.host));
-        members.any(|view| {
-            self.snapshot.replicas_of(&self.service.id).any(|replica| replica.host_id == view.host.id)
-        })
     }
 
     /// The project's volumes of this name, on any host.
@@ -174,11 +162,17 @@ impl HostFilter<'_> {
             return Some(owner.clone());
         }
         let snapshot = self.snapshot;
+        let desired = |service: &Service| snapshot.desired(service).release;
+        let has_port = |release: Option<&Release>| release.is_some_and(|release| publishes(release, port));
+        // A service that waits for its update keeps its ports until it hands them over.
+        let is_waiting =
+            self.service.current.as_ref() == Some(&self.release.id) && !has_port(desired(self.service));
         for other in snapshot.services.iter().filter(|other| other.id != self.service.id) {
             let runs_here = snapshot
                 .replicas_of(&other.id)
                 .any(|replica| replica.host_id == view.host.id && replica.is_active());
-            if runs_here && snapshot.desired(other).release.is_some_and(|release| publishes(release, port)) {
+            let release = if is_waiting { current_release(snapshot, other) } else { desired(other) };
+            if runs_here && has_port(release) {
                 return Some(format!("{}/{}", snapshot.project.name, other.name));
             }
         }
@@ -220,6 +214,9 @@ fn check_available(view: &HostView) -> Result<(), Refusal> {
         Presence::Online => {}
         Presence::Awaited => return Err(Refusal::Awaited),
         Presence::Offline => return Err(Refusal::Offline),
+    }
+    if view.host.has_outdated_agent() {
+        return Err(Refusal::AgentOutdated);
     }
     if view.host.mode != HostMode::Normal {
         return Err(Refusal::Cordoned);

@@ -111,7 +111,7 @@ pub enum Refusal {
     NoRoomForPreview { available: u64, needed: u64 },
     /// The service needs host access, which the host does not permit.
     NoHostAccess,
-    /// Its agent lacks a feature that the service needs.
+    /// Its agent is older than the previous release.
     AgentOutdated,
     /// Its agent speaks the published wire format, which lacks a setting of the service.
     WireFormat { key: String },
@@ -168,7 +168,7 @@ impl fmt::Display for Refusal {
             Self::NoHostAccess => f.write_str(
                 "does not permit host access (run on that host: sudo muster agent host-access allow)",
             ),
-            Self::AgentOutdated => f.write_str("runs an agent that is too old for this service (upgrade it)"),
+            Self::AgentOutdated => f.write_str("runs an agent that is too old (see muster hosts upgrade)"),
             Self::WireFormat { key } => {
                 write!(f, "uses the published wire format, which cannot express {key}")
             }

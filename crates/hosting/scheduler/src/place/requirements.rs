@@ -1,10 +1,9 @@
-//! Placement checks for host access, agent capabilities, shared namespaces and fixed addresses.
+//! Placement checks for host access, shared namespaces and fixed addresses.
 
 use std::net::Ipv4Addr;
 
-use host_proto::desired::VolumeOrigin;
 use hosting_model::hosting::{Host, ProjectSnapshot, Release, Subnet};
-use hosting_model::service::{HostAccess, Mount, MountSource, NetworkSpec, ServiceSpec};
+use hosting_model::service::{HostAccess, NetworkSpec, ServiceSpec};
 
 use super::{NetworkConflict, Refusal, allows};
 use crate::blocks::existing_network;
@@ -13,9 +12,6 @@ use crate::host_view::HostView;
 /// Fails with the first requirement of a release that a host does not meet.
 pub(super) fn check(snapshot: &ProjectSnapshot, release: &Release, view: &HostView) -> Result<(), Refusal> {
     let spec = &release.spec;
-    if is_agent_outdated(spec, &view.host) {
-        return Err(Refusal::AgentOutdated);
-    }
     check_host_access(spec, &view.host)?;
     check_namespaces(snapshot, spec, &view.host)?;
     for network in &spec.shared.networks {
@@ -24,49 +20,6 @@ pub(super) fn check(snapshot: &ProjectSnapshot, release: &Release, view: &HostVi
         }
     }
     Ok(())
-}
-
-/// Whether a host permits host access; `None` if its agent predates that setting, engine overrides and mount options.
-fn permits_host_access(host: &Host) -> Option<bool> {
-    host.facts.docker.as_ref()?.host_access
-}
-
-fn is_agent_outdated(spec: &ServiceSpec, host: &Host) -> bool {
-    if !spec.domains.is_empty() && !host.facts.ingress {
-        return true;
-    }
-    if spec.container.wait_for_server && !host.facts.wait_for_server {
-        return true;
-    }
-    if spec.container.telemetry.is_some() && !host.facts.telemetry {
-        return true;
-    }
-    // An agent without overrides and mount options would run this with the wrong data or network.
-    permits_host_access(host).is_none() && (needs_overrides(spec) || needs_mount_options(spec, host))
-}
-
-fn needs_overrides(spec: &ServiceSpec) -> bool {
-    let engine = &spec.container.engine;
-    engine.network_mode().is_some()
-        || engine.joined_services().next().is_some()
-        || engine.config.contains_key("Volumes")
-}
-
-fn needs_mount_options(spec: &ServiceSpec, host: &Host) -> bool {
-    let mounts = &spec.container.mounts;
-    if mounts.iter().any(|mount| mount.subpath.is_some()) {
-        return true;
-    }
-    // Only a newer agent mounts the time zone files without permission.
-    if mounts.iter().any(|mount| is_unlisted_etc_path(mount, host)) && spec.needed_host_access().is_empty() {
-        return true;
-    }
-    spec.shared.volumes.iter().any(|volume| matches!(volume.engine_name, Some((VolumeOrigin::External, _))))
-}
-
-fn is_unlisted_etc_path(mount: &Mount, host: &Host) -> bool {
-    let MountSource::HostPath { path, .. } = &mount.source else { return false };
-    path.starts_with("/etc/") && !allows(&host.allowed_paths, path)
 }
 
 /// Anything but a path that the host allows needs the consent of both the deployment and the host.
@@ -81,11 +34,8 @@ fn check_host_access(spec: &ServiceSpec, host: &Host) -> Result<(), Refusal> {
     {
         return Err(Refusal::PathNotAllowed { path });
     }
-    match permits_host_access(host) {
-        None => Err(Refusal::AgentOutdated),
-        Some(true) if spec.host_access => Ok(()),
-        Some(_) => Err(Refusal::NoHostAccess),
-    }
+    let is_permitted = host.facts.docker.as_ref().is_some_and(|docker| docker.host_access == Some(true));
+    if is_permitted && spec.host_access { Ok(()) } else { Err(Refusal::NoHostAccess) }
 }
 
 fn check_namespaces(snapshot: &ProjectSnapshot, spec: &ServiceSpec, host: &Host) -> Result<(), Refusal> {

@@ -6,7 +6,7 @@ use hosting_model::hosting::{
 };
 use hosting_model::service::Condition;
 
-use super::{ServiceContext, running_deployment, runs_container_of};
+use super::{Scope, ServiceContext, runs_container_of};
 use crate::jobs::dependencies;
 
 impl ServiceContext<'_> {
@@ -15,11 +15,9 @@ impl ServiceContext<'_> {
         if let Some(witness) = self.awaited_witness(release) {
             return Some(format!("{witness} to show that the old code runs on the migrated data"));
         }
-        let unmet = release
-            .spec
-            .depends_on
-            .iter()
-            .find(|dependency| must_wait_for(self.snapshot, &dependency.service, dependency.condition))?;
+        let unmet = release.spec.depends_on.iter().find(|dependency| {
+            must_wait_for(self.updater.scope, &dependency.service, dependency.condition)
+        })?;
         let goal = match unmet.condition {
             Condition::Started => "to run",
             Condition::Completed => "to complete",
@@ -32,13 +30,14 @@ impl ServiceContext<'_> {
     /// while a worker would fail its jobs unseen.
     fn awaited_witness(&self, release: &Release) -> Option<&str> {
         let snapshot = self.snapshot;
-        let deployment = running_deployment(snapshot).filter(|_| self.is_deploying())?;
+        let deployment = snapshot.deployment.as_ref()?;
         let is_over_migration = deployment.data.undoes.is_some() && deployment.data.migration.is_some();
         let has_visitors =
             |release: &Release| !release.spec.domains.is_empty() || !release.spec.ports.is_empty();
         let is_needed =
             |other: &Service| dependencies(snapshot, &other.name).contains(self.service.name.as_str());
         if !is_over_migration
+            || !self.is_deploying()
             || has_visitors(release)
             || release.spec.one_shot
             || snapshot.services.iter().any(is_needed)
@@ -48,20 +47,20 @@ impl ServiceContext<'_> {
         let is_witness = |item: &&DeploymentItem| {
             item.to.as_ref().and_then(|id| snapshot.releases.get(id)).is_some_and(has_visitors)
         };
-        let unproven = deployment.items.iter().filter(is_witness).find(|item| !self.is_proven(item))?;
+        let unproven = self.updater.scope.items().filter(is_witness).find(|item| !self.is_proven(item))?;
         Some(&unproven.service_name)
     }
 }
 
-fn must_wait_for(snapshot: &ProjectSnapshot, name: &str, condition: Condition) -> bool {
+fn must_wait_for(scope: Scope<'_>, name: &str, condition: Condition) -> bool {
+    let snapshot = scope.snapshot;
     let Some(service) = snapshot.service(name) else { return false };
-    let desired = snapshot.desired(service);
-    let Some(release) = desired.release else { return false };
+    let Some(release) = scope.desired(service) else { return false };
     // A stopped service would never meet the condition.
-    if desired.count == 0 {
+    if snapshot.replica_count(release) == 0 {
         return false;
     }
-    if condition == Condition::Completed && is_waived(snapshot, service) {
+    if condition == Condition::Completed && is_waived(scope, service) {
         return false;
     }
     let mut current = snapshot
@@ -71,18 +70,18 @@ fn must_wait_for(snapshot: &ProjectSnapshot, name: &str, condition: Condition) -
 }
 
 /// Whether a deployment goes on although this one-shot service has not completed.
-fn is_waived(snapshot: &ProjectSnapshot, one_shot: &Service) -> bool {
-    let Some(deployment) = &snapshot.deployment else { return false };
+fn is_waived(scope: Scope<'_>, one_shot: &Service) -> bool {
+    let Some(deployment) = &scope.snapshot.deployment else { return false };
     // Its earlier release may fail on newer data. That must not keep the old release from coming back.
     if deployment.state == DeploymentState::RollingBack {
         return true;
     }
-    if deployment.items.iter().any(|item| item.service_id == one_shot.id) {
+    if scope.items().any(|item| item.service_id == one_shot.id) {
         return false;
     }
     // Nothing runs it again, so a restart or a rollback of its dependents would wait in vain.
     let has_exited =
-        snapshot.replicas_of(&one_shot.id).any(|replica| replica.state() == ReplicaState::Exited);
+        scope.snapshot.replicas_of(&one_shot.id).any(|replica| replica.state() == ReplicaState::Exited);
     has_exited || deployment.data.undoes.is_some()
 }
 

@@ -10,16 +10,16 @@ use host_proto::id::ServiceId;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
 use model::RunningTime;
 
+use super::Scope;
 use super::advance::replaces;
-use super::{TimedWait, running_deployment};
 use crate::verdict::limits::{MIN_READY_MS, SETTLE_MS};
-use crate::verdict::{Evidence, Verdict};
+use crate::verdict::{Evidence, Verdict, Wait};
 
 /// Maximum wait for that report. A silent host counts as offline before it ends.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The new replicas of a service, of which one must stay up for `uptime_ms`.
-struct Trial<'a> {
+struct UptimeTrial<'a> {
     snapshot: &'a ProjectSnapshot,
     uptime_ms: u64,
     replicas: Vec<&'a Replica>,
@@ -34,10 +34,10 @@ fn is_on_trial(replica: &Replica, release: &Release) -> bool {
     release.spec.update.monitor_ms.is_some() || !replica.has_health_check()
 }
 
-impl<'a> Trial<'a> {
-    fn of(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
-        let deployment = running_deployment(snapshot)?;
-        let item = deployment.items.iter().find(|item| item.service_id == *service)?;
+impl<'a> UptimeTrial<'a> {
+    fn of(scope: Scope<'a>, service: &ServiceId) -> Option<Self> {
+        let snapshot = scope.snapshot;
+        let item = scope.running_item(service)?;
         let from = item.from.as_ref().and_then(|id| snapshot.releases.get(id));
         let to = snapshot.releases.get(item.to.as_ref()?)?;
         // The running containers stay, so there is nothing new to prove.
@@ -53,7 +53,7 @@ impl<'a> Trial<'a> {
             None if from.is_some() => MIN_READY_MS,
             None if item.replaces.is_some() => MIN_READY_MS,
             // Any new service may take over the work of a removed one.
-            None if deployment.items.iter().any(|other| other.to.is_none()) => MIN_READY_MS,
+            None if scope.items().any(|other| other.to.is_none()) => MIN_READY_MS,
             None => return None,
         };
         let replicas = snapshot.replicas_of(&item.service_id).filter(|replica| is_on_trial(replica, to));
@@ -83,36 +83,32 @@ fn report_deadline(replica: &Replica, uptime_ms: u64, now: RunningTime) -> Optio
 }
 
 /// The deadline for a report, if a starting replica is ready only by the server's clock.
-pub(super) fn settle_deadline(
-    snapshot: &ProjectSnapshot,
-    replica: &Replica,
-    now: RunningTime,
-) -> Option<RunningTime> {
+pub(super) fn settle_deadline(scope: Scope<'_>, replica: &Replica, now: RunningTime) -> Option<RunningTime> {
     if replica.phase != Phase::Starting || replica.has_health_check() {
         return None;
     }
     // A failover or a rollback has nothing to fall back on, so waiting would only prolong an outage.
-    running_deployment(snapshot)?.items.iter().find(|item| item.service_id == replica.service_id)?;
-    if snapshot.release_of(replica)?.spec.one_shot {
+    scope.running_item(&replica.service_id)?;
+    if scope.snapshot.release_of(replica)?.spec.one_shot {
         return None;
     }
     let deadline = report_deadline(replica, SETTLE_MS, now)?;
-    let trial = Trial::of(snapshot, &replica.service_id).filter(|trial| trial.uptime_ms >= SETTLE_MS);
+    let trial = UptimeTrial::of(scope, &replica.service_id).filter(|trial| trial.uptime_ms >= SETTLE_MS);
     let Some(trial) = trial else { return Some(deadline) };
     // The trial asks for its own report, after a longer uptime.
     if trial.verdict(now) != Some(Verdict::Works) {
         return None;
     }
     // The release is proven, so only a predecessor is still at stake.
-    snapshot.replicas_of(&replica.service_id).any(|other| replaces(replica, other)).then_some(deadline)
+    scope.snapshot.replicas_of(&replica.service_id).any(|other| replaces(replica, other)).then_some(deadline)
 }
 
 /// Returns the replicas whose hosts must be asked for a report, because the deployment waits for one.
 pub fn unconfirmed(snapshot: &ProjectSnapshot, now: RunningTime) -> Vec<&Replica> {
-    let replicas = snapshot.replicas.iter();
+    let scope = Scope::whole(snapshot);
     let mut found: Vec<&Replica> =
-        replicas.filter(|replica| settle_deadline(snapshot, replica, now).is_some()).collect();
-    for trial in snapshot.services.iter().filter_map(|service| Trial::of(snapshot, &service.id)) {
+        snapshot.replicas.iter().filter(|replica| settle_deadline(scope, replica, now).is_some()).collect();
+    for trial in snapshot.services.iter().filter_map(|service| UptimeTrial::of(scope, &service.id)) {
         if trial.verdict(now) != Some(Verdict::Works) {
             found.extend(
                 trial.replicas.iter().filter(|replica| trial.confirmation_deadline(replica, now).is_some()),
@@ -123,21 +119,19 @@ pub fn unconfirmed(snapshot: &ProjectSnapshot, now: RunningTime) -> Vec<&Replica
 }
 
 /// Returns the reason if no new replica can stay up.
-pub(super) fn failure(snapshot: &ProjectSnapshot, service: &ServiceId, now: RunningTime) -> Option<String> {
-    match Trial::of(snapshot, service)?.verdict(now)? {
+pub(super) fn failure(scope: Scope<'_>, service: &ServiceId, now: RunningTime) -> Option<String> {
+    match UptimeTrial::of(scope, service)?.verdict(now)? {
         Verdict::Broken(fault) => Some(fault.evidence),
         Verdict::Works | Verdict::Unknown(_) => None,
     }
 }
 
 /// Returns when to check again and a description of the wait, if the minimum ready time has not passed.
-pub(super) fn pending(
-    snapshot: &ProjectSnapshot,
-    service: &ServiceId,
-    now: RunningTime,
-) -> Option<TimedWait> {
-    let trial = Trial::of(snapshot, service)?;
+pub(super) fn pending(scope: Scope<'_>, service: &ServiceId, now: RunningTime) -> Option<Wait> {
+    let trial = UptimeTrial::of(scope, service)?;
     let Verdict::Unknown(wait) = trial.verdict(now)? else { return None };
-    let description = format!("its new release to stay up for {} s", trial.uptime_ms.div_ceil(1000));
-    Some(TimedWait { until: wait.until, description })
+    Some(Wait::new(
+        wait.until,
+        format!("its new release to stay up for {} s", trial.uptime_ms.div_ceil(1000)),
+    ))
 }

@@ -53,7 +53,7 @@ impl ServiceContext<'_> {
         let replicas = self.snapshot.replicas_of(&self.service.id);
         for replica in replicas.filter(|replica| self.is_abandoned(replica)) {
             if replica.phase != Phase::Removing && !self.may_serve_again(replica) {
-                step.set_phase(replica, Phase::Removing);
+                self.stop(step, replica);
             }
         }
     }
@@ -67,7 +67,7 @@ impl ServiceContext<'_> {
         if !is_replaced {
             return true;
         }
-        if self.desired.release.is_some_and(|release| release.spec.placement.keep_replacement) {
+        if self.desired.is_some_and(|release| release.spec.placement.keep_replacement) {
             return false;
         }
         self.is_current(abandoned)

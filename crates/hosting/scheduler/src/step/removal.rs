@@ -7,13 +7,13 @@ use hosting_model::hosting::{
 };
 use hosting_model::service::{ContainerSpec, Order, Scale};
 
-use super::finalize::is_converged;
-use super::{Failures, ServiceContext, Step, confirmations, min_ready};
+use super::{ServiceContext, Step, min_ready};
+use crate::data_steps::reverted_to;
 
 impl ServiceContext<'_> {
-    /// Retires the replicas of a service without a desired release. `failed` must cover all other services.
-    pub(super) fn remove(&self, step: &mut Step, failed: &Failures) {
-        let awaited = self.awaited_item(failed);
+    /// Retires the replicas of a service without a desired release. `step` must cover all other services.
+    pub(super) fn remove(&self, step: &mut Step) {
+        let awaited = self.awaited_item(!step.failed.is_empty());
         for replica in self.replicas().filter(|replica| replica.is_active()) {
             match awaited {
                 Some(item) if self.can_keep_serving(replica) => {
@@ -32,84 +32,79 @@ impl ServiceContext<'_> {
         self.snapshot.counterpart(&self.service.id).is_some_and(|old| is_serving(self.snapshot, old))
     }
 
-    fn awaited_item(&self, failed: &Failures) -> Option<&DeploymentItem> {
+    fn awaited_item(&self, has_failures: bool) -> Option<&DeploymentItem> {
         let deployment = self.snapshot.deployment.as_ref()?;
         if deployment.state == DeploymentState::RollingBack {
-            return self.returning_item(deployment, failed);
+            return self.returning_item(deployment, has_failures);
         }
         if !self.is_deploying() {
             return None;
         }
         // A successor is not enough: until they are updated, the other services may still call this one.
-        deployment.items.iter().find(|item| !self.is_proven(item))
+        self.updater.scope.items().find(|item| !self.is_proven(item))
     }
 
     pub(super) fn is_proven(&self, item: &DeploymentItem) -> bool {
-        let Self { snapshot, hosts, now, .. } = *self;
+        let Self { snapshot, updater, now, .. } = *self;
         let Some(target) = item.to.as_ref().and_then(|id| snapshot.releases.get(id)) else { return true };
         // A Collector follows the other services, so it cannot go first.
         if target.spec.is_collector() {
             return true;
         }
-        is_converged(snapshot, hosts, item, Some(&target.id))
-            && min_ready::pending(snapshot, &item.service_id, now).is_none()
-            && confirmations::open_ports_wait(snapshot, hosts, &item.service_id, now).is_none()
+        updater.is_converged(item, Some(&target.id))
+            && min_ready::pending(updater.scope, &item.service_id, now).is_none()
+            && updater.open_ports_wait(&item.service_id).is_none()
     }
 
     /// When a rename is rolled back, the new service answers what it can until the old one is back.
     fn returning_item<'d>(
         &self,
         deployment: &'d Deployment,
-        failed: &Failures,
+        has_failures: bool,
     ) -> Option<&'d DeploymentItem> {
         // A rollback that cannot bring everything back must still end.
-        if !failed.is_empty() {
+        if has_failures {
             return None;
         }
-        let own = deployment.items.iter().find(|item| item.service_id == self.service.id)?;
-        let old = deployment.replaced_item(own)?;
-        let is_back = is_converged(self.snapshot, self.hosts, old, old.from.as_ref());
+        let old = deployment.replaced_item(deployment.item(&self.service.id)?)?;
+        let is_back = self.updater.is_converged(old, reverted_to(deployment, old));
         (!is_back).then_some(old)
     }
 
     fn can_keep_serving(&self, replica: &Replica) -> bool {
-        replica.phase == Phase::Serving && !has_wanted_address(self.snapshot, replica)
+        replica.phase == Phase::Serving && !self.has_wanted_address(replica)
+    }
+
+    /// A container with a fixed address cannot even be created while another one has that address.
+    fn has_wanted_address(&self, replica: &Replica) -> bool {
+        let desired = self.snapshot.services.iter().filter_map(|service| self.updater.scope.desired(service));
+        let attachments = desired.flat_map(|release| &release.spec.container.networks);
+        let mut wanted = attachments.filter_map(|attachment| attachment.ipv4_address);
+        wanted.any(|ip| replica.addresses.iter().any(|address| address.ip == ip))
+    }
+
+    /// Whether a replica of a removed service must be gone before `release` starts on `host`, for a reason other than data.
+    pub(super) fn must_stop_first(&self, replica: &Replica, release: &Release, host: &HostId) -> bool {
+        let snapshot = self.snapshot;
+        let Some(service) = snapshot.service_of(replica) else { return false };
+        if self.updater.scope.desired(service).is_some() {
+            return false;
+        }
+        let is_renamed = snapshot.counterpart(&release.service_id) == Some(&service.id);
+        if replica.host_id != *host {
+            return is_renamed && release.spec.scale == Scale::Singleton;
+        }
+        if is_renamed && release.spec.update.order == Order::StopFirst {
+            return true;
+        }
+        let Some(old) = snapshot.release_of(replica) else { return false };
+        uses_ports_or_devices_of_host(&old.spec.container)
+            && uses_ports_or_devices_of_host(&release.spec.container)
     }
 }
 
 pub(super) fn is_serving(snapshot: &ProjectSnapshot, service: &ServiceId) -> bool {
     snapshot.replicas_of(service).any(|replica| replica.phase == Phase::Serving)
-}
-
-/// A container with a fixed address cannot even be created while another one has that address.
-fn has_wanted_address(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
-    let desired = snapshot.services.iter().filter_map(|service| snapshot.desired(service).release);
-    let attachments = desired.flat_map(|release| &release.spec.container.networks);
-    let mut wanted = attachments.filter_map(|attachment| attachment.ipv4_address);
-    wanted.any(|ip| replica.addresses.iter().any(|address| address.ip == ip))
-}
-
-/// Whether a replica of a removed service must be gone before `release` starts on `host`, for a reason other than data.
-pub(super) fn must_stop_first(
-    snapshot: &ProjectSnapshot,
-    replica: &Replica,
-    release: &Release,
-    host: &HostId,
-) -> bool {
-    let Some(service) = snapshot.service_of(replica) else { return false };
-    if snapshot.desired(service).release.is_some() {
-        return false;
-    }
-    let is_renamed = snapshot.counterpart(&release.service_id) == Some(&service.id);
-    if replica.host_id != *host {
-        return is_renamed && release.spec.scale == Scale::Singleton;
-    }
-    if is_renamed && release.spec.update.order == Order::StopFirst {
-        return true;
-    }
-    let Some(old) = snapshot.release_of(replica) else { return false };
-    uses_ports_or_devices_of_host(&old.spec.container)
-        && uses_ports_or_devices_of_host(&release.spec.container)
 }
 
 fn uses_ports_or_devices_of_host(container: &ContainerSpec) -> bool {

@@ -5,9 +5,8 @@ use hosting_model::hosting::{Phase, Release, Replica};
 use hosting_model::service::Order;
 
 use super::advance::replaces;
-use super::{Change, Failures, ServiceContext, Step};
+use super::{Change, ServiceContext, Step};
 use crate::adoption;
-use crate::canary::Canary;
 
 /// The replicas that have one number.
 struct Slot<'a> {
@@ -31,21 +30,17 @@ struct Budget<'a> {
 }
 
 impl ServiceContext<'_> {
-    pub(super) fn fill_slots(
-        &self,
-        step: &mut Step,
-        failed: &mut Failures,
-        release: &Release,
-        replicas: &[&Replica],
-    ) {
+    pub(super) fn fill_slots(&self, step: &mut Step, release: &Release, replicas: &[&Replica]) {
         // The deployment is about to roll back.
-        if failed.contains_key(&self.service.id) && self.is_deploying() {
+        if step.failed.contains_key(&self.service.id) && self.is_deploying() {
             return;
         }
         let mut budget = self.budget(release, replicas);
         for &number in self.slots.keys() {
             let slot = self.slot(number, replicas);
-            if let Some(replica) = slot.current.iter().find(|replica| replica.release_id != release.id) {
+            if let Some(replica) = slot.current.iter().find(|replica| replica.release_id != release.id)
+                && self.may_adopt(step, replica)
+            {
                 step.changes
                     .push(Change::Adopt { replica_id: replica.id.clone(), release_id: release.id.clone() });
             }
@@ -61,9 +56,9 @@ impl ServiceContext<'_> {
                 continue;
             }
             if slot.old_serving.is_empty() {
-                self.fill_vacant(step, failed, release, &slot);
+                self.fill_vacant(step, release, &slot);
             } else {
-                self.replace_within_budget(step, failed, release, &slot, &mut budget);
+                self.replace_within_budget(step, release, &slot, &mut budget);
             }
         }
     }
@@ -99,28 +94,27 @@ impl ServiceContext<'_> {
     }
 
     /// Fills a slot in which nothing serves.
-    fn fill_vacant(&self, step: &mut Step, failed: &mut Failures, release: &Release, slot: &Slot<'_>) {
+    fn fill_vacant(&self, step: &mut Step, release: &Release, slot: &Slot<'_>) {
         if slot.old.is_empty() || self.order() == Order::StartFirst {
-            return self.add(step, failed, slot.number, release, Phase::Starting);
+            return self.add(step, slot.number, release, Phase::Starting);
         }
         // Add it while its predecessor is still on record, so that it inherits that replica's addresses.
         if slot.old.iter().all(|replica| self.is_online(replica)) {
-            return self.add(step, failed, slot.number, release, Phase::Preparing);
+            return self.add(step, slot.number, release, Phase::Preparing);
         }
-        self.wait_for_removal(step, failed, slot.number, &slot.old);
+        self.wait_for_removal(step, slot.number, &slot.old);
     }
 
     fn replace_within_budget(
         &self,
         step: &mut Step,
-        failed: &mut Failures,
         release: &Release,
         slot: &Slot<'_>,
         budget: &mut Budget<'_>,
     ) {
         if budget.required > 0 {
             budget.required -= 1;
-            return self.replace_serving(step, failed, release, slot);
+            return self.replace_serving(step, release, slot);
         }
         // Only updates go in batches. A replica that already runs the desired container is being drained.
         if budget.optional > 0 && !slot.old_serving.iter().any(|replica| self.runs_desired(replica)) {
@@ -135,30 +129,23 @@ impl ServiceContext<'_> {
 
     /// A replica that does not fit beside the others waits for its turn.
     fn add_to_batch(&self, step: &mut Step, release: &Release, number: u32) {
-        let before = step.changes.len();
-        let mut ignored_failures = Failures::new();
-        self.add(step, &mut ignored_failures, number, release, Phase::Starting);
+        let Some(host) = self.choose_host(step, number, release).host else { return };
         // Whoever sets the parallelism vouches for the memory.
-        if release.spec.update.parallelism.is_some() {
-            return;
+        if release.spec.update.parallelism.is_none() && !self.surge_fits(step, &host, release) {
+            return step.wait(self.service, "replaced replicas to free their memory");
         }
-        if let Some(Change::Add { host_id, .. }) = step.changes.get(before)
-            && !self.surge_fits(step, host_id)
-        {
-            step.changes.truncate(before);
-            step.wait(self.service, "replaced replicas to free their memory");
-        }
+        self.add_on(step, host, number, release, Phase::Starting);
     }
 
-    fn replace_serving(&self, step: &mut Step, failed: &mut Failures, release: &Release, slot: &Slot<'_>) {
+    fn replace_serving(&self, step: &mut Step, release: &Release, slot: &Slot<'_>) {
         if self.order_for(&slot.old_serving) == Order::StartFirst {
-            return self.add(step, failed, slot.number, release, Phase::Starting);
+            return self.add(step, slot.number, release, Phase::Starting);
         }
         // Do not give up a replica on an offline host for one that cannot start there.
         if slot.old_serving.iter().any(|replica| self.offline_host(replica).is_some()) {
-            return self.wait_for_removal(step, failed, slot.number, &slot.old_serving);
+            return self.wait_for_removal(step, slot.number, &slot.old_serving);
         }
-        self.add(step, failed, slot.number, release, Phase::Preparing);
+        self.add(step, slot.number, release, Phase::Preparing);
     }
 
     fn budget<'r>(&self, release: &Release, replicas: &[&'r Replica]) -> Budget<'r> {
@@ -167,7 +154,7 @@ impl ServiceContext<'_> {
             .iter()
             .copied()
             .find(|replica| self.is_incoming(replica, replicas) || self.is_outgoing(replica, replicas));
-        if let Some(canary) = Canary::of(self.snapshot, &self.service.id) {
+        if let Some(canary) = self.canary() {
             let required = canary.size(self.slots.len()).saturating_sub(incoming);
             return Budget { required, optional: 0, awaited };
         }

@@ -13,12 +13,12 @@ const UNMEASURED_BYTES: u64 = 256 << 20;
 const USABLE_PERCENT: u64 = 75;
 
 impl ServiceContext<'_> {
-    /// Whether the project's extra replicas fit on a host, including those that `step` adds.
-    pub(super) fn surge_fits(&self, step: &Step, host: &HostId) -> bool {
+    /// Whether a replica of `release` fits on a host beside the project's extra ones, including those that `step` adds.
+    pub(super) fn surge_fits(&self, step: &Step, host: &HostId, release: &Release) -> bool {
         let memory = find_view(self.hosts, host).and_then(|view| view.memory.as_ref());
         // A host that sends no metrics has only the limit on the batch.
         let Some(memory) = memory else { return true };
-        let mut extra: Vec<&Release> = Vec::new();
+        let mut extra = vec![release];
         for replica in self.snapshot.replicas.iter().filter(|replica| replica.host_id == *host) {
             // A replaced replica holds its memory until it is gone.
             if matches!(replica.phase, Phase::Starting | Phase::Draining | Phase::Removing) {

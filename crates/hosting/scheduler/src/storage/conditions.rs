@@ -113,10 +113,11 @@ pub fn conditions(
             conditions.extend(single_writer(snapshot, volume, host, &conflicts));
         }
         let subject = if goes_by_name(snapshot, volume) {
-            if let Some(condition) = backed_up.remove(name) {
-                conditions.push(with_cause(snapshot, name, host, condition));
-            }
-            conditions.extend(tested(name).condition(&format!("{project}/{name}"), now));
+            let backup = backed_up.remove(name).map(|condition| with_cause(snapshot, name, host, condition));
+            let test = tested(name).condition(&format!("{project}/{name}"), now);
+            conditions.extend(
+                backup.into_iter().chain(test).map(|condition| unless_lost(snapshot, name, condition)),
+            );
             subject(project, name, conditions)
         } else {
             subject(project, volume.id.as_str(), conditions)
@@ -148,6 +149,25 @@ fn with_cause(
         return backed_up;
     }
     backed_up.caused_by(Rule::ServiceDown, format!("{}/{}", snapshot.project.name, database.service.name))
+}
+
+/// Nothing can be done about the backups of lost data, until it is restored or given up.
+fn unless_lost(snapshot: &ProjectSnapshot, name: &str, condition: Condition) -> Condition {
+    let mut copies =
+        snapshot.volumes.iter().filter(|copy| copy.spec.name.base == name && !copy.pending_deletion);
+    match copies.find(|copy| copy.state.lost) {
+        Some(lost) if condition.status != Status::True => {
+            condition.restating(Rule::VolumeMissing, subject_name(snapshot, lost))
+        }
+        _ => condition,
+    }
+}
+
+/// A volume's name in alerts and in the status.
+pub(crate) fn subject_name(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> String {
+    let name =
+        if goes_by_name(snapshot, volume) { volume.spec.name.base.as_str() } else { volume.id.as_str() };
+    format!("{}/{name}", snapshot.project.name)
 }
 
 fn subject(project: &str, name: &str, conditions: Vec<Condition>) -> Subject {

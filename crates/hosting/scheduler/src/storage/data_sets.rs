@@ -1,8 +1,6 @@
 //! Which data set the server expects in a volume, and whether its host has it. Hosts enforce the expectation in
 //! `reconcile::data_sets`. Plans, conditions and recoveries all read the evidence here.
 
-use std::time::Duration;
-
 use host_proto::desired::is_sha256;
 use host_proto::inventory::{DataSetState, Inventory};
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
@@ -20,17 +18,6 @@ pub struct LatestBackup {
     pub id: String,
     /// The time that restoring it returns to.
     pub restores_to: RunningTime,
-}
-
-/// An age or a loss in one unit. It is never understated.
-pub fn rounded_up(time: Duration) -> String {
-    let seconds = time.as_millis().div_ceil(1000);
-    match seconds {
-        0..=90 => format!("{seconds} s"),
-        91..=7_200 => format!("{} min", seconds.div_ceil(60)),
-        7_201..=172_800 => format!("{} h", seconds.div_ceil(3_600)),
-        _ => format!("{} days", seconds.div_ceil(86_400)),
-    }
 }
 
 /// Whether removing the Docker volume would lose data, so that its host must prove its data set.

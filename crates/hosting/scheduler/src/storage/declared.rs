@@ -2,8 +2,9 @@
 //! volume holds it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
-use hosting_model::database::{Database, holds_database, is_auxiliary};
+use hosting_model::database::{Database, FurtherMount, holds_database, is_auxiliary};
 use hosting_model::hosting::{ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::StorageKind;
 use hosting_model::service::backup::{BackupSpec, Mode};
@@ -216,6 +217,18 @@ impl<'a> Declared<'a> {
         // Any mount of a database's image may have its files, unless they are known to be in another.
         let is_elsewhere = database_volume(snapshot, declared.service).is_some_and(|own| own != mount.name());
         declared.is_beside_database |= is_elsewhere && !holds_database("", mount.target);
+        // Another service, such as one that ships the log, may mount the server's files too.
+        let mounts = all_mounts(snapshot);
+        let same = mounts.iter().filter(|other| other.name() == mount.name());
+        let contents: Vec<_> = same.filter_map(|other| further_mount(snapshot, other)).collect();
+        let is_own = |other: &DataMount<'_>| {
+            database_volume(snapshot, other.service).is_some_and(|own| own == mount.name())
+        };
+        if !contents.is_empty() && !mounts.iter().any(is_own) {
+            let has_only_other_files = contents.iter().all(|content| *content == FurtherMount::OtherFiles);
+            declared.is_beside_database = has_only_other_files;
+            declared.has_server_files |= !has_only_other_files;
+        }
         declared
     }
 
@@ -284,22 +297,52 @@ pub fn is_left_out(snapshot: &ProjectSnapshot, name: &str) -> bool {
     }
     data_mounts(snapshot).iter().any(|mount| {
         let is_declared = mount.release.spec.backup_schedule().is_some() && !mount.is_excluded();
-        mount.name() == name && is_declared && is_beside_data(mount)
+        mount.name() == name && is_declared && is_beside_data(snapshot, mount)
     })
 }
 
-/// Whether a mount may hold data that is not in its service's database.
-pub(super) fn is_beside_data(mount: &DataMount<'_>) -> bool {
-    let Some(database) = Database::of(&mount.release.spec.container) else { return true };
+/// What a mount of a database's stock image holds, if the data directory is known to be in another one.
+pub(super) fn further_mount(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> Option<FurtherMount> {
+    let database = database_of(snapshot, mount.release).filter(|database| database.is_stock_image)?;
+    let own = database_volume(snapshot, mount.service)?;
+    let is_further = own != mount.name() && !database.is_below(mount.target);
+    is_further.then(|| database.further_mount(&mount.release.spec.container, mount.target))
+}
+
+/// Whether a mount may hold data that the backup of its service's database lacks.
+pub(super) fn is_beside_data(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> bool {
+    let Some(database) = database_of(snapshot, mount.release) else { return true };
     if !database.is_stock_image {
         return true;
     }
+    // A mount around that of its data has nothing else.
+    if database.is_below(mount.target) || is_plumbing(mount) {
+        return false;
+    }
+    if database.further_mount(&mount.release.spec.container, mount.target) != FurtherMount::ServerFiles {
+        return true;
+    }
+    // An image's own volume for the data is known only once it runs.
+    let Some(own) = database_volume(snapshot, mount.service) else { return false };
+    let mode = mount.release.spec.backup_schedule().and_then(|spec| spec.mode);
+    let is_dumped = database_in(snapshot, &own).is_some() && mode.is_none_or(|mode| mode == Mode::Dump);
+    !is_dumped
+}
+
+/// Whether a mount of a database's image is for sockets, for settings that it only reads, or for nothing.
+fn is_plumbing(mount: &DataMount<'_>) -> bool {
+    let is_in = |directory: &str| Path::new(mount.target).starts_with(directory);
+    if is_in("/run") || is_in("/var/run") || mount.target.starts_with("/docker-entrypoint") {
+        return true;
+    }
     match StorageKind::of(mount.name()) {
-        // An image's volume that the database does not use.
-        StorageKind::Anonymous => false,
-        // The server writes its keys there, as Supabase's does.
-        StorageKind::Named if mount.target.starts_with("/etc/") => true,
-        // Its configuration and logs do not count, nor does a mount around that of its data.
-        _ => !is_auxiliary(mount.target) && !database.is_below(mount.target),
+        // Unless the file asks for it, it is an image's volume that the database does not use.
+        StorageKind::Anonymous => {
+            let listed = mount.release.spec.container.engine.config.get("Volumes");
+            listed.is_none_or(|targets| targets.get(mount.target).is_none())
+        }
+        // The server may write its keys to a volume in /etc, as Supabase's does.
+        StorageKind::Named => false,
+        _ => is_in("/etc"),
     }
 }

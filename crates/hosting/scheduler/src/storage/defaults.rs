@@ -71,7 +71,7 @@ fn is_data(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> bool {
     if definition(mount).is_some_and(|volume| volume.kind() == VolumeKind::Memory) {
         return false;
     }
-    is_beside_data(mount) || data_volumes(snapshot, mount.service).contains(mount.name())
+    is_beside_data(snapshot, mount) || data_volumes(snapshot, mount.service).contains(mount.name())
 }
 
 /// Whether an uploaded file is of a kind that apps write to, such as `users.json`.

@@ -5,7 +5,7 @@ use std::fmt;
 use host_proto::inventory::Storage;
 use hosting_model::hosting::{Effect, Risk, VolumePlacement};
 
-use super::{SecondReplica, continuous};
+use super::{MisplacedMount, SecondReplica, continuous};
 
 /// Lines for the plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -48,6 +48,8 @@ pub enum StorageWarning {
          `{data}` there instead of at {path}"
     )]
     MountMissesData { service: String, directory: String, data: String, path: String },
+    #[error("{service}: {mount}")]
+    MisplacedMount { service: String, mount: Box<MisplacedMount> },
     #[error("{0}; both will write to it")]
     SharedData(Box<DataInUse>),
     #[error(
@@ -77,8 +79,6 @@ pub enum StopCause {
     CannotDump,
     #[error("this image keeps a database among its files; set x-muster.backup.mode")]
     EmbeddedDatabase,
-    #[error("its host's agent is too old to copy it safely while they run; see muster hosts upgrade")]
-    AgentOutdated,
 }
 
 /// Why its storage keeps a deployment from starting.

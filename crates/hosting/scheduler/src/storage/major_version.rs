@@ -1,6 +1,7 @@
 //! Decides how a database gets to another major version or C library: in place, or by dump and reload.
 
 use std::fmt;
+use std::path::Path;
 
 use hosting_model::database::{
     Database, Engine, LibcChange, MovedVolume, Series, data_target, is_client, may_change_libc, mount_at,
@@ -112,7 +113,7 @@ pub(crate) enum UnplannedVersion {
     #[error(
         "its image changes from {change}, which sorts text differently and would corrupt indexes; first deploy the \
          official image of version {series} that it is built from, for a dump and reload, or set \
-         x-muster.major_upgrade: in_place and run `reindexdb --all` afterwards"
+         x-muster.major_upgrade: in_place, after which Muster rebuilds them"
     )]
     Libc { change: LibcChange, series: Series },
 }
@@ -179,8 +180,8 @@ impl MajorChange {
         }
         if self.cause != Cause::Version {
             return format!(
-                "{heading} in place, which can corrupt indexes; run `reindexdb --all` afterwards, or set \
-                 x-muster.major_upgrade: reload"
+                "{heading} in place; its text indexes can miss rows until Muster has rebuilt them (before version \
+                 13, run `reindexdb --all`), which x-muster.major_upgrade: reload avoids"
             );
         }
         if self.is_downgrade() {
@@ -194,31 +195,45 @@ impl MajorChange {
     }
 
     pub(crate) fn misplaced_mount(&self, new: &ServiceSpec) -> Option<MisplacedMount> {
-        let volume = self.engine.moved_volume(self.from, self.to)?;
-        if new.container.env.contains_key(volume.variable) {
-            return None;
-        }
-        let source = super::effects::source(mount_at(new, volume.old)?);
-        Some(MisplacedMount { engine: self.engine, series: self.to, source, volume })
+        MisplacedMount::find(&Database::of(&new.container)?, new).filter(|_| self.cause == Cause::Version)
     }
 }
 
-/// A mount where earlier images kept their data, with which the new image does not start.
+/// A mount where earlier images kept their data, with which a later one does not start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MisplacedMount {
     engine: Engine,
-    series: Series,
+    /// `None` for a tag that follows the newest release.
+    series: Option<Series>,
     source: String,
     volume: MovedVolume,
+}
+
+impl MisplacedMount {
+    pub(crate) fn find(database: &Database, spec: &ServiceSpec) -> Option<Self> {
+        let volume = database.moved_volume(&spec.container).filter(|_| !is_client(spec))?;
+        let source = super::effects::source(mount_at(spec, volume.old)?);
+        Some(Self { engine: database.engine, series: Series::of(database), source, volume })
+    }
+
+    /// Goes by the image that a replica's host has pulled, which may set a directory of its own.
+    pub(crate) fn in_replica(snapshot: &ProjectSnapshot, replica: &Replica) -> Option<Self> {
+        let spec = &snapshot.release_of(replica)?.spec;
+        let database = Database::of(&spec.container)?.in_replica(replica);
+        let found = Self::find(&database, spec)?;
+        let image = replica.report.as_ref()?.resolved_image.as_ref()?;
+        let directory = image.versions.get(found.volume.variable)?;
+        (!Path::new(directory).starts_with(found.volume.old)).then_some(found)
+    }
 }
 
 impl fmt::Display for MisplacedMount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { engine, series, source, volume: MovedVolume { old, new, variable } } = self;
-        write!(
-            f,
-            "{} {series} does not start with a mount at {old}; mount `{source}` at {new}, or set {variable}={old}",
-            engine.title()
-        )
+        match series {
+            Some(series) => write!(f, "{} {series}", engine.title())?,
+            None => write!(f, "the newest {}", engine.title())?,
+        }
+        write!(f, " does not start with a mount at {old}; mount `{source}` at {new}, or set {variable}={old}")
     }
 }

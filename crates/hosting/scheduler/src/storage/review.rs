@@ -17,7 +17,7 @@ use hosting_model::service::{Mount, VolumeName};
 use super::effects::description::Description;
 use super::effects::{DescribedEffects, find_effects, source};
 use super::mounts::{mounted_volume, writable_mounts, writes};
-use super::{Findings, StorageRefusal, StorageWarning, current_release};
+use super::{Findings, MisplacedMount, StorageRefusal, StorageWarning, current_release};
 use crate::host_view::HostView;
 
 /// A service that a deployment changes.
@@ -91,8 +91,18 @@ pub fn review(
 fn mount_misses_data(service: &Service, release: &Release) -> Option<StorageWarning> {
     let spec = &release.spec;
     let database = Database::of(&spec.container).filter(|database| database.is_stock_image)?;
+    if service.current.is_some() || is_client(spec) {
+        return None;
+    }
+    // Only the pulled image can tell for certain: an adopted or older one may run with that mount.
+    if let Some(mount) = MisplacedMount::find(&database, spec) {
+        return Some(StorageWarning::MisplacedMount {
+            service: service.name.clone(),
+            mount: Box::new(mount),
+        });
+    }
     let directory = data_target(spec, &database);
-    if service.current.is_some() || is_client(spec) || mount_at(spec, &directory).is_some() {
+    if mount_at(spec, &directory).is_some() {
         return None;
     }
     let is_for_data = |mount: &&Mount| {

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use hosting_model::database::{holds_database, is_client, mount_at};
+use hosting_model::database::{FurtherMount, holds_database, is_client, mount_at};
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, VolumePlacement};
 use hosting_model::service::{Mount, StorageKind};
 
-use super::declared::database_volume;
+use super::declared::{database_volume, further_mount};
 use super::effects::source;
 use super::mounts::{is_uploaded_text_file, mounted_volume, writable_mounts};
 use super::{copies_of, current_release};
@@ -168,8 +168,8 @@ pub fn mount_points(snapshot: &ProjectSnapshot, volume: &str) -> MountPoints {
 
 /// The service that keeps a database in a volume.
 pub fn database_service<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a str> {
-    let mount =
-        data_mounts(snapshot).into_iter().find(|mount| mount.is_in(volume) && mount.holds_database())?;
+    let mut mounts = data_mounts(snapshot).into_iter().filter(|mount| mount.is_in(volume));
+    let mount = mounts.find(|mount| mount.holds_database() && !has_only_other_files(snapshot, mount))?;
     // A database's image may declare a volume that stays unused, because its data is in another.
     if StorageKind::of(volume) == StorageKind::Anonymous
         && database_volume(snapshot, mount.service).is_some_and(|data_volume| data_volume != volume)
@@ -177,6 +177,14 @@ pub fn database_service<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Opti
         return None;
     }
     Some(mount.service)
+}
+
+/// Whether a mount of a database's image is known to have none of the server's own files.
+fn has_only_other_files(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> bool {
+    // If nobody has mounted the usual directory, a configuration file may have moved the data to this mount.
+    let own = database_volume(snapshot, mount.service);
+    own.is_some_and(|own| StorageKind::of(&own) != StorageKind::Anonymous)
+        && further_mount(snapshot, mount) == Some(FurtherMount::OtherFiles)
 }
 
 /// The copy that a volume's name stands for: the only one, or the only one in use, as after a move to another host.

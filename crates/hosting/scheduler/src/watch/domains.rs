@@ -9,7 +9,7 @@ use hosting_model::hosting::traffic::{Baseline, Baselines};
 use hosting_model::hosting::{Deployment, DeploymentItem, Phase, ProjectSnapshot, Replica, Service};
 use model::RunningTime;
 
-use super::{EXCUSE_INTERVAL, Finding, WatchInputs, is_host_up, stores_data};
+use super::{EXCUSE_INTERVAL, WatchFinding, WatchInputs, is_host_up, stores_data};
 use crate::host_view::HostView;
 use crate::jobs::dependencies;
 use crate::traffic::fronts::{behind_since, is_behind, is_entrance_of, is_for_port};
@@ -175,11 +175,11 @@ impl<'a> WatchInputs<'a> {
     }
 
     /// Judges the domains of a done deployment, whose watch ends at `until`.
-    pub(super) fn judge_domains(&self, until: RunningTime) -> Finding<'a> {
-        let Some(done_at) = self.deployment.finished_at else { return Finding::Quiet };
+    pub(super) fn judge_domains(&self, until: RunningTime) -> WatchFinding<'a> {
+        let Some(done_at) = self.deployment.finished_at else { return WatchFinding::Quiet };
         // A failure that began in the last minute still has to last.
         if self.deployment.watch.baselines.is_empty() || self.now >= until.after(WRONG_ANSWER) {
-            return Finding::Quiet;
+            return WatchFinding::Quiet;
         }
         for observed in self.observed_domains() {
             let Some(item) = self.responsible_item(observed.service) else { continue };
@@ -193,7 +193,7 @@ impl<'a> WatchInputs<'a> {
         }
         let has_visitors = self.traffic.values().any(|domains| !domains.is_empty());
         let is_new = self.now < done_at.after(WRONG_ANSWER);
-        Finding::Recheck(self.now.after(if is_new && has_visitors {
+        WatchFinding::Recheck(self.now.after(if is_new && has_visitors {
             FIRST_MINUTE_INTERVAL
         } else {
             EXCUSE_INTERVAL
@@ -244,7 +244,11 @@ impl<'a> WatchInputs<'a> {
             self.service(item).is_some_and(|other| is_behind(self.snapshot, other, service))
         };
         let behind = self.deployment.items.iter().filter(is_needed);
-        self.item_of(service).into_iter().chain(behind).find(|item| !self.watched(item).is_empty())
+        self.deployment
+            .item(&service.id)
+            .into_iter()
+            .chain(behind)
+            .find(|item| !self.watched(item).is_empty())
     }
 
     /// Whether a domain still does not answer, or does worse than before, so that a failed deployment has not recovered.

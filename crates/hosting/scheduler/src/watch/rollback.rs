@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use host_proto::id::ReleaseId;
 use hosting_model::hosting::{
-    DataStage, DataSteps, Deployment, DeploymentItem, DeploymentState, ItemOutcome, Migration,
-    ProjectSnapshot, Release, Task,
+    DataStage, DataSteps, Deployment, DeploymentFailure, DeploymentId, DeploymentItem, DeploymentState,
+    FailureNote, ItemOutcome, Migration, ProjectSnapshot, Release, Task,
 };
-use model::alert::event::ReasonNote;
 
 use super::WatchInputs;
 use super::outside::uses_outside_database;
@@ -15,14 +14,14 @@ use crate::migration;
 use crate::step::{Change, may_migrate};
 
 /// What the store knows about a deployment's past.
-#[derive(Debug, Clone, Copy)]
-pub struct RollbackInputs<'a> {
+#[derive(Debug, Clone)]
+pub struct RollbackInputs {
     /// The project's pre-deploy runs.
-    pub runs: &'a [Task],
-    /// The releases that were deployed successfully.
-    pub deployed: &'a BTreeSet<ReleaseId>,
-    /// Whether the project has no later deployment.
-    pub is_latest: bool,
+    pub runs: Vec<Task>,
+    /// The releases of its services that were deployed successfully.
+    pub deployed: BTreeSet<ReleaseId>,
+    /// The project's latest deployment.
+    pub latest: Option<DeploymentId>,
     /// Whether the database has lost changes.
     pub is_frozen: bool,
 }
@@ -48,8 +47,8 @@ pub enum RollbackBlocker {
     PreviousFailed,
     #[error("unattended changes are on hold; see muster approve")]
     OnHold,
-    #[error("{} {} {}", .job.kind.marker(), .job.name, .job.consequence())]
-    JobRan { job: StartedJob },
+    #[error(transparent)]
+    JobRan(FailureNote),
     #[error("the deployment removed {service}")]
     ServiceRemoved { service: String },
     #[error(transparent)]
@@ -61,47 +60,22 @@ pub enum RollbackBlocker {
 }
 
 /// A pre-deploy job or a one-shot service that a deployment has started.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StartedJob {
-    kind: ReasonNote,
+struct StartedJob {
+    note: FailureNote,
     service: String,
     name: String,
-    has_succeeded: bool,
     /// False for a one-shot service that only fills a volume.
     may_migrate: bool,
 }
 
-impl StartedJob {
-    fn consequence(&self) -> &'static str {
-        if self.has_succeeded {
-            "has run, and its changes remain"
-        } else {
-            "was started, and any changes that it made remain"
-        }
-    }
-}
-
 impl WatchInputs<'_> {
-    /// The changes that end a deployment in which `failed` has failed. It rolls back unless there is a `blocker`.
-    pub fn conclude(
-        &self,
-        failed: &DeploymentItem,
-        cause: &str,
-        blocker: Option<&RollbackBlocker>,
-        runs: &[Task],
-    ) -> Vec<Change> {
+    /// What follows from an examined failure: the finding about its data, and the services that keep their releases.
+    pub(crate) fn consequences(&self, is_blocked: bool, runs: &[Task]) -> Vec<Change> {
         let Self { snapshot, deployment, .. } = *self;
-        let mut reason = format!("{}: {cause}", failed.service_name);
-        let mut state = DeploymentState::RollingBack;
-        if let Some(blocker) = blocker {
-            ReasonNote::NotRolledBack.append(&mut reason, &blocker.to_string());
-            state = DeploymentState::Failed;
-        }
-        let outcome = ItemOutcome::Failed(cause.to_owned());
-        let mut changes = vec![Change::Item { service_id: failed.service_id.clone(), outcome }];
+        let mut changes = Vec::new();
         let mut found = migration::finding(snapshot, deployment);
         // The schemas that were read say nothing about another database, and the advice must not claim that they do.
-        if blocker.is_some()
+        if is_blocked
             && found.as_ref().is_none_or(|found| *found == Migration::Unchanged)
             && let Some(job) = self.unseen_jobs(runs).into_iter().find(|job| job.may_migrate)
         {
@@ -114,9 +88,8 @@ impl WatchInputs<'_> {
                 ..deployment.data.clone()
             })));
         }
-        changes.push(Change::Deployment { state, reason: Some(reason) });
         // What has not been replaced yet must not be replaced without a deployment that guards it.
-        if blocker.is_some() && deployment.state == DeploymentState::Running {
+        if is_blocked && deployment.state == DeploymentState::Running {
             let untouched =
                 deployment.items.iter().filter(|item| migration::can_stay(snapshot, deployment, item));
             changes.extend(untouched.map(|item| Change::Keep {
@@ -128,17 +101,18 @@ impl WatchInputs<'_> {
     }
 
     /// Explains why a deployment in which `failed` has failed must not be rolled back without a person.
-    pub fn rollback_blocker(
+    pub(crate) fn rollback_blocker(
         &self,
-        failed: &DeploymentItem,
-        past: &RollbackInputs<'_>,
+        failed: Option<&DeploymentItem>,
+        past: &RollbackInputs,
     ) -> Option<RollbackBlocker> {
         let migrated = migration::blocker(self.snapshot, self.deployment).map(RollbackBlocker::Migrated);
         let is_paused = is_paused(self.snapshot, self.deployment);
         if self.deployment.state == DeploymentState::Running {
             let paused = is_paused.then_some(RollbackBlocker::Disabled);
-            return migrated.or(paused).or_else(|| self.job_before_restart(past));
+            return migrated.or(paused).or_else(|| self.job_before_restart(&past.runs));
         }
+        let failed = failed?;
         let from = self.previous_release(failed).filter(|release| release.spec.scale.count() > 0);
         let (Some(from), Some(to)) = (from, self.release(failed.to.as_ref())) else {
             return Some(RollbackBlocker::NoPreviousRelease);
@@ -149,7 +123,7 @@ impl WatchInputs<'_> {
         if is_paused || to.spec.update.keeps_failed {
             return Some(RollbackBlocker::Disabled);
         }
-        if !past.is_latest {
+        if past.latest != Some(self.deployment.id) {
             return Some(RollbackBlocker::LaterDeployment);
         }
         // Each service numbers its own releases, and a new name alone can break an app.
@@ -166,7 +140,8 @@ impl WatchInputs<'_> {
         if past.is_frozen || self.hosts.iter().any(|view| view.host.adopting) {
             return Some(RollbackBlocker::OnHold);
         }
-        let job = self.unseen_jobs(past.runs).into_iter().next().map(|job| RollbackBlocker::JobRan { job });
+        let job =
+            self.unseen_jobs(&past.runs).into_iter().next().map(|job| RollbackBlocker::JobRan(job.note));
         migrated.or(job).or_else(|| self.removed_service())
     }
 
@@ -180,10 +155,10 @@ impl WatchInputs<'_> {
     }
 
     /// Such a job, if the rollback of a running deployment would start old code after it.
-    fn job_before_restart(&self, past: &RollbackInputs<'_>) -> Option<RollbackBlocker> {
-        let job = self.unseen_jobs(past.runs).into_iter().find(|job| job.may_migrate)?;
+    fn job_before_restart(&self, runs: &[Task]) -> Option<RollbackBlocker> {
+        let job = self.unseen_jobs(runs).into_iter().find(|job| job.may_migrate)?;
         let restarts = !migration::restarted_by_rollback(self.snapshot, self.deployment).is_empty();
-        restarts.then_some(RollbackBlocker::JobRan { job })
+        restarts.then_some(RollbackBlocker::JobRan(job.note))
     }
 
     /// A service that was removed on purpose, such as a mailer, must not start again without a person.
@@ -204,7 +179,7 @@ impl WatchInputs<'_> {
 
 /// Whether a rollback would take a service back whose `failure_action` forbids that. One whose previous release has
 /// served throughout has nothing to take back.
-pub(crate) fn is_paused(snapshot: &ProjectSnapshot, deployment: &Deployment) -> bool {
+fn is_paused(snapshot: &ProjectSnapshot, deployment: &Deployment) -> bool {
     deployment.items.iter().any(|item| {
         let to = item.to.as_ref().and_then(|id| snapshot.releases.get(id));
         to.is_some_and(|to| to.spec.update.keeps_failed)
@@ -235,27 +210,20 @@ fn started_jobs(snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Tas
                 continue;
             }
             let name = format!("{}/{}", run.service, run.name);
+            let note = if run.has_succeeded() { FailureNote::JobRan } else { FailureNote::JobStarted };
             jobs.push(StartedJob {
-                kind: ReasonNote::PreDeployJob,
+                note: note(name.clone()),
                 service: run.service.clone(),
                 name,
-                has_succeeded: run.has_succeeded(),
                 may_migrate: true,
             });
         }
         if item.outcome == ItemOutcome::Done && runs_one_shot(snapshot, item) {
             let name = item.service_name.clone();
-            jobs.push(StartedJob {
-                kind: ReasonNote::OneShotService,
-                service: name.clone(),
-                name,
-                has_succeeded: true,
-                may_migrate: item
-                    .to
-                    .as_ref()
-                    .and_then(|id| snapshot.releases.get(id))
-                    .is_some_and(may_migrate),
-            });
+            let may_migrate =
+                item.to.as_ref().and_then(|id| snapshot.releases.get(id)).is_some_and(may_migrate);
+            let note = FailureNote::OneShotRan(name.clone());
+            jobs.push(StartedJob { note, service: name.clone(), name, may_migrate });
         }
     }
     jobs
@@ -267,9 +235,15 @@ fn runs_one_shot(snapshot: &ProjectSnapshot, item: &DeploymentItem) -> bool {
     to.spec.one_shot && from.is_none_or(|from| from.container_hash != to.container_hash)
 }
 
-/// Adds the jobs that have run for a deployment to the reason for its failure, because no rollback undoes them.
-pub fn name_jobs(reason: &mut String, snapshot: &ProjectSnapshot, deployment: &Deployment, runs: &[Task]) {
-    for job in started_jobs(snapshot, deployment, runs) {
-        job.kind.append_once(reason, &job.name, job.consequence());
-    }
+/// Adds the jobs that have run for a deployment to its failure, because no rollback undoes them. A `blocker` names its own.
+pub(crate) fn name_jobs(
+    failure: &mut DeploymentFailure,
+    snapshot: &ProjectSnapshot,
+    deployment: &Deployment,
+    runs: &[Task],
+    blocker: Option<&RollbackBlocker>,
+) {
+    let notes = started_jobs(snapshot, deployment, runs).into_iter().map(|job| job.note);
+    failure.notes.extend(notes.filter(|note| blocker != Some(&RollbackBlocker::JobRan(note.clone()))));
+    failure.names_jobs = true;
 }

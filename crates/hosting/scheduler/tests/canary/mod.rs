@@ -37,8 +37,8 @@ fn every_old_replica_serves_until_the_last_stage_has_soaked() {
     assert_eq!(sim.images("web"), ["web:2"; 4]);
 }
 
-#[test]
-fn at_most_one_of_100_good_releases_is_rolled_back() {
+/// The seeds below `count` whose good release does not end as done.
+fn wrongly_rolled_back(count: usize) -> Vec<usize> {
     let is_rolled_back = |seed: &usize| {
         let both = ([0.0, 0.001, 0.01, 0.05, 0.3][seed % 5], [2.0, 80.0, 900.0][seed % 3]);
         let mut sim = update(1, CanarySpec::default(), [2, 5, 10, 40][seed % 4], [both; 2]);
@@ -46,8 +46,12 @@ fn at_most_one_of_100_good_releases_is_rolled_back() {
         sim.end();
         sim.state() != DeploymentState::Done
     };
-    let wrong: Vec<_> = (0..100).filter(is_rolled_back).collect();
-    assert!(wrong.len() <= 1, "{wrong:?}");
+    (0..count).filter(is_rolled_back).collect()
+}
+
+#[test]
+fn a_good_release_passes_at_each_error_rate_and_traffic() {
+    assert_eq!(wrongly_rolled_back(15), [0; 0]);
 }
 
 #[test]
@@ -155,4 +159,13 @@ fn a_release_that_failed_its_few_requests_does_not_continue_by_itself() {
     counted.canary.errors = 4;
     sim.steps(1000);
     assert_eq!(sim.stage_states(), [StageState::LowTraffic, Pending, Pending]);
+}
+
+mod full {
+    #[test]
+    #[ignore = "runs in make test-full"]
+    fn at_most_one_of_100_good_releases_is_rolled_back() {
+        let wrong = super::wrongly_rolled_back(100);
+        assert!(wrong.len() <= 1, "{wrong:?}");
+    }
 }

@@ -1,7 +1,7 @@
 //! Every wait in a deployment has a deadline.
 
 use host_proto::desired::DesiredRun;
-use hosting_model::hosting::{DeploymentState, Phase};
+use hosting_model::hosting::{DeploymentFailure, DeploymentState, Phase};
 use hosting_model::service::{Condition, Order};
 
 use crate::world::{Behavior, Sim, SpecBuilder, spec};
@@ -33,6 +33,21 @@ fn a_replica_that_is_never_removed_ends_both_the_update_and_its_rollback() {
     sim.end();
     let reason = "timed out after 60 s waiting for replica 1 of the previous release to be removed";
     assert_eq!(sim.reason(), format!("db: {reason}; db was not fully rolled back: {reason}"));
+}
+
+#[test]
+fn a_rollback_that_times_out_says_so_before_the_log_of_the_failure() {
+    let mut sim = Sim::new();
+    sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
+    sim.finish();
+    sim.adopting();
+    sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
+    sim.run_until(|sim| sim.snapshot.deployment.as_ref().unwrap().state == DeploymentState::RollingBack);
+    let failure = DeploymentFailure::new(Some("db"), "it exited\n  a log line");
+    sim.snapshot.deployment.as_mut().unwrap().failure = Some(failure);
+    sim.end();
+    let cause = "timed out after 60 s waiting for replica 1 of the previous release to be removed";
+    assert_eq!(sim.reason(), format!("db: it exited; db was not fully rolled back: {cause}\n  a log line"));
 }
 
 #[test]
@@ -131,7 +146,8 @@ fn an_automatic_rollback_runs_no_earlier_migration() {
     sim.end();
     assert_eq!(
         sim.reason(),
-        "web: it did not become healthy in time; it had 306 s, which x-muster.deadline can raise"
+        "web: it did not become healthy in time; it had 306 s, which x-muster.deadline can raise; \
+         the one-shot service job has run, and its changes remain"
     );
     assert_eq!(sim.images("job"), ["job:1"]);
 }

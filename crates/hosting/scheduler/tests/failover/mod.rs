@@ -112,15 +112,26 @@ fn h61_a_host_with_a_broken_mesh_comes_last() {
 }
 
 #[test]
-fn nothing_fails_over_from_or_to_an_old_agent() {
+fn nothing_fails_over_from_or_to_an_outdated_agent() {
     for old in 0..2 {
         let mut cluster = deployed(2, &[("web", spec("web:1"))]);
-        std::sync::Arc::make_mut(&mut cluster.views[old].host.facts).docker = Some(Default::default());
+        cluster.views[old].host.agent_version = "0.1.0".to_owned();
         cluster.link(0, Link::Cut);
         cluster.run(200);
         assert_eq!(cluster.hosts_of("web"), [0]);
-        assert_eq!(cluster.check_fence(0).is_err(), old == 0);
+        assert_eq!(cluster.check_fence(0), Ok(()));
     }
+}
+
+#[test]
+fn a_host_whose_agent_would_delete_image_volumes_is_not_fenced() {
+    let mut cluster = deployed(2, &[("web", spec("web:1"))]);
+    cluster.link(0, Link::PoweredOff);
+    cluster.run(60);
+    std::sync::Arc::make_mut(&mut cluster.views[0].host.facts).docker = Some(Default::default());
+    assert_eq!(cluster.check_fence(0), Ok(()));
+    cluster.views[0].host.agent_version = "0.1.0".to_owned();
+    assert!(cluster.check_fence(0).unwrap_err().contains("would delete image volumes"));
 }
 
 #[test]

@@ -3,10 +3,10 @@
 use host_proto::id::TaskId;
 use host_proto::task::{Outcome, Status};
 use hosting_model::hosting::{
-    Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Task, TaskKind,
+    Deployment, DeploymentId, DeploymentItem, DeploymentStage, DeploymentState, ItemOutcome, Task, TaskKind,
 };
 use hosting_model::service::{Condition, Dependency, JobSpec, Overlap};
-use scheduler::jobs::{JobChange, JobInputs, JobStep, gated_step};
+use scheduler::jobs::{JobChange, JobInputs, JobStep};
 
 use super::*;
 
@@ -81,7 +81,8 @@ impl Jobs {
             id: DeploymentId(1),
             project_id: snapshot.project.id.clone(),
             state: DeploymentState::Running,
-            reason: None,
+            stage: DeploymentStage::Updating,
+            failure: None,
             items: Vec::new(),
             created_by: String::new(),
             message: String::new(),
@@ -107,6 +108,7 @@ impl Jobs {
                 deployed,
                 hosts: &fleet.hosts,
                 is_frozen: false,
+                awaits_rehearsal: false,
                 now,
             });
             if step.changes.is_empty() {
@@ -133,6 +135,12 @@ impl Jobs {
                 }
             }
         }
+    }
+
+    fn changes(&self, jobs: &JobStep, now: i64) -> Vec<Change> {
+        let Fleet { snapshot, hosts, .. } = &self.fleet;
+        let observed = Observed { hosts, jobs: jobs.clone(), ..Observed::default() };
+        controller::changes_of(controller::decide(snapshot, observed, hosts, RunningTime(now)))
     }
 
     fn run(&mut self, id: &TaskId) -> &mut Task {
@@ -198,7 +206,7 @@ fn a_pre_deploy_job_waits_for_its_dependencies_and_holds_every_other_update() {
     let step = jobs.settle(1);
     let new_api = jobs.runs[0].details.release_id.clone().unwrap();
     let starts_api = |step: &JobStep, jobs: &Jobs| {
-        let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, step, RunningTime(1)).changes;
+        let changes = jobs.changes(step, 1);
         changes.iter().any(|it| matches!(it, Change::Add { release_id, .. } if *release_id == new_api))
     };
     assert!(!starts_api(&step, &jobs));
@@ -213,10 +221,19 @@ fn a_failed_pre_deploy_job_rolls_back_and_a_rollback_runs_none() {
     jobs.settle(1);
     jobs.runs[0].outcome = Some(Outcome::failed("it exited with code 3"));
     let step = jobs.settle(2);
-    let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, &step, RunningTime(2)).changes;
+    let changes = jobs.changes(&step, 2);
+    let [Change::Item { outcome, .. }, Change::Stage(DeploymentStage::Examining)] = &changes[..] else {
+        panic!("{changes:?}");
+    };
+    let running = jobs.fleet.snapshot.deployment.clone();
+    let examined = jobs.fleet.snapshot.deployment.as_mut().unwrap();
+    examined.items[0].outcome = outcome.clone();
+    examined.stage = DeploymentStage::Examining;
+    let changes = jobs.changes(&step, 2);
     assert!(
-        matches!(&changes[1], Change::Deployment { state: DeploymentState::RollingBack, reason: Some(reason) } if reason.contains("code 3"))
+        matches!(&changes[1], Change::Deployment { state: DeploymentState::RollingBack, failure: Some(failure) } if failure.to_string().contains("code 3"))
     );
+    jobs.fleet.snapshot.deployment = running;
     jobs.deployed.extend(jobs.runs.pop().unwrap().details.release_id);
     assert_eq!((jobs.held().len(), jobs.runs.len()), (0, 0));
 }

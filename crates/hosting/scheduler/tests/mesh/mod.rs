@@ -161,7 +161,7 @@ fn only_a_new_block_updates_hosts_that_do_not_share_the_network() {
         for host in hosts.iter().filter(|it| !affected.contains(&it.host.id)) {
             assert_eq!(received(&old, host), received(&new, host));
         }
-        steps.push((free.base.octets()[2], affected.len()));
+        steps.push((free.base().octets()[2], affected.len()));
     }
     // The first network is shared with the second host. The blocks of other hosts are used last.
     assert_eq!(steps[..9], [(0, 2), (1, 1), (2, 1), (3, 1), (12, 3), (13, 1), (14, 1), (15, 1), (5, 3)]);

@@ -179,6 +179,16 @@ fn only_uploaded_configuration_needs_no_backup_to_reach_another_host() {
 }
 
 #[test]
+fn the_uploaded_scripts_of_a_database_are_sent_again_although_they_are_writable() {
+    for (source, target) in
+        [("./app.conf", "/docker-entrypoint-initdb.d/init.sh"), ("./site", "/docker-entrypoint-initdb.d")]
+    {
+        let service = format!("db image=postgres:17 data:/var/lib/postgresql/data {source}:{target}");
+        assert!(restore::is_sent_again(&running(&[&service]).snapshot, source), "{target}");
+    }
+}
+
+#[test]
 fn a_plan_that_gives_up_one_directory_names_every_other_in_its_volume() {
     let mut fleet = running(&["app ./uploads:/u", "db ./pgdata:/d"]);
     fleet.snapshot.volumes.pop();

@@ -16,7 +16,7 @@ fn on_host(before: &ProjectSnapshot, fleet: &Fleet) -> Vec<Effect> {
 }
 
 /// Starts the deployment `id` of one service, in place of any other.
-fn start_deployment(fleet: &mut Fleet, id: i64, text: &str) {
+pub(super) fn start_deployment(fleet: &mut Fleet, id: i64, text: &str) {
     let (service, release) = fleet.parse(text);
     let item = DeploymentItem {
         service_id: service.id,
@@ -32,7 +32,8 @@ fn start_deployment(fleet: &mut Fleet, id: i64, text: &str) {
         id: DeploymentId(id),
         project_id: service.project_id,
         state: DeploymentState::Running,
-        reason: None,
+        stage: Default::default(),
+        failure: None,
         aborted: false,
         items: vec![item],
         created_by: String::new(),

@@ -5,6 +5,8 @@ mod data_sets;
 mod defaults;
 mod effects;
 mod plans;
+mod rebuilt;
+mod way_back;
 mod writers;
 
 use host_proto::desired::{OriginalContainer, Takeover, VolumeOrigin};

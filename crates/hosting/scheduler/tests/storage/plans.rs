@@ -241,6 +241,11 @@ fn a_new_database_whose_volume_misses_its_data_gets_a_warning() {
         ("db image=mongo:7 data:/data", Some("/data/db")),
         ("db image=mariadb:11 data:/var/lib/mariadb/data", Some("/var/lib/mysql")),
         ("db image=postgres:18 data:/var/lib/postgresql", None),
+        ("db image=postgres data:/var/lib/postgresql", None),
+        ("db image=postgres:alpine data:/var/lib/postgresql", None),
+        ("db image=postgres data:/srv/pg", Some("/var/lib/postgresql")),
+        ("db image=pgvector/pgvector:0.8.0 data:/var/lib/postgresql", None),
+        ("db image=pgvector/pgvector:0.8.0 data:/var/lib/postgresql/data", None),
         ("db image=postgres:17 data:/var/lib/postgresql/data", None),
         ("db image=postgres:17 ./init:/docker-entrypoint-initdb.d", None),
         ("db image=postgres:17", None),
@@ -253,5 +258,16 @@ fn a_new_database_whose_volume_misses_its_data_gets_a_warning() {
             Vec::from_iter(directory.map(|it| format!("db: its database is in {it}"))),
             "{service}"
         );
+    }
+}
+
+#[test]
+fn a_new_postgres_is_told_to_move_a_mount_that_only_earlier_images_start_with() {
+    for image in
+        ["postgres:18", "postgres:19-alpine", "postgres", "postgres:trixie", "pgvector/pgvector:pg18"]
+    {
+        let service = format!("db image={image} data:/var/lib/postgresql/data");
+        let warnings = texts(&running(&[]).review(&[service.as_str()], 0, &[]).warnings);
+        assert!(warnings.concat().contains("mount `data` at /var/lib/postgresql,"), "{image}: {warnings:?}");
     }
 }

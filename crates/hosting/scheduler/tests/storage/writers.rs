@@ -10,10 +10,11 @@ use hosting_model::service::Order::{StartFirst, StopFirst};
 use hosting_model::service::{VolumeName, VolumeSpec};
 use model::RunningTime;
 use scheduler::storage::{desired_order, rollback_conflict};
-use scheduler::{Change, HostInputs, anonymous, desired_state, leftover, step};
+use scheduler::{Change, HostInputs, anonymous, desired_state, leftover};
 
 use super::{NONE, neighbour, running, texts, volume};
 use crate::Fleet;
+use crate::controller::next_changes;
 
 /// Returns the spec that h1 receives for db's replica.
 fn desired(fleet: &Fleet) -> ReplicaSpec {
@@ -202,7 +203,7 @@ fn a_reported_anonymous_volume_is_recorded_once() {
         let mut fleet = running(&["db"]).with_anonymous(host);
         fleet.snapshot.volumes[0].pending_deletion = pending_deletion;
         report(&mut fleet, &[reported]);
-        let changes = step(&fleet.snapshot, &fleet.hosts, RunningTime(1_000)).changes;
+        let changes = next_changes(&fleet.snapshot, &fleet.hosts, RunningTime(1_000));
         let recorded = changes.iter().find_map(|it| match it {
             Change::RecordVolume { spec, .. } => {
                 Some((spec.name.as_live()?, spec.engine_name.as_ref()?.1.as_str()))

@@ -2,7 +2,7 @@
 
 use host_proto::task::schema;
 use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack};
-use hosting_model::hosting::{DeploymentId, Migration, Phase, Reading, SchemaCheck};
+use hosting_model::hosting::{DataStage, DeploymentId, Migration, Phase, Reading, Reload, SchemaCheck};
 use hosting_model::service::canary::CanarySpec;
 use hosting_model::service::{Condition, Order, Restart, Scale};
 use model::RunningTime;
@@ -166,6 +166,33 @@ fn the_schemas_decide_whether_a_release_with_data_and_a_migration_rolls_back() {
         until_not_done(&mut sim);
         assert_eq!(sim.state(), state, "{}", sim.reason());
         assert!(sim.reason().contains(reason), "{}", sim.reason());
+    }
+}
+
+#[test]
+fn old_code_does_not_return_to_a_reloaded_database_that_new_code_has_used() {
+    let services = |db, web| [("db", spec(db)), ("web", spec(web)), ("worker", spec("worker:1"))];
+    let blocked = "not rolled back, because it is unknown whether the data of db was migrated";
+    let reverted = "the data has been switched: db";
+    for (web, broken, behavior, note) in [
+        ("web:2", "worker:1", Behavior::Exits, blocked),
+        ("web:1", "worker:1", Behavior::Exits, reverted),
+        ("web:2", "web:2", Behavior::NoImage, reverted),
+    ] {
+        let mut sim = Sim::new();
+        sim.deploy(&services("db:1", "web:1"));
+        sim.finish();
+        sim.set_behavior(broken, behavior);
+        sim.deploy(&services("db:2", web));
+        let data = &mut sim.snapshot.deployment.as_mut().unwrap().data;
+        let volume = "data".to_owned();
+        data.reloads =
+            vec![Reload { service: "db".to_owned(), from: volume.clone(), into: volume, backup: None }];
+        data.stage = DataStage::Switched;
+        sim.end();
+        assert!(sim.reason().contains(note), "{web} {broken}: {}", sim.reason());
+        assert_eq!(sim.state(), Failed);
+        assert!(note == reverted || sim.images("web") == ["web:2"]);
     }
 }
 

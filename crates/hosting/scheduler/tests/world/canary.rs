@@ -19,16 +19,20 @@ pub(crate) struct Traffic {
     pub(crate) stages: BTreeMap<String, Comparison>,
 }
 
-impl Traffic {
-    pub(super) fn report(&self, id: &str) -> StageTraffic {
-        StageTraffic {
-            requests: self.stages.get(id).cloned().unwrap_or_default(),
-            is_complete: !self.unreported,
-        }
-    }
-}
-
 impl Sim {
+    pub(super) fn canary_reports(&self) -> BTreeMap<String, StageTraffic> {
+        let report = |canary: Canary<'_>| {
+            let requests = self.traffic.stages.get(&canary.id()).cloned().unwrap_or_default();
+            (canary.id(), StageTraffic { requests, is_complete: !self.traffic.unreported })
+        };
+        self.snapshot
+            .services
+            .iter()
+            .filter_map(|it| Canary::of(&self.snapshot, &it.id))
+            .map(report)
+            .collect()
+    }
+
     pub(super) fn simulate_requests(&mut self) {
         let canary = self.snapshot.services.iter().find_map(|it| Canary::of(&self.snapshot, &it.id));
         let Some(canary) = canary.filter(|it| it.stage().started_at.is_some()) else { return };

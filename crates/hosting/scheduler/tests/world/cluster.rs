@@ -15,9 +15,10 @@ use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{ContainerState, Observed, StepErrorKind};
 use scheduler::failover::{Monitor, Timers};
 use scheduler::mobility::{StatefulReplicas, check_fence};
-use scheduler::{Change, HostInputs, HostView, Presence, desired_state, step};
+use scheduler::{Change, HostInputs, HostView, Presence, desired_state};
 
 use super::Sim;
+use crate::controller::next_changes;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
@@ -177,7 +178,7 @@ impl Cluster {
         (0..self.machines.len()).for_each(|host| self.reconcile_host(host));
         self.update_presence();
         for _ in 0..16 {
-            let changes = step(&self.sim.snapshot, &self.views, RunningTime(self.sim.now)).changes;
+            let changes = next_changes(&self.sim.snapshot, &self.views, RunningTime(self.sim.now));
             if changes.is_empty() {
                 return;
             }

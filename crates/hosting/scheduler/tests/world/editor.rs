@@ -16,10 +16,11 @@ use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{Action, Container, StepErrorKind};
 use scheduler::place::PlacementFailure;
 use scheduler::storage::{Findings, Proposed, review};
-use scheduler::{Change, HostInputs, HostView, desired_state, place, step};
+use scheduler::{Change, HostInputs, HostView, desired_state, place};
 
 use super::cluster::agent;
 use super::{Sim, SpecBuilder, spec};
+use crate::controller::next_changes;
 
 /// A Compose file.
 #[derive(Debug, Clone, Default)]
@@ -222,8 +223,9 @@ impl Editor {
     }
 
     pub(crate) fn abort(&mut self, project: &str) {
-        let deployment = self.projects.get_mut(project).and_then(|it| it.snapshot.deployment.as_mut());
-        deployment.into_iter().for_each(|it| it.state = DeploymentState::RollingBack);
+        if let Some(sim) = self.projects.get_mut(project) {
+            sim.abort();
+        }
     }
 
     /// Runs until all deployments finish and returns the final state of the project's last one.
@@ -259,7 +261,7 @@ impl Editor {
         for name in self.projects.keys().cloned().collect::<Vec<_>>() {
             for round in 0.. {
                 let changes =
-                    step(&self.projects[&name].snapshot, &self.views, RunningTime(self.now)).changes;
+                    next_changes(&self.projects[&name].snapshot, &self.views, RunningTime(self.now));
                 if changes.is_empty() {
                     break;
                 }

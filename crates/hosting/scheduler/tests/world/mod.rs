@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 mod containers;
 pub(crate) mod editor;
 mod engine;
+mod invariants;
 pub(crate) mod site;
 mod spec_builder;
 mod stable;
@@ -20,16 +21,19 @@ use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, Service
 use host_proto::message::{DockerFacts, Facts};
 use host_proto::report::{ItemResult, ItemState, ReplicaState};
 use hosting_model::hosting::{
-    Address, Deployment, DeploymentId, DeploymentItem, DeploymentState, Host, HostMode, ItemOutcome,
-    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
+    Address, Deployment, DeploymentId, DeploymentItem, DeploymentStage, DeploymentState, Host, HostMode,
+    ItemOutcome, NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
 };
 use model::RunningTime;
-use scheduler::{Change, HostInputs, HostSubnets, HostView, Presence, desired_state, step};
+use scheduler::jobs::JobStep;
+use scheduler::traffic::ProjectTraffic;
+use scheduler::{Change, Decision, HostInputs, HostSubnets, HostView, Observed, Presence, desired_state};
 pub(crate) use spec_builder::{SpecBuilder, spec};
 use spec_builder::{mount, network};
 
 pub(crate) use self::containers::{Behavior, Fault};
 use self::engine::Engine;
+use crate::controller;
 
 fn host(id: &HostId) -> Host {
     let facts = Facts { docker: Some(DockerFacts::default()), memory_bytes: 1 << 33, ..Facts::default() };
@@ -70,6 +74,8 @@ pub(crate) struct Sim {
     pub(crate) traffic: canary::Traffic,
     /// Whether a backup is running.
     pub(crate) is_transferring: bool,
+    jobs: JobStep,
+    visitors: ProjectTraffic,
 }
 
 impl Sim {
@@ -136,6 +142,8 @@ impl Sim {
             engine: Engine::default(),
             traffic: canary::Traffic::default(),
             is_transferring: false,
+            jobs: JobStep::default(),
+            visitors: ProjectTraffic::new(),
         }
     }
 
@@ -279,7 +287,8 @@ impl Sim {
             id: DeploymentId(1),
             project_id: self.snapshot.project.id.clone(),
             state: DeploymentState::Running,
-            reason: None,
+            stage: DeploymentStage::Updating,
+            failure: None,
             items,
             created_by: String::new(),
             message: String::new(),
@@ -314,9 +323,26 @@ impl Sim {
         self.snapshot.services.iter().filter_map(release).collect()
     }
 
-    /// Steps the scheduler over all hosts. Asserts that the project's own hosts give the same result, unless that step
-    /// asks for more hosts.
-    fn decide(&self) -> scheduler::Step {
+    /// What the controller would have loaded. Only the latest deployment is watched.
+    fn observed(&self) -> Observed<'_> {
+        let mut observed = Observed {
+            hosts: std::slice::from_ref(&self.host),
+            jobs: self.jobs.clone(),
+            traffic: self.visitors.clone(),
+            is_transferring: self.is_transferring,
+            ..Observed::default()
+        };
+        if !self.is_deploying() {
+            observed.watched = Some((self.last_deployment.as_slice(), &self.snapshot));
+        }
+        let mut ingress = controller::no_ingress(&self.snapshot);
+        ingress.canaries = self.canary_reports();
+        observed.ingress = Some(ingress);
+        observed
+    }
+
+    /// Asserts that the project's own hosts give the same decision as all hosts, unless it asks for those.
+    fn decide<T>(&self, read: impl FnOnce(Decision<'_>) -> T) -> T {
         let now = RunningTime(self.now);
         let mut other = self.host.clone();
         other.host.id = HostId::generate(1, [2; 10]);
@@ -325,28 +351,23 @@ impl Sim {
         let all = [self.host.clone(), other];
         let hosts_project = |view: &&HostView| self.snapshot.hosts().contains(&view.host.id);
         let project_hosts: Vec<HostView> = all.iter().filter(hosts_project).cloned().collect();
-        let (with_project_hosts, with_all_hosts) =
-            (step(&self.snapshot, &project_hosts, now), step(&self.snapshot, &all, now));
-        assert!(
-            with_project_hosts.needs_all_hosts || with_project_hosts == with_all_hosts,
-            "{with_project_hosts:?} is not {with_all_hosts:?}"
-        );
-        with_all_hosts
+        let observed = Observed { hosts: &project_hosts, ..self.observed() };
+        let with_all_hosts = Observed { all_hosts: Some(all.to_vec()), ..observed.clone() };
+        let [lazy, eager] =
+            [observed, with_all_hosts].map(|it| controller::decide(&self.snapshot, it, &all, now));
+        assert_eq!(lazy, eager);
+        read(eager)
     }
 
     /// Runs one controller pass and advances the host by 250 ms.
     fn tick(&mut self) {
         for _ in 0..16 {
-            self.step_watch();
             self.host.subnets.managed = self.snapshot.networks.iter().map(|it| it.subnet).collect();
-            let mut decision = self.decide();
-            scheduler::canary::advance(&mut decision, &self.snapshot, RunningTime(self.now), |id| {
-                self.traffic.report(id)
-            });
-            if decision.changes.is_empty() {
+            let changes = self.decide(controller::changes_of);
+            if changes.is_empty() {
                 break;
             }
-            decision.changes.into_iter().for_each(|change| self.apply(change));
+            changes.into_iter().for_each(|change| self.apply(change));
             if let Some(watch) = &self.observer {
                 watch(self);
             }
@@ -365,7 +386,7 @@ impl Sim {
             Change::Add { service_id, release_id, number, host_id, phase } => {
                 let (ms, random) = self.random();
                 let placement = self.place_network();
-                let [a, b, c, _] = placement.subnet.base.octets();
+                let [a, b, c, _] = placement.subnet.base().octets();
                 self.snapshot.replicas.push(Replica {
                     id: ReplicaId::generate(ms, random),
                     service_id,
@@ -410,20 +431,27 @@ impl Sim {
             Change::EndAdoption { .. } => panic!("this host has nothing to adopt"),
             Change::Forget(id) => self.snapshot.replicas.retain(|it| it.id != id),
             Change::Item { service_id, outcome } => {
-                let deployment = self.snapshot.deployment.as_mut().unwrap();
+                let deployment = self.latest_deployment();
                 deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().outcome = outcome;
             }
             Change::Canary { service_id, stages } => {
-                let deployment = self.snapshot.deployment.as_mut().unwrap();
+                let deployment = self.latest_deployment();
                 deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().canary = stages;
             }
-            Change::Watch(watch) => self.snapshot.deployment.as_mut().unwrap().watch = watch,
-            Change::Data(data) => self.snapshot.deployment.as_mut().unwrap().data = *data,
+            Change::Watch(watch) => self.latest_deployment().watch = watch,
+            Change::Stage(stage) => self.latest_deployment().stage = stage,
+            Change::Data(data) => {
+                let deployment = self.latest_deployment();
+                if deployment.stage == DeploymentStage::Data && !data.is_pending() {
+                    deployment.stage = DeploymentStage::Updating;
+                }
+                deployment.data = *data;
+            }
             Change::Keep { service_id, release_id } => {
                 self.snapshot.services.iter_mut().find(|it| it.id == service_id).unwrap().current =
                     release_id;
             }
-            Change::Deployment { state, reason } => self.transition(state, reason),
+            Change::Deployment { state, failure } => self.transition(state, failure),
         }
     }
 
@@ -453,7 +481,7 @@ impl Sim {
     }
 
     pub(crate) fn reason(&self) -> String {
-        self.last_deployment.as_ref().unwrap().reason.clone().unwrap_or_default()
+        self.last_deployment.as_ref().unwrap().failure.as_ref().map(ToString::to_string).unwrap_or_default()
     }
 
     fn replicas_of(&self, service: &str) -> impl Iterator<Item = &Replica> {

@@ -7,17 +7,15 @@ use host_proto::id::ReplicaId;
 use host_proto::message::Facts;
 use host_proto::probe::ProbeOutcome;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
+use hosting_model::hosting::Phase;
 use hosting_model::hosting::traffic::Requests;
-use hosting_model::hosting::{DeploymentState, Phase};
 use model::RunningTime;
 use reconcile::domain_probes::Attempts;
-use scheduler::Change;
-use scheduler::ingress::gate::Gate;
-use scheduler::traffic::ProjectTraffic;
+use scheduler::Decision;
 use scheduler::traffic::probes::ProjectDomains;
-use scheduler::verdict::Probing;
 
 use super::Sim;
+use crate::controller;
 
 pub(crate) const DOMAIN: &str = "shop.test";
 
@@ -39,7 +37,6 @@ pub(crate) struct Site {
     pub(crate) unhealthy_image: Option<&'static str>,
     pub(crate) failed_requests: u64,
     unreported: Requests,
-    traffic: ProjectTraffic,
     probes: BTreeMap<ReplicaId, Probe>,
 }
 
@@ -64,43 +61,35 @@ impl Site {
             unhealthy_image: None,
             failed_requests: 0,
             unreported: Requests::default(),
-            traffic: ProjectTraffic::new(),
             probes: BTreeMap::new(),
         }
     }
 
     pub(crate) fn run_for(&mut self, seconds: u32) {
         for _ in 0..seconds {
-            if self.sim.is_deploying() || self.sim.now % 10_000 == 0 {
-                self.sim.step_watch_with(&self.traffic);
-            }
+            let is_due = self.sim.is_deploying() || self.sim.now % 10_000 == 0;
             self.sim.now += 1000;
-            self.step_deployment();
+            if is_due {
+                self.step_deployment();
+            }
             self.report_replicas();
             self.serve_visitors();
         }
     }
 
+    /// Applies decisions up to the updater's next step.
     fn step_deployment(&mut self) {
         let sim = &mut self.sim;
-        let Some(deployment) = &sim.snapshot.deployment else { return };
-        let hosts = std::slice::from_ref(&sim.host);
-        let now = RunningTime(sim.now);
-        let mut step = scheduler::step(&sim.snapshot, hosts, now);
-        if deployment.state == DeploymentState::Running {
-            let domains = ProjectDomains { project: &sim.snapshot, manual: &[], rules: &[] };
-            let probing = Probing { domains, hosts: [&sim.host.host.id].into() };
-            Gate { probing, deployment, hosts, traffic: &self.traffic, ingress: Vec::new(), now }
-                .apply(&mut step);
-        }
-        // The controller records a failure first, and the watch decides it once the schemas are read.
-        if !deployment.data.schemas.is_empty() {
-            step.changes.retain(|change| {
-                !matches!(change, Change::Deployment { state: DeploymentState::RollingBack, .. })
-            });
-        }
-        for change in step.changes {
-            sim.apply(change);
+        for _ in 0..16 {
+            let mut observed = sim.observed();
+            observed.ingress.as_mut().unwrap().probing.hosts.insert(&sim.host.host.id);
+            let hosts = observed.hosts;
+            let decision = controller::decide(&sim.snapshot, observed, hosts, RunningTime(sim.now));
+            let is_last = !matches!(decision, Decision::Judge(..));
+            controller::changes_of(decision).into_iter().for_each(|change| sim.apply(change));
+            if is_last {
+                break;
+            }
         }
         sim.snapshot.replicas.retain(|replica| replica.phase != Phase::Removing);
     }
@@ -165,7 +154,7 @@ impl Site {
         }
         if self.sim.now % 30_000 == 0 {
             let web = self.sim.snapshot.service("web").unwrap().id.clone();
-            let history = self.traffic.entry(web).or_default().entry(DOMAIN.to_owned()).or_default();
+            let history = self.sim.visitors.entry(web).or_default().entry(DOMAIN.to_owned()).or_default();
             history.record(std::mem::take(&mut self.unreported), RunningTime(self.sim.now));
         }
     }

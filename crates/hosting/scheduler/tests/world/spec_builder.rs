@@ -21,6 +21,7 @@ pub(crate) fn spec(image: &str) -> SpecBuilder {
         canary: None,
         image_updates: Default::default(),
         preview_password: None,
+        inherited_hashes: Default::default(),
         backup: None,
         rehearse: Default::default(),
         domains: Vec::new(),

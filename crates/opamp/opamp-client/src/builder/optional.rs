@@ -4,6 +4,8 @@ use opamp_proto::agent::Status;
 use opamp_proto::wire::{self, AgentCapabilities as Bit};
 
 use super::Builder;
+#[cfg(feature = "attestation")]
+use crate::attestation_check::AnchorSource;
 use crate::{OtherConnections, TelemetrySettings};
 
 impl Builder {
@@ -73,17 +75,36 @@ impl Builder {
         self.with(Bit::AcceptsPackages).with(Bit::ReportsPackageStatuses)
     }
 
+    /// Reports the progress of commands. A restart then arrives as [`crate::Notification::Restart`] instead of
+    /// [`crate::Event::RestartRequested`]. Without [`Self::accept_restart`], the client reports it as unsupported.
+    #[must_use]
+    pub fn report_command_status(mut self) -> Self {
+        self.features.command_status = true;
+        self
+    }
+
+    /// Accepts only messages that are signed for this agent, with a certificate that leads to `anchor` and names the
+    /// host that the agent connects to.
+    #[cfg(feature = "attestation")]
+    #[must_use]
+    pub fn require_attestation(mut self, anchor: crate::attestation::TrustAnchor) -> Self {
+        self.features.attestation = Some(AnchorSource::Configured(anchor));
+        self
+    }
+
+    /// Like [`Self::require_attestation`], with the anchor that the first server sends. Whoever answers that first
+    /// connection is trusted from then on. Needs durable storage, and has no effect if an anchor is configured.
+    #[cfg(feature = "attestation")]
+    #[must_use]
+    pub fn trust_on_first_use(mut self) -> Self {
+        self.features.attestation.get_or_insert(AnchorSource::FirstUse);
+        self
+    }
+
     /// Announces the custom capabilities whose messages the agent sends and receives.
     #[must_use]
     pub fn custom_capabilities(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.status(Status::CustomCapabilities(names.into_iter().map(Into::into).collect()))
-    }
-
-    /// Maximum number of queued outgoing custom messages: 64 by default.
-    #[must_use]
-    pub fn custom_message_queue(mut self, capacity: usize) -> Self {
-        self.features.custom_queue = Some(capacity);
-        self
     }
 
     /// Reports the components of the agent's build: their hash, and all of them when the server asks.

@@ -4,9 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use opamp_proto::InstanceUid;
-#[cfg(feature = "certificate-requests")]
-use opamp_proto::agent::Command;
 use opamp_proto::agent::ConnectionState;
+#[cfg(feature = "certificate-requests")]
+use opamp_proto::agent::Input;
 use opamp_proto::wire::{ConnectionSettingsOffers, TlsCertificate};
 
 use super::routes::LocalSettings;
@@ -86,11 +86,11 @@ pub(crate) fn next_check_in(state: &ConnectionState, now: SystemTime) -> Duratio
 
 /// A new P-256 key and a CSR with the instance_uid as its common name.
 #[cfg(feature = "certificate-requests")]
-pub(crate) fn request(uid: InstanceUid) -> Result<Command, rcgen::Error> {
+pub(crate) fn request(uid: InstanceUid) -> Result<Input, rcgen::Error> {
     let key = rcgen::KeyPair::generate()?;
     let mut params = rcgen::CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(rcgen::DnType::CommonName, uid.to_string());
     let csr = params.serialize_request(&key)?.pem()?;
-    Ok(Command::RequestCertificate { csr: csr.into(), private_key: key.serialize_pem().into() })
+    Ok(Input::RequestCertificate { csr: csr.into(), private_key: key.serialize_pem().into() })
 }

@@ -191,7 +191,8 @@ impl Worker {
         Err("cancelled by a newer offer".to_owned())
     }
 
-    async fn remove(&self, dir: &PackageDir) -> Result<Notification, String> {
+    async fn remove(&mut self, dir: &PackageDir) -> Result<Notification, String> {
+        self.report(None).await;
         let package = dir.package(&on_disk(dir, PackageDir::manifest).await?.current.unwrap_or_default());
         hook::call(self.options.limits.hook_timeout, || self.options.hook.remove(package.clone())).await?;
         on_disk(dir, |dir| dir.commit(&Manifest::default())).await?;

@@ -19,7 +19,8 @@ async fn the_documented_example_connects_keeps_its_identity_and_ends_when_asked(
         let mut peer = server.accept().await;
         peer.upgrade().await;
         let first = acknowledge(&mut peer).await;
-        let command = Some(ServerToAgentCommand { r#type: CommandType::Restart.into() });
+        let command =
+            Some(ServerToAgentCommand { r#type: CommandType::Restart.into(), ..Default::default() });
         peer.push(&ServerToAgent { command, ..ack_for(&first) }).await;
         assert!(peer.message().await.agent_disconnect.is_some());
         peer.frame().await;

@@ -75,7 +75,7 @@ async fn s1_idle_connection_closed_by_the_server_is_replaced_without_backoff() {
 
 /// Returns the next event if one is already queued.
 fn try_next_event(events: &mut opamp_client::Events) -> Option<String> {
-    let mut next = Box::pin(events.next());
+    let mut next = Box::pin(events.next_notification());
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     match next.as_mut().poll(&mut context) {
         std::task::Poll::Ready(event) => event.map(|event| format!("{event:?}")),

@@ -9,6 +9,8 @@
 )]
 
 mod archives;
+mod attestation;
+mod commands;
 mod connecting;
 mod connection_settings;
 mod downloads;

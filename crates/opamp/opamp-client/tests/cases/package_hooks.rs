@@ -3,6 +3,7 @@
 use std::fs;
 use std::sync::{Arc, Mutex};
 
+use opamp_client::proto::wire::PackageStatusEnum as State;
 use opamp_client::{HookFuture, Package, PackageHook, Packages};
 use testkit::until;
 
@@ -50,7 +51,8 @@ async fn dl_19_the_hook_rejects_installs_and_removals() {
     assert_eq!(agent.install("2", b"bad").await, "bad");
     assert!(agent.install("3", b"panic").await.contains("panicked"));
     agent.push(Default::default()).await;
-    assert!(agent.peer.message().await.package_statuses.unwrap().error_message.ends_with("busy"));
+    let failed = agent.status(|status| status.status() == State::UninstallFailed).await;
+    assert_eq!((failed.agent_has_version.as_str(), failed.error_message.as_str()), ("1", "busy"));
     assert!(directory.path().join("app/current/app").exists());
     assert_eq!(
         *hook.0.lock().unwrap(),
@@ -73,7 +75,9 @@ async fn an_install_that_was_never_accepted_is_undone_at_the_next_start() {
     assert_eq!(agent.initial.packages["app"].agent_has_version, "1");
     assert_eq!(agent.initial.server_provided_all_packages_hash, "", "so that the server offers again");
     agent.push(Default::default()).await;
-    assert!(agent.peer.message().await.package_statuses.unwrap().packages.is_empty());
+    while let Some(status) = agent.peer.message().await.package_statuses.unwrap().packages.remove("app") {
+        assert_eq!(status.status(), State::Uninstalling);
+    }
 }
 
 #[test]

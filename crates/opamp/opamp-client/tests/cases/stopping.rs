@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use opamp_client::{Event, Timing};
+use opamp_client::{Event, Notification, Timing};
 use testkit::{FakeServer, opcode, with_deadline};
 
 use crate::support::*;
@@ -21,8 +21,9 @@ async fn close_1_close_2_close_3_the_last_message_is_agent_disconnect_and_the_cl
     assert_eq!((close.opcode, close.close_code()), (opcode::CLOSE, Some(1000)));
     peer.send_close(1000, "").await;
     with_deadline("the stop", stopped).await.unwrap();
-    assert!(matches!(events.next().await, Some(Event::Disconnected { retry_in: None, .. })));
-    assert_eq!(events.next().await, None);
+    let last = events.next_notification().await;
+    assert!(matches!(last, Some(Notification::Event(Event::Disconnected { retry_in: None, .. }))));
+    assert_eq!(events.next_notification().await, None);
 }
 
 #[tokio::test]
@@ -53,8 +54,8 @@ async fn c4_a_stop_can_be_called_while_an_event_is_handled_and_more_than_once() 
     acknowledge(&mut peer).await;
     let handled = with_deadline("the end of the events", async {
         let mut count = 0;
-        while let Some(event) = events.next().await {
-            if matches!(event, Event::Connected { .. }) {
+        while let Some(notification) = events.next_notification().await {
+            if matches!(notification, Notification::Event(Event::Connected { .. })) {
                 client.stop().await;
                 client.stop().await;
             }

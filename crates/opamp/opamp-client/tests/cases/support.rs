@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use opamp_client::proto::wire::{self, AgentToServer, ComponentHealth, Message, ServerToAgent};
-use opamp_client::{Builder, Client, Event, Events, Timing};
+use opamp_client::{Builder, Client, Event, Events, Notification, Timing};
 use testkit::{Peer, Request, with_deadline};
 
 /// Short backoffs so that retries are fast, and long timeouts so that they never decide a test.
@@ -65,9 +65,22 @@ pub(crate) async fn acknowledge_request(peer: &mut Peer) -> Request {
 
 /// Waits for the first event that `pick` accepts, skipping others.
 pub(crate) async fn event<T>(events: &mut Events, description: &str, pick: impl Fn(Event) -> Option<T>) -> T {
+    let pick_event = |notification| match notification {
+        Notification::Event(event) => pick(event),
+        _ => None,
+    };
+    notification(events, description, pick_event).await
+}
+
+/// Like `event`, for any notification.
+pub(crate) async fn notification<T>(
+    events: &mut Events,
+    description: &str,
+    pick: impl Fn(Notification) -> Option<T>,
+) -> T {
     with_deadline(description, async {
-        while let Some(event) = events.next().await {
-            if let Some(picked) = pick(event) {
+        while let Some(notification) = events.next_notification().await {
+            if let Some(picked) = pick(notification) {
                 return picked;
             }
         }

@@ -1,12 +1,11 @@
-//! Inputs and outputs of the optional features: connection settings, certificates, packages and custom messages.
+//! What the optional features ask of the driver: connection settings, certificates, packages, commands and custom
+//! messages.
 //!
-//! A session emits no [`Action`] until its driver enables a feature. From then on the driver must drain
-//! [`AgentSession::poll_action`] before each call of [`AgentSession::poll_output`].
+//! A session emits no [`Action`] until its driver enables a feature.
 
 use bytes::Bytes;
 
-use super::{AgentSession, ConnectionState, Event};
-use crate::moment::Moment;
+use super::{AgentSession, CommandLog, ConnectionState, Event};
 use crate::wire::{self, AgentCapabilities as Bit};
 
 /// Work for the driver. Some variants hold credentials and must not be logged.
@@ -15,7 +14,7 @@ use crate::wire::{self, AgentCapabilities as Bit};
 pub enum Action {
     /// Store this durably before continuing.
     PersistConnection(Box<ConnectionState>),
-    /// Validate these candidate settings, then answer with [`Command::SettingsPrepared`].
+    /// Validate these candidate settings, then answer with [`super::Input::SettingsPrepared`].
     PrepareSettings(Box<wire::ConnectionSettingsOffers>),
     /// Drop any open connection and use the candidate settings from the next attempt on.
     UseCandidateSettings,
@@ -35,38 +34,21 @@ pub enum Action {
     ServerCustomCapabilities(Vec<String>),
     /// A custom message arrived for a capability that the agent announced.
     CustomMessage(wire::CustomMessage),
-}
-
-/// A result or request from the driver.
-#[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub enum Command {
-    /// The candidate with any omitted private key filled in, or why it is unusable.
-    SettingsPrepared(Result<Box<wire::ConnectionSettingsOffers>, String>),
-    /// Request a client certificate. The key is stored and never sent.
-    RequestCertificate {
-        /// The certificate signing request, as PEM.
-        csr: Bytes,
-        /// Its private key, as PEM.
-        private_key: Bytes,
+    /// Store this durably before continuing.
+    PersistCommands(CommandLog),
+    /// Restart the agent, then answer with [`super::Input::CommandFinished`].
+    Restart {
+        /// The `command_id`, which may be empty.
+        id: Bytes,
+    },
+    /// An earlier process began this restart. Answer with [`super::Input::CommandFinished`], without another restart.
+    RestartResumed {
+        /// The `command_id`, which may be empty.
+        id: Bytes,
     },
 }
 
 impl AgentSession {
-    /// Like [`Self::handle`], for the optional features.
-    pub fn command(&mut self, now: Moment, command: Command) {
-        match command {
-            Command::SettingsPrepared(result) => self.settings_prepared(now, result),
-            Command::RequestCertificate { csr, private_key } => self.request_certificate(csr, private_key),
-        }
-        self.flush(now);
-    }
-
-    /// The next action. Actions take precedence over [`Self::poll_output`].
-    pub fn poll_action(&mut self) -> Option<Action> {
-        self.actions.pop_front()
-    }
-
     /// Emits [`Action::SyncPackages`] while the agent has the AcceptsPackages capability.
     pub fn enable_packages(&mut self) {
         self.packages_enabled = true;

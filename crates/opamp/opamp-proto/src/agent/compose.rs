@@ -66,6 +66,7 @@ impl AgentSession {
             || !self.due().is_empty()
             || self.csr_due()
             || self.custom_due()
+            || self.commands.due() > 0
     }
 
     fn components_due(&self) -> bool {
@@ -113,6 +114,9 @@ impl AgentSession {
             _ => self.put_part(&mut buffer, due, Part::AvailableComponents),
         }
         self.put_part(&mut buffer, due, Part::ConnectionSettingsStatus);
+        if let Some(status) = self.commands.take_due() {
+            put_bytes(&mut buffer, 16, &status.encode_to_vec());
+        }
         self.mark_sent(now, due);
         EncodedMessage { instance_uid: self.identity.uid, payload: buffer.freeze() }
     }

@@ -67,6 +67,14 @@ impl Connection {
         matches!(self.phase, Phase::Trying { .. } | Phase::TryingLocal)
     }
 
+    pub(super) fn is_trying_another_endpoint(&self) -> bool {
+        let (Phase::Trying { .. }, Some(candidate)) = (self.phase, &self.state.candidate) else {
+            return false;
+        };
+        self.dial_settings(candidate).destination_endpoint
+            != self.dial_settings(&self.state.accepted).destination_endpoint
+    }
+
     /// The part of the settings that only a new connection can verify.
     fn dial_settings(&self, settings: &Offers) -> wire::OpAmpConnectionSettings {
         let mut opamp = settings.opamp.clone().unwrap_or_else(|| self.local.clone());
@@ -212,6 +220,7 @@ impl AgentSession {
         self.transport = self.connection.transport();
         self.pending_request = None;
         self.resend.full = true;
+        self.commands.repeat();
         self.backoff.reset();
     }
 

@@ -10,7 +10,7 @@ use crate::capabilities::ServerCapabilities;
 use crate::moment::Moment;
 use crate::uid::InstanceUid;
 use crate::wire::{
-    AgentCapabilities as Bit, CommandType, ServerErrorResponse, ServerErrorResponseType, ServerToAgent,
+    AgentCapabilities as Bit, ServerErrorResponse, ServerErrorResponseType, ServerToAgent,
     ServerToAgentFlags, server_error_response,
 };
 
@@ -19,6 +19,9 @@ impl AgentSession {
     pub(super) fn received(&mut self, now: Moment, payload: &[u8]) {
         if !self.link.accepts_messages() {
             return self.handle_disconnect_response(now);
+        }
+        if self.features.has(Bit::RequiresPayloadTrustVerification) {
+            return self.attestation_failed(now, "the message was not verified");
         }
         match self.decode(payload) {
             // Ambiguity 16: a malformed frame does not invalidate the connection.
@@ -36,6 +39,20 @@ impl AgentSession {
             }
             Ok(message) => self.handle_message(now, message),
         }
+    }
+
+    /// Handles a message whose signature and `instance_uid` the driver has checked.
+    pub(super) fn attested(&mut self, now: Moment, message: ServerToAgent) {
+        if !self.link.accepts_messages() {
+            return self.handle_disconnect_response(now);
+        }
+        // A heartbeat response needs no signature, so it cannot show that the certificate names a new endpoint.
+        let heartbeat =
+            ServerToAgent { instance_uid: message.instance_uid.clone(), ..ServerToAgent::default() };
+        if message == heartbeat && self.connection.is_trying_another_endpoint() {
+            return self.handle_response(now, &ResponseOutcome::Inconclusive);
+        }
+        self.handle_message(now, message);
     }
 
     fn decode(&self, payload: &[u8]) -> Result<ServerToAgent, String> {
@@ -66,7 +83,11 @@ impl AgentSession {
         };
         self.handle_response(now, &outcome);
         // ERR-1: other fields of an error response are ignored.
-        if outcome == ResponseOutcome::Accepted && !self.handle_command(&message) {
+        if outcome != ResponseOutcome::Accepted {
+            return;
+        }
+        let is_command = message.command.as_ref().is_some_and(|command| self.handle_command(command));
+        if !is_command {
             self.handle_offers(message);
         }
     }
@@ -95,19 +116,6 @@ impl AgentSession {
         ResponseOutcome::Unavailable { retry_after, text }
     }
 
-    /// If the agent executes a command, the rest of the message is ignored.
-    fn handle_command(&mut self, message: &ServerToAgent) -> bool {
-        let Some(command) = &message.command else { return false };
-        let restart = CommandType::try_from(command.r#type) == Ok(CommandType::Restart);
-        if restart && self.capabilities.value.has(Bit::AcceptsRestartCommand) {
-            self.event(Event::RestartRequested);
-            return true;
-        }
-        let reason = "a command came that the agent does not support".to_owned();
-        self.event(Event::Ignored { reason });
-        false
-    }
-
     fn handle_offers(&mut self, message: ServerToAgent) {
         if let Some(identification) = &message.agent_identification {
             self.handle_new_instance_uid(&identification.new_instance_uid);
@@ -115,6 +123,7 @@ impl AgentSession {
         if message.flags & ServerToAgentFlags::ReportFullState as u64 != 0 {
             self.resend.full = true;
             self.connection.csr_sent = false;
+            self.commands.repeat();
             self.event(Event::FullStateRequested);
         }
         if message.flags & ServerToAgentFlags::ReportAvailableComponents as u64 != 0 {

@@ -6,8 +6,9 @@ use bytes::Bytes;
 
 use super::{ConfigOutcome, Status};
 use crate::capabilities::AgentCapabilities;
+use crate::wire::{ConnectionSettingsOffers, ServerToAgent};
 
-/// An input to the session.
+/// An input to the session. Some variants hold credentials and must not be logged.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     /// Start connecting, and stay connected.
@@ -18,6 +19,10 @@ pub enum Input {
     Sent,
     /// WebSocket: the payload of one binary message. HTTP: the body of a response with status 200.
     Received(Bytes),
+    /// In place of [`Self::Received`] after [`super::AgentSession::require_attestation`]: a message that passed the checks.
+    Attested(Box<ServerToAgent>),
+    /// A message failed those checks, for this reason.
+    AttestationFailed(String),
     /// The connection, the connection attempt or the in-flight request ended without a response.
     Failed(Failure),
     /// The deadline from [`super::AgentSession::poll_timeout`] has passed. Early or spurious timers are harmless.
@@ -32,6 +37,23 @@ pub enum Input {
         hash: Bytes,
         /// Whether the configuration was applied.
         outcome: ConfigOutcome,
+    },
+    /// The outcome of [`super::Action::PrepareSettings`]: the candidate with any omitted private key filled in, or why
+    /// it is unusable.
+    SettingsPrepared(Result<Box<ConnectionSettingsOffers>, String>),
+    /// Request a client certificate. The key is stored and never sent.
+    RequestCertificate {
+        /// The certificate signing request, as PEM.
+        csr: Bytes,
+        /// Its private key, as PEM.
+        private_key: Bytes,
+    },
+    /// The outcome of an [`super::Action::Restart`].
+    CommandFinished {
+        /// The ID that came with the command.
+        id: Bytes,
+        /// `Ok` if the agent runs again. An error is shown to the server's operator.
+        result: Result<(), String>,
     },
     /// Disconnect and reconnect immediately, for example because the connection settings changed.
     Reconnect,

@@ -56,6 +56,8 @@ pub(super) enum AfterClose {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ResponseOutcome {
     Accepted,
+    /// It ends the wait, but does not show that the agent can work with this server.
+    Inconclusive,
     /// The message must not be retransmitted.
     Refused(String),
     Unavailable {
@@ -176,7 +178,7 @@ impl AgentSession {
             let delay = self.trial_failed(&Failure::Broken(reason.clone()), delay);
             return self.disconnect_and_retry(now, delay, reason);
         }
-        if self.connection.is_trying() {
+        if self.connection.is_trying() && *outcome != ResponseOutcome::Inconclusive {
             if let ResponseOutcome::Refused(reason) = outcome {
                 let delay = self.trial_failed(&Failure::Protocol(reason.clone()), Duration::ZERO);
                 return self.disconnect_and_retry(now, delay, reason.clone());
@@ -185,6 +187,7 @@ impl AgentSession {
         }
         self.pending_request = None;
         self.unconfirmed = PartSet::EMPTY;
+        self.commands.confirm();
         if matches!(self.link, Link::Awaiting { .. }) {
             self.link = Link::Open { since: now };
         }
@@ -218,7 +221,7 @@ impl AgentSession {
 
     /// Sends `agent_disconnect` with any pending changes, then the Close frame.
     fn disconnect(&mut self, now: Moment, then: AfterClose) {
-        while self.transport == Transport::WebSocket && self.custom_due() {
+        while self.transport == Transport::WebSocket && (self.custom_due() || self.commands.due() > 1) {
             self.report(now);
         }
         let message = self.compose(now, Disconnect::Yes);
@@ -318,6 +321,7 @@ impl AgentSession {
         self.writing = false;
         if self.transport == Transport::WebSocket {
             self.parts.mark_unreported(std::mem::take(&mut self.unconfirmed));
+            self.commands.repeat();
         }
     }
 
@@ -359,14 +363,19 @@ impl AgentSession {
 
     fn response_timed_out(&mut self, now: Moment) {
         let failure = timeout_failure("the server did not respond", self.timing.answer);
+        self.abandon_exchange(now, &failure);
+    }
+
+    /// Closes the WebSocket or drops the request, and tries again after the backoff.
+    pub(super) fn abandon_exchange(&mut self, now: Moment, failure: &Failure) {
         match self.transport {
             Transport::Http => {
                 self.outputs.push_back(Output::Abort);
-                self.failed(now, &failure);
+                self.failed(now, failure);
             }
             Transport::WebSocket => {
                 let delay = self.backoff.next();
-                let delay = self.trial_failed(&failure, delay);
+                let delay = self.trial_failed(failure, delay);
                 self.disconnect_and_retry(now, delay, failure.to_string());
             }
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Saved;
+use super::{Action, Saved};
 use crate::capabilities::ServerCapabilities;
 use crate::uid::InstanceUid;
 use crate::wire::AgentConfigMap;
@@ -12,6 +12,8 @@ use crate::wire::AgentConfigMap;
 /// An action for the driver.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
+    /// Work for an optional feature that the driver has enabled.
+    Action(Action),
     /// Store this durably before processing the next output.
     Persist(Saved),
     /// WebSocket: open a connection; none is open at this point. Report `Connected` or `Failed`.
@@ -66,7 +68,7 @@ pub enum Event {
         /// The new value.
         new: InstanceUid,
     },
-    /// The agent is asked to restart. Only with the capability AcceptsRestartCommand.
+    /// The agent is asked to restart. Only with the capability AcceptsRestartCommand, and without command status.
     RestartRequested,
     /// The server refused a message; it will not be sent again.
     MessageRefused {

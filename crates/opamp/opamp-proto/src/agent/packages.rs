@@ -34,6 +34,8 @@ pub struct PackageSync {
     all_hash: Bytes,
     offer_error: String,
     failures: BTreeMap<String, String>,
+    /// Why removals failed. Unlike `failures`, one stays until the next attempt, or until its package is offered again.
+    removal_errors: BTreeMap<String, String>,
     retry_at: Moment,
     active: Option<PackageStep>,
     progress: Option<wire::PackageDownloadDetails>,
@@ -55,10 +57,15 @@ impl PackageSync {
     pub fn restore(&mut self, statuses: wire::PackageStatuses) {
         let mut offered = BTreeMap::new();
         for (name, status) in statuses.packages {
-            if status.status() == State::InstallFailed {
-                self.failures.insert(name.clone(), status.error_message);
-            } else if status.server_offered_hash.is_empty() {
-                continue;
+            match status.known_status() {
+                Some(State::UninstallFailed) => {
+                    self.removal_errors.insert(name.clone(), status.error_message.clone());
+                    self.failures.insert(name, status.error_message);
+                    continue;
+                }
+                Some(State::InstallFailed) => drop(self.failures.insert(name.clone(), status.error_message)),
+                _ if status.server_offered_hash.is_empty() => continue,
+                _ => {}
             }
             let (version, hash) = (status.server_offered_version, status.server_offered_hash);
             offered.insert(name, wire::PackageAvailable { version, hash, ..Default::default() });
@@ -97,6 +104,7 @@ impl PackageSync {
                 self.failures.insert(name.clone(), reason.to_owned());
             }
         }
+        self.removal_errors.retain(|name, _| !offer.packages.contains_key(name));
         self.offered = Some(offer.packages);
     }
 
@@ -105,8 +113,10 @@ impl PackageSync {
         if self.active.is_some() {
             return None;
         }
-        self.active = self.pending();
-        self.active.clone()
+        let step = self.pending()?;
+        self.removal_errors.remove(&step.name);
+        self.active = Some(step.clone());
+        Some(step)
     }
 
     /// Whether the latest offer no longer asks for the active step, so that its download can be cancelled.
@@ -130,8 +140,12 @@ impl PackageSync {
             (Ok(()), Some(offer)) => self.add_installed(name, offer.version, offer.hash),
             (Ok(()), None) => drop(self.installed.remove(&name)),
             (Err(_), _) if superseded => {}
-            (Err(reason), _) => {
-                self.failures.insert(name, super::config::truncate_error(reason));
+            (Err(reason), offer) => {
+                let reason = super::config::truncate_error(reason);
+                if offer.is_none() {
+                    self.removal_errors.insert(name.clone(), reason.clone());
+                }
+                self.failures.insert(name, reason);
                 self.retry_at = now + RETRY_AFTER;
             }
         }
@@ -142,15 +156,10 @@ impl PackageSync {
         let offered = self.offered.iter().flat_map(BTreeMap::keys);
         let active = self.active.iter().map(|step| &step.name);
         let names = self.installed.keys().chain(self.local.keys()).chain(offered).chain(active);
-        // A package that could not be removed is still INSTALLED, which allows no error of its own (PKGSTAT-22).
-        let removal = self.failures.iter().find(|(name, _)| self.offered(name).is_none());
         wire::PackageStatuses {
             packages: names.map(|name| (name.clone(), self.status(name))).collect(),
             server_provided_all_packages_hash: self.all_hash.clone(),
-            error_message: removal.map_or_else(
-                || self.offer_error.clone(),
-                |(name, reason)| format!("cannot remove package {name:?}: {reason}"),
-            ),
+            error_message: self.offer_error.clone(),
         }
     }
 
@@ -160,8 +169,15 @@ impl PackageSync {
         let active = self.active.as_ref().filter(|step| step.name == name);
         let installing = active.and_then(|step| step.offer.as_ref());
         let Some(offer) = self.offered(name).or(installing) else {
-            (status.server_offered_version, status.server_offered_hash) =
-                self.installed.get(name).cloned().unwrap_or_default();
+            if active.is_some() {
+                status.set_status(State::Uninstalling);
+            } else if let Some(reason) = self.removal_errors.get(name) {
+                status.set_status(State::UninstallFailed);
+                status.error_message.clone_from(reason);
+            } else {
+                (status.server_offered_version, status.server_offered_hash) =
+                    self.installed.get(name).cloned().unwrap_or_default();
+            }
             return status;
         };
         status.server_offered_version = offer.version.clone();

@@ -17,7 +17,8 @@ pub struct Settings {
     pub instance_uid: InstanceUid,
     /// Ask the server for an identity; `instance_uid` is then only a temporary value.
     pub request_instance_uid: bool,
-    /// The agent's capabilities. ReportsStatus is always added.
+    /// The agent's capabilities. ReportsStatus is always added. The session itself sets the bits for command status and
+    /// message attestation.
     pub capabilities: AgentCapabilities,
     /// The initial status, so that the first report is complete.
     pub status: Vec<Status>,

@@ -11,7 +11,6 @@
 //!
 //! How often an offer was sent outlives the connection: see [`CarriedOffer`].
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,7 +44,7 @@ pub struct ConfigOffer {
 }
 
 /// Renders the files of an offer when it is sent.
-struct Deferred(Box<dyn Fn() -> wire::AgentConfigMap + Send + Sync + UnwindSafe + RefUnwindSafe>);
+struct Deferred(Box<dyn Fn() -> wire::AgentConfigMap + Send + Sync>);
 
 impl std::fmt::Debug for Deferred {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -80,7 +79,7 @@ impl ConfigOffer {
     /// `render` must always return the same files, and `hash` must change whenever they do.
     pub fn deferred(
         hash: Bytes,
-        render: impl Fn() -> wire::AgentConfigMap + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+        render: impl Fn() -> wire::AgentConfigMap + Send + Sync + 'static,
     ) -> Arc<Self> {
         Arc::new(Self { encoded: Bytes::new(), hash, deferred: Some(Deferred(Box::new(render))) })
     }

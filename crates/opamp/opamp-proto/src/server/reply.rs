@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::answer::{Answer, field, number};
-use crate::wire::ServerToAgentFlags as Flag;
+use crate::wire::{CommandType, Message, ServerToAgentCommand, ServerToAgentFlags as Flag};
 
 /// What a session sends. Sub-messages are encoded.
 #[derive(Clone, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub struct Reply {
     pub report_components: bool,
     /// The restart command. Only the instance_uid and capabilities are sent with it.
     pub restart: bool,
+    /// The `command_id` of the restart command; empty if it has none.
+    pub command_id: Bytes,
     /// A ServerErrorResponse. Only the instance_uid is sent with it.
     pub error: Option<Bytes>,
     /// A CustomCapabilities.
@@ -42,6 +44,7 @@ impl From<Answer> for Reply {
             packages: None,
             report_components: false,
             restart: false,
+            command_id: Bytes::new(),
             error: None,
             custom_capabilities: None,
             custom_message: None,
@@ -60,6 +63,11 @@ impl Reply {
         for (tag, bytes) in self.fields() {
             field(tag, bytes, &mut out);
         }
+        if self.restart {
+            let kind = CommandType::Restart;
+            let command = ServerToAgentCommand { r#type: kind.into(), command_id: self.command_id.clone() };
+            field(9, &command.encode_to_vec(), &mut out);
+        }
         if self.report_components {
             // The last occurrence of a scalar field wins.
             let full_state = if self.answer.full_state { Flag::ReportFullState as u64 } else { 0 };
@@ -70,7 +78,7 @@ impl Reply {
 
     /// Whether it holds nothing beyond its [`Answer`].
     pub fn is_plain(&self) -> bool {
-        !self.report_components && self.fields().next().is_none()
+        !self.report_components && !self.restart && self.fields().next().is_none()
     }
 
     fn fields(&self) -> impl Iterator<Item = (u32, &[u8])> {
@@ -78,7 +86,6 @@ impl Reply {
             (2, self.error.as_deref()),
             (4, self.connection_settings.as_deref()),
             (5, self.packages.as_deref()),
-            (9, self.restart.then_some(&[][..])),
             (10, self.custom_capabilities.as_deref()),
             (11, self.custom_message.as_deref()),
         ];

@@ -1,5 +1,5 @@
 //! The per-agent state machine. [`ServerSession::receive`] processes a message and returns what changed.
-//! [`ServerSession::poll_answer`] builds every outgoing message, so replies, pushes and retries cannot disagree.
+//! [`ServerSession::poll_reply`] builds every outgoing message, so replies, pushes and retries cannot disagree.
 //! [`ServerSession::poll_timeout`] returns the next deadline.
 //!
 //! Specification: [Status Reporting](https://opentelemetry.io/docs/specs/opamp/#status-reporting).
@@ -78,6 +78,8 @@ pub struct ServerSession {
     completeness: Completeness,
     /// A gap followed the last ReportFullState, so the request or its response may be lost.
     gap_since_request: bool,
+    /// A description followed the last ReportFullState, so the request needs no repeating.
+    described_since_request: bool,
     transport: Transport,
     is_behind_gateway: bool,
     /// Whether our capabilities have been sent on this connection.
@@ -90,6 +92,7 @@ pub struct ServerSession {
     renamed_to: Option<InstanceUid>,
     config_hash: Option<Box<[u8]>>,
     config_failed: bool,
+    config_applied: bool,
     offering: Option<Box<OfferTracker>>,
     outgoing: Option<Box<Outgoing>>,
     parts: [Option<Kept>; 8],
@@ -105,6 +108,7 @@ impl ServerSession {
             lockstep: Lockstep::new(),
             completeness: Completeness::Missing { requested_at: None },
             gap_since_request: false,
+            described_since_request: false,
             transport,
             is_behind_gateway: false,
             capabilities_sent: false,
@@ -114,6 +118,7 @@ impl ServerSession {
             renamed_to: None,
             config_hash: None,
             config_failed: false,
+            config_applied: false,
             offering: None,
             outgoing: None,
             parts: [const { None }; 8],
@@ -212,7 +217,7 @@ impl ServerSession {
             return Ok(received);
         }
         self.store_parts(message, changed);
-        self.update_completeness(step, message);
+        self.update_completeness(step, message, changed);
         Ok(received)
     }
 
@@ -269,6 +274,7 @@ impl ServerSession {
     fn update_config_status(&mut self, bytes: &[u8]) {
         let status = wire::RemoteConfigStatus::decode(bytes).unwrap_or_default();
         self.config_failed = status.status == wire::RemoteConfigStatuses::Failed as i32;
+        self.config_applied = status.status == wire::RemoteConfigStatuses::Applied as i32;
         if let Some(offering) = &mut self.offering {
             offering.reported(&status.last_remote_config_hash);
         }
@@ -276,32 +282,39 @@ impl ServerSession {
     }
 
     /// Updates whether any state is missing.
-    fn update_completeness(&mut self, step: Step, message: &RawAgentToServer<'_>) {
+    fn update_completeness(&mut self, step: Step, message: &RawAgentToServer<'_>, changed: PartSet) {
         if message.agent_disconnect {
             return;
         }
-        if self.is_full(message) {
+        if self.has_promised_parts(|part| message.part(part).is_some()) {
             self.completeness = Completeness::Complete;
             return;
         }
         self.gap_since_request |= step == Step::Gap;
-        let may_be_response = !self.gap_since_request && message.part(Part::Description).is_some();
         match (self.completeness, step) {
             (Completeness::Complete, Step::Gap | Step::Again) => {
                 self.completeness = Completeness::Missing { requested_at: None };
             }
-            (Completeness::Missing { requested_at: Some(_) }, _) if may_be_response => {
-                self.completeness = Completeness::Complete
+            (Completeness::Missing { requested_at: Some(_) }, _) if !self.gap_since_request => {
+                let is_described = message.part(Part::Description).is_some();
+                self.described_since_request |= is_described;
+                // Only the request makes an agent repeat its description. A new one may have crossed the request, and
+                // the rest then comes in a later message.
+                let is_response = is_described && !changed.contains(Part::Description);
+                let has_all = self.has_promised_parts(|part| self.part(part).is_some());
+                if is_response || (self.described_since_request && has_all) {
+                    self.completeness = Completeness::Complete;
+                }
             }
             _ => {}
         }
     }
 
-    /// Whether a message contains every part that we need and that compression could have omitted.
-    fn is_full(&self, message: &RawAgentToServer<'_>) -> bool {
+    /// Whether `has` holds for every part that we need and that compression could have omitted.
+    fn has_promised_parts(&self, has: impl Fn(Part) -> bool) -> bool {
         use wire::AgentCapabilities as Bit;
-        let included = |bit, part| !self.capabilities.has(bit) || message.part(part).is_some();
-        message.part(Part::Description).is_some()
+        let included = |bit, part| !self.capabilities.has(bit) || has(part);
+        has(Part::Description)
             && included(Bit::ReportsHealth, Part::Health)
             && included(Bit::ReportsEffectiveConfig, Part::EffectiveConfig)
     }
@@ -363,9 +376,8 @@ impl ServerSession {
         self.sequence.settle();
     }
 
-    /// Returns the next message to send: a pending reply or, on a WebSocket, an offer that is due. Call it until it
-    /// returns `None`.
-    pub fn poll_answer(&mut self, now: Moment, settings: &SessionSettings) -> Option<Answer> {
+    /// The identity, flags and remote configuration of the next message, if one is due.
+    fn due_answer(&mut self, now: Moment, settings: &SessionSettings) -> Option<Answer> {
         if std::mem::take(&mut self.duplicate_pending) {
             let capabilities = settings.announced();
             return Some(Answer {
@@ -432,14 +444,22 @@ impl ServerSession {
             Transport::Http => settings.full_state_pause.min(HTTP_FULL_STATE_RETRY),
         };
         let due = requested.is_none_or(|requested| now.since(requested) >= interval);
-        if due {
-            self.completeness = Completeness::Missing { requested_at: Some(now) };
-            self.gap_since_request = false;
+        if !due {
+            return false;
         }
-        due
+        let was_answered = requested.is_some() && self.described_since_request && !self.gap_since_request;
+        if was_answered {
+            // The agent has had time for the other parts, so it has none.
+            self.completeness = Completeness::Complete;
+            return false;
+        }
+        self.completeness = Completeness::Missing { requested_at: Some(now) };
+        self.gap_since_request = false;
+        self.described_since_request = false;
+        true
     }
 
-    /// When [`Self::poll_answer`] must next be called without a message, to repeat an offer on a WebSocket. `None` over
+    /// When [`Self::poll_reply`] must next be called without a message, to repeat an offer on a WebSocket. `None` over
     /// HTTP, and while nothing can be pushed, where a timer would fire in a loop.
     pub fn poll_timeout(&self) -> Option<Moment> {
         let pushable =
@@ -496,6 +516,11 @@ impl ServerSession {
     /// Whether the agent failed to apply that configuration.
     pub const fn config_failed(&self) -> bool {
         self.config_failed
+    }
+
+    /// Whether the agent reported that configuration as APPLIED. A state of a later version is neither this nor failed.
+    pub const fn config_applied(&self) -> bool {
+        self.config_applied
     }
 
     /// The current configuration offer and its state.

@@ -18,7 +18,7 @@ pub enum Transport {
 #[derive(Debug, Clone)]
 pub struct SessionSettings {
     /// The server's capabilities. AcceptsStatus is always added, and bits that this version does not define are never
-    /// sent.
+    /// sent. OffersPayloadTrustVerification is left to the code that signs.
     pub capabilities: ServerCapabilities,
     /// Retry interval for an unanswered ReportFullState request on a WebSocket.
     pub full_state_pause: Duration,
@@ -40,6 +40,8 @@ impl SessionSettings {
     /// The capabilities as sent: the defined bits, plus AcceptsStatus.
     pub fn announced(&self) -> ServerCapabilities {
         let known = self.capabilities.bits() & !self.capabilities.unknown_bits();
-        ServerCapabilities::from_bits(known).with(wire::ServerCapabilities::AcceptsStatus)
+        ServerCapabilities::from_bits(known)
+            .with(wire::ServerCapabilities::AcceptsStatus)
+            .without(wire::ServerCapabilities::OffersPayloadTrustVerification)
     }
 }

@@ -84,6 +84,8 @@ pub struct AgentToServer {
     pub available_components: ::core::option::Option<AvailableComponents>,
     #[prost(message, optional, tag = "15")]
     pub connection_settings_status: ::core::option::Option<ConnectionSettingsStatus>,
+    #[prost(message, optional, tag = "16")]
+    pub command_status: ::core::option::Option<CommandStatus>,
 }
 /// The last message of an agent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -160,6 +162,31 @@ pub struct ServerToAgent {
     pub custom_capabilities: ::core::option::Option<CustomCapabilities>,
     #[prost(message, optional, tag = "11")]
     pub custom_message: ::core::option::Option<CustomMessage>,
+}
+/// The envelope of a ServerToAgent for an agent that requires message attestation.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignedServerToAgent {
+    /// An encoded ServerToAgent.
+    #[prost(bytes = "bytes", tag = "14")]
+    pub payload: ::prost::bytes::Bytes,
+    /// Covers exactly the bytes of the payload.
+    #[prost(bytes = "bytes", tag = "15")]
+    pub signature: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "16")]
+    pub trust_chain_response: ::core::option::Option<TrustChainResponse>,
+}
+/// The certificates behind a signature.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrustChainResponse {
+    /// PEM, without the root. The signing certificate is last.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub certificate_chain: ::prost::bytes::Bytes,
+    /// Why the server cannot sign.
+    #[prost(string, tag = "2")]
+    pub error_message: ::prost::alloc::string::String,
+    /// The root as PEM, for an agent that trusts on first use.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub tofu_trust_anchor: ::prost::bytes::Bytes,
 }
 /// Endpoint and credentials for the OpAMP connection.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -341,10 +368,25 @@ pub struct RetryInfo {
     pub retry_after_nanoseconds: u64,
 }
 /// A command for the agent.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerToAgentCommand {
     #[prost(enumeration = "CommandType", tag = "1")]
     pub r#type: i32,
+    /// Optional. The same ID means the same command.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+/// The progress or result of a command.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommandStatus {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(enumeration = "CommandType", tag = "2")]
+    pub r#type: i32,
+    #[prost(enumeration = "CommandStatuses", tag = "3")]
+    pub status: i32,
+    #[prost(string, tag = "4")]
+    pub error_message: ::prost::alloc::string::String,
 }
 /// The agent's identifying and non-identifying attributes.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -573,6 +615,7 @@ pub enum ServerCapabilities {
     AcceptsPackagesStatus = 16,
     OffersConnectionSettings = 32,
     AcceptsConnectionSettingsRequest = 64,
+    OffersPayloadTrustVerification = 128,
 }
 impl ServerCapabilities {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -592,6 +635,9 @@ impl ServerCapabilities {
             }
             Self::AcceptsConnectionSettingsRequest => {
                 "ServerCapabilities_AcceptsConnectionSettingsRequest"
+            }
+            Self::OffersPayloadTrustVerification => {
+                "ServerCapabilities_OffersPayloadTrustVerification"
             }
         }
     }
@@ -613,6 +659,9 @@ impl ServerCapabilities {
             }
             "ServerCapabilities_AcceptsConnectionSettingsRequest" => {
                 Some(Self::AcceptsConnectionSettingsRequest)
+            }
+            "ServerCapabilities_OffersPayloadTrustVerification" => {
+                Some(Self::OffersPayloadTrustVerification)
             }
             _ => None,
         }
@@ -677,6 +726,42 @@ impl ServerErrorResponseType {
         }
     }
 }
+/// The states of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CommandStatuses {
+    Unset = 0,
+    Completed = 1,
+    Executing = 2,
+    Failed = 3,
+    Unsupported = 4,
+}
+impl CommandStatuses {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unset => "CommandStatuses_UNSET",
+            Self::Completed => "CommandStatuses_COMPLETED",
+            Self::Executing => "CommandStatuses_EXECUTING",
+            Self::Failed => "CommandStatuses_FAILED",
+            Self::Unsupported => "CommandStatuses_UNSUPPORTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CommandStatuses_UNSET" => Some(Self::Unset),
+            "CommandStatuses_COMPLETED" => Some(Self::Completed),
+            "CommandStatuses_EXECUTING" => Some(Self::Executing),
+            "CommandStatuses_FAILED" => Some(Self::Failed),
+            "CommandStatuses_UNSUPPORTED" => Some(Self::Unsupported),
+            _ => None,
+        }
+    }
+}
 /// Command types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -722,6 +807,9 @@ pub enum AgentCapabilities {
     ReportsHeartbeat = 8192,
     ReportsAvailableComponents = 16384,
     ReportsConnectionSettingsStatus = 32768,
+    ReportsCommandStatus = 65536,
+    RequiresPayloadTrustVerification = 131072,
+    AcceptsPayloadTrustAnchorTofu = 262144,
 }
 impl AgentCapabilities {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -754,6 +842,13 @@ impl AgentCapabilities {
             }
             Self::ReportsConnectionSettingsStatus => {
                 "AgentCapabilities_ReportsConnectionSettingsStatus"
+            }
+            Self::ReportsCommandStatus => "AgentCapabilities_ReportsCommandStatus",
+            Self::RequiresPayloadTrustVerification => {
+                "AgentCapabilities_RequiresPayloadTrustVerification"
+            }
+            Self::AcceptsPayloadTrustAnchorTofu => {
+                "AgentCapabilities_AcceptsPayloadTrustAnchorTOFU"
             }
         }
     }
@@ -790,6 +885,13 @@ impl AgentCapabilities {
             }
             "AgentCapabilities_ReportsConnectionSettingsStatus" => {
                 Some(Self::ReportsConnectionSettingsStatus)
+            }
+            "AgentCapabilities_ReportsCommandStatus" => Some(Self::ReportsCommandStatus),
+            "AgentCapabilities_RequiresPayloadTrustVerification" => {
+                Some(Self::RequiresPayloadTrustVerification)
+            }
+            "AgentCapabilities_AcceptsPayloadTrustAnchorTOFU" => {
+                Some(Self::AcceptsPayloadTrustAnchorTofu)
             }
             _ => None,
         }
@@ -870,6 +972,8 @@ pub enum PackageStatusEnum {
     Installing = 2,
     InstallFailed = 3,
     Downloading = 4,
+    Uninstalling = 5,
+    UninstallFailed = 6,
 }
 impl PackageStatusEnum {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -883,6 +987,8 @@ impl PackageStatusEnum {
             Self::Installing => "PackageStatusEnum_Installing",
             Self::InstallFailed => "PackageStatusEnum_InstallFailed",
             Self::Downloading => "PackageStatusEnum_Downloading",
+            Self::Uninstalling => "PackageStatusEnum_Uninstalling",
+            Self::UninstallFailed => "PackageStatusEnum_UninstallFailed",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -893,6 +999,8 @@ impl PackageStatusEnum {
             "PackageStatusEnum_Installing" => Some(Self::Installing),
             "PackageStatusEnum_InstallFailed" => Some(Self::InstallFailed),
             "PackageStatusEnum_Downloading" => Some(Self::Downloading),
+            "PackageStatusEnum_Uninstalling" => Some(Self::Uninstalling),
+            "PackageStatusEnum_UninstallFailed" => Some(Self::UninstallFailed),
             _ => None,
         }
     }

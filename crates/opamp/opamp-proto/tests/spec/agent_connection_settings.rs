@@ -1,6 +1,6 @@
 //! Connection settings and CSRs on the agent's side, on a virtual clock.
 
-use opamp_proto::agent::{Action, Command, ConnectionState, Failure, Input, Output, Transport};
+use opamp_proto::agent::{Action, ConnectionState, Failure, Input, Output, Transport};
 use opamp_proto::wire::{
     self, AgentCapabilities as Bit, ConnectionSettingsOffers as Offers,
     ConnectionSettingsStatuses as Outcome, Message as _, ServerToAgent,
@@ -38,7 +38,7 @@ fn prepare(agent: &mut Agent) -> Vec<Output> {
     let Some(Action::PrepareSettings(candidate)) = agent.actions().pop() else {
         panic!("nothing to prepare")
     };
-    agent.session.command(agent.now, Command::SettingsPrepared(Ok(candidate)));
+    agent.session.handle(agent.now, Input::SettingsPrepared(Ok(candidate)));
     agent.input(Input::Timer)
 }
 
@@ -65,6 +65,16 @@ fn conn_30_a_candidate_is_committed_only_after_the_server_answers() {
     assert_eq!(outcome(&agent.receive(&ack())), Outcome::Applied);
     let Action::PersistConnection(state) = agent.actions().remove(0) else { panic!("not stored") };
     assert_eq!((state.accepted, state.candidate), (move_to("ws://new"), None));
+}
+
+#[test]
+fn a_candidate_is_stored_before_it_is_reported() {
+    let mut agent = online();
+    let offer = ServerToAgent { connection_settings: Some(move_to("ws://new")), ..ack() };
+    agent.session.handle(agent.now, Input::Received(opamp_proto::frame::encode(&offer)));
+    let outputs: Vec<_> = std::iter::from_fn(|| agent.session.poll_output()).collect();
+    assert!(matches!(outputs[0], Output::Action(Action::PersistConnection(_))), "{outputs:?}");
+    assert!(matches!(outputs.last(), Some(Output::Send { .. })), "{outputs:?}");
 }
 
 #[test]
@@ -200,7 +210,7 @@ fn csr_5_a_csr_goes_once_to_a_capable_server_and_not_again_after_a_bad_certifica
     agent.receive(&ServerToAgent { capabilities: 7, ..ack() });
     agent
         .session
-        .command(agent.now, Command::RequestCertificate { csr: "csr".into(), private_key: "secret".into() });
+        .handle(agent.now, Input::RequestCertificate { csr: "csr".into(), private_key: "secret".into() });
     assert_eq!(agent.input(Input::Timer), []);
     let request = report(&agent.receive(&ack())).connection_settings_request.unwrap();
     assert_eq!(request.opamp.unwrap().certificate_request.unwrap().csr, "csr");
@@ -299,7 +309,7 @@ impl Simulation {
         match event {
             0 => {
                 if let Some(candidate) = self.preparing.take() {
-                    agent.session.command(agent.now, Command::SettingsPrepared(Ok(candidate)));
+                    agent.session.handle(agent.now, Input::SettingsPrepared(Ok(candidate)));
                 }
             }
             1 => drop(agent.advance(secs(5))),

@@ -1,10 +1,12 @@
 //! A test driver for an agent session. Simulates the network, storage and application on a virtual clock.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use opamp_proto::agent::{
-    AgentSession, ConfigOutcome, Event, Failure, Input, Output, Saved, Settings, Status, Timing, Transport,
+    Action, AgentSession, ConfigOutcome, Event, Failure, Input, Output, Saved, Settings, Status, Timing,
+    Transport,
 };
 use opamp_proto::wire::{
     self, AgentCapabilities as Bit, AgentToServer, Message, ServerToAgent, any_value::Value,
@@ -20,14 +22,18 @@ pub(crate) struct Agent {
     pub(crate) transport: Transport,
     /// Whether a message is flushed as soon as it is sent.
     pub(crate) flushes: bool,
+    /// What the session has emitted and the test has not yet taken.
+    actions: Vec<Action>,
+    outputs: VecDeque<Output>,
 }
 
 pub(crate) fn uid() -> InstanceUid {
     InstanceUid::try_from_slice(&UID).unwrap()
 }
 
+/// Every capability that an application can set.
 pub(crate) fn all_capabilities() -> AgentCapabilities {
-    AgentCapabilities::KNOWN.iter().copied().collect()
+    AgentCapabilities::from_bits(0xffff)
 }
 
 pub(crate) fn settings(transport: Transport) -> Settings {
@@ -109,7 +115,14 @@ impl Agent {
     pub(crate) fn seeded(settings: Settings, seed: u64) -> Self {
         let transport = settings.transport;
         let session = AgentSession::new(settings, seed).unwrap();
-        Self { session, now: Moment(1_000_000), transport, flushes: true }
+        Self {
+            session,
+            now: Moment(1_000_000),
+            transport,
+            flushes: true,
+            actions: Vec::new(),
+            outputs: VecDeque::new(),
+        }
     }
 
     /// An agent that is connected and has received its first response.
@@ -131,14 +144,26 @@ impl Agent {
         Self::online(settings(Transport::Http))
     }
 
+    fn drain(&mut self) {
+        while let Some(output) = self.session.poll_output() {
+            match output {
+                Output::Action(action) => self.actions.push(action),
+                output => self.outputs.push_back(output),
+            }
+        }
+    }
+
+    /// Returns the outputs, except those that `actions` returns.
     pub(crate) fn input(&mut self, input: Input) -> Vec<Output> {
         self.session.handle(self.now, input);
+        self.drain();
         let mut outputs = Vec::new();
-        while let Some(output) = self.session.poll_output() {
+        while let Some(output) = self.outputs.pop_front() {
             let sent = matches!(output, Output::Send { .. });
             outputs.push(output);
             if sent && self.flushes && self.transport == Transport::WebSocket {
                 self.session.handle(self.now, Input::Sent);
+                self.drain();
             }
         }
         outputs
@@ -152,8 +177,9 @@ impl Agent {
         self.input(Input::Received(payload))
     }
 
-    pub(crate) fn actions(&mut self) -> Vec<opamp_proto::agent::Action> {
-        std::iter::from_fn(|| self.session.poll_action()).collect()
+    pub(crate) fn actions(&mut self) -> Vec<Action> {
+        self.drain();
+        std::mem::take(&mut self.actions)
     }
 
     pub(crate) fn fail(&mut self, failure: Failure) -> Vec<Output> {

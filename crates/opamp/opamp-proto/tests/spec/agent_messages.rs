@@ -16,7 +16,8 @@ fn identification(bytes: &[u8]) -> ServerToAgent {
 }
 
 fn restart(kind: i32) -> ServerToAgent {
-    ServerToAgent { command: Some(wire::ServerToAgentCommand { r#type: kind }), ..offer(b"h1", "a") }
+    let command = wire::ServerToAgentCommand { r#type: kind, ..Default::default() };
+    ServerToAgent { command: Some(command), ..offer(b"h1", "a") }
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use opamp_proto::Moment;
 use opamp_proto::agent::{Input, PackageSync, Status};
 use opamp_proto::wire::{
-    PackageAvailable, PackageStatusEnum as State, PackageStatuses, PackageType, PackagesAvailable,
+    PackageAvailable, PackageStatus, PackageStatusEnum as State, PackageStatuses, PackageType,
+    PackagesAvailable,
 };
 
 use crate::agent_driver::{Agent, broken, report};
@@ -35,11 +36,12 @@ fn check(statuses: &PackageStatuses, installed: &Versions, offered: &Versions) {
     assert_eq!(statuses.error_message, "");
     assert!(installed.keys().chain(offered.keys()).all(|name| statuses.packages.contains_key(name)));
     for (name, status) in &statuses.packages {
+        let is_removal = status.status() == State::Uninstalling;
         assert_eq!(&status.name, name);
         assert_eq!(status.agent_has_version, installed.get(name).cloned().unwrap_or_default());
         assert_eq!(status.agent_has_hash, status.agent_has_version);
         assert_eq!(status.server_offered_hash, status.server_offered_version);
-        assert_eq!(status.server_offered_version.is_empty(), name == "local");
+        assert_eq!(status.server_offered_version.is_empty(), name == "local" || is_removal);
         assert_eq!(status.error_message == "broken", status.status() == State::InstallFailed);
         assert_eq!(status.error_message.is_empty(), status.status() != State::InstallFailed);
         assert_eq!(status.download_details.is_some(), status.status() == State::Downloading);
@@ -97,7 +99,7 @@ fn pkgstat_2_statuses_are_consistent_under_any_order_of_offers_and_results() {
         assert!(active.iter().all(|step| statuses.packages.contains_key(&step.name)));
         states.extend(statuses.packages.values().map(|status| status.status));
     }
-    assert_eq!(states.len(), 5, "every state occurred");
+    assert_eq!(states.len(), 6, "every state but UNINSTALL_FAILED occurred");
 }
 
 #[test]
@@ -173,4 +175,64 @@ fn a_top_level_package_is_removed_only_once_its_successor_is_installed() {
         sync.finish(Moment(0), result);
         assert_eq!(sync.next_step().map(|step| step.name).as_deref(), removed);
     }
+}
+
+/// A sync that has begun to remove version 1 of the package "a".
+fn removing() -> PackageSync {
+    let mut sync = PackageSync::default();
+    sync.add_installed("a".to_owned(), "1".to_owned(), "1".into());
+    sync.offer(Moment(0), offer(&Versions::new()));
+    assert_eq!(sync.next_step().unwrap().offer, None);
+    sync
+}
+
+fn assert_removal(sync: &PackageSync, state: State, error: &str) {
+    let expected = PackageStatus {
+        name: "a".to_owned(),
+        agent_has_version: "1".to_owned(),
+        agent_has_hash: "1".into(),
+        status: state.into(),
+        error_message: error.to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(sync.statuses().packages["a"], expected);
+    assert_eq!(sync.statuses().error_message, "");
+}
+
+#[test]
+fn pkgstat_31_pkgstat_34_a_package_is_uninstalling_and_then_left_out() {
+    let mut agent = Agent::ws_online();
+    let mut sync = removing();
+    assert_removal(&sync, State::Uninstalling, "");
+    agent.set(Status::PackageStatuses(sync.statuses()));
+    sync.finish(Moment(0), Ok(()));
+    let sent = report(&agent.set(Status::PackageStatuses(sync.statuses())));
+    assert!(sent.package_statuses.unwrap().packages.is_empty());
+}
+
+#[test]
+fn pkgstat_32_pkgstat_33_a_failed_uninstall_stays_until_another_attempt_or_an_offer() {
+    let mut sync = removing();
+    sync.finish(Moment(0), Err("busy".to_owned()));
+    assert_removal(&sync, State::UninstallFailed, "busy");
+
+    let mut restarted = PackageSync::default();
+    restarted.add_installed("a".to_owned(), "1".to_owned(), "1".into());
+    restarted.restore(sync.statuses());
+    assert_eq!(restarted.statuses(), sync.statuses());
+    restarted.offer(Moment(0), single("a"));
+    assert_eq!(restarted.statuses().packages["a"].status(), State::Installed);
+
+    sync.offer(Moment(0), single("b"));
+    assert_eq!(sync.next_step().unwrap().name, "b");
+    assert_removal(&sync, State::UninstallFailed, "busy");
+    sync.finish(Moment(0), Ok(()));
+    assert_eq!(sync.next_step().unwrap().name, "a");
+    assert_removal(&sync, State::Uninstalling, "");
+}
+
+#[test]
+fn pkgstat_35_a_state_of_a_later_version_is_not_read_as_installed() {
+    assert_eq!(PackageStatus { status: 7, ..Default::default() }.known_status(), None);
+    assert_eq!(PackageStatus::default().known_status(), Some(State::Installed));
 }

@@ -26,7 +26,7 @@ impl Server {
     fn requests_full_state(&mut self, at_seconds: u64, report: &Report) -> bool {
         self.receive(report);
         let now = Moment(at_seconds * 1000);
-        self.session.poll_answer(now, &self.settings).expect("every message is answered").full_state
+        self.session.poll_reply(now, &self.settings).expect("every message is answered").answer.full_state
     }
 }
 
@@ -115,11 +115,12 @@ fn seq_3_missing_declared_health_triggers_full_state_request() {
 fn retx_5_a_repeated_message_is_answered_and_processed_once() {
     let mut server = Server::new(Transport::WebSocket);
     server.receive(&Report::full(7));
-    assert!(server.session.poll_answer(Moment(0), &server.settings).is_some());
+    assert!(server.session.poll_reply(Moment(0), &server.settings).is_some());
     let duplicate = server.receive(&Report::full(7));
     assert!(duplicate.repeated);
     assert!(!duplicate.is_news());
-    let answer = server.session.poll_answer(Moment(1), &server.settings).expect("each copy is answered");
+    let answer =
+        server.session.poll_reply(Moment(1), &server.settings).expect("each copy is answered").answer;
     assert!(!answer.full_state);
 }
 
@@ -129,7 +130,7 @@ fn seq_2_the_same_number_with_other_content_is_a_gap() {
     server.requests_full_state(0, &Report::full(3));
     let received = server.receive(&Report::full(3).unhealthy("disk full").without_description());
     assert!(!received.repeated);
-    let answer = server.session.poll_answer(Moment(1), &server.settings).expect("an answer");
+    let answer = server.session.poll_reply(Moment(1), &server.settings).expect("an answer").answer;
     assert!(answer.full_state);
 }
 
@@ -182,7 +183,7 @@ fn scap_3_capabilities_come_first_on_each_connection_and_with_every_http_answer(
     let mut server = Server::new(Transport::WebSocket);
     let capabilities = |server: &mut Server, number| {
         server.receive(&Report::bare(number));
-        server.session.poll_answer(Moment(0), &server.settings).expect("an answer").capabilities.bits()
+        server.session.poll_reply(Moment(0), &server.settings).expect("an answer").answer.capabilities.bits()
     };
     assert_eq!(capabilities(&mut server, 0), 7, "s15 s31 scap_5 scap_6 scap_7 scap_8");
     assert_eq!(capabilities(&mut server, 1), 0, "scap_4");
@@ -200,7 +201,7 @@ fn scap_1_undefined_bits_are_never_announced() {
     let mut session = ServerSession::new(uid(1), Transport::WebSocket);
     let bytes = Report::full(0).encode();
     session.receive(&RawAgentToServer::decode(&bytes).expect("a report")).expect("well formed");
-    assert_eq!(session.poll_answer(Moment(0), &settings).expect("an answer").capabilities.bits(), 3);
+    assert_eq!(session.poll_reply(Moment(0), &settings).expect("an answer").answer.capabilities.bits(), 3);
 }
 
 #[test]
@@ -208,7 +209,7 @@ fn s12_nothing_is_sent_without_a_reason() {
     let mut server = Server::new(Transport::WebSocket);
     server.requests_full_state(0, &Report::full(0));
     for second in 1..600 {
-        assert_eq!(server.session.poll_answer(Moment(second * 1000), &server.settings), None);
+        assert_eq!(server.session.poll_reply(Moment(second * 1000), &server.settings), None);
     }
     assert_eq!(server.session.poll_timeout(), None);
 }
@@ -218,7 +219,7 @@ fn s2a_2_and_stat_9_the_answer_to_a_heartbeat_holds_instance_uid_alone() {
     let mut server = Server::new(Transport::WebSocket);
     server.requests_full_state(0, &Report::full(0));
     server.receive(&Report::bare(1));
-    let answer = server.session.poll_answer(Moment(1), &server.settings).expect("an answer");
+    let answer = server.session.poll_reply(Moment(1), &server.settings).expect("an answer").answer;
     let decoded = wire::ServerToAgent::decode(answer.encode(false)).expect("a ServerToAgent");
     assert_eq!(decoded, wire::ServerToAgent::acknowledge(uid(1)), "uid_3 uid_12");
 }
@@ -229,7 +230,7 @@ fn uid_11_the_new_instance_uid_is_repeated_until_it_is_used() {
     assert!(server.receive(&Report::full(0).wants_uid()).wants_uid);
     server.session.rename(uid(2));
     for number in 1..3 {
-        let answer = server.session.poll_answer(Moment(0), &server.settings).expect("an answer");
+        let answer = server.session.poll_reply(Moment(0), &server.settings).expect("an answer").answer;
         assert_eq!((answer.uid, answer.renamed_to), (uid(1), Some(uid(2))), "uid_12 and the new value");
         let decoded = wire::ServerToAgent::decode(answer.encode(false)).expect("a ServerToAgent");
         let new = decoded.agent_identification.expect("agent_identification").new_instance_uid;
@@ -263,7 +264,7 @@ fn close_1_disconnecting_agent_gets_reply_without_full_state_request() {
     server.requests_full_state(0, &Report::full(0));
     let received = server.receive(&Report::bare(9).disconnecting());
     assert!(received.disconnected);
-    let answer = server.session.poll_answer(Moment(1), &server.settings).expect("an answer");
+    let answer = server.session.poll_reply(Moment(1), &server.settings).expect("an answer").answer;
     assert!(!answer.full_state, "there is nobody to ask any more");
 }
 

@@ -15,7 +15,7 @@ proptest! {
         prop_assert_eq!(set.bits(), bits);
         let known: AgentCapabilities = set.known().collect();
         prop_assert_eq!(known.bits() | set.unknown_bits(), bits);
-        prop_assert_eq!(known.bits(), bits & 0xffff);
+        prop_assert_eq!(known.bits(), bits & 0x7_ffff);
         prop_assert_eq!(set.names().count(), known.bits().count_ones() as usize);
     }
 
@@ -41,9 +41,9 @@ proptest! {
 #[test]
 fn interop_6_a_set_made_of_known_bits_has_no_reserved_ones() {
     let agent: AgentCapabilities = AgentCapabilities::KNOWN.iter().copied().collect();
-    assert_eq!((agent.bits(), agent.unknown_bits()), (0xffff, 0));
+    assert_eq!((agent.bits(), agent.unknown_bits()), (0x7_ffff, 0));
     let server: ServerCapabilities = ServerCapabilities::KNOWN.iter().copied().collect();
-    assert_eq!((server.bits(), server.unknown_bits()), (0x7f, 0));
+    assert_eq!((server.bits(), server.unknown_bits()), (0xff, 0));
     assert!(AgentCapabilities::default().is_unspecified());
 }
 

@@ -164,6 +164,7 @@ impl Simulation {
             Output::Close => self.closing = true,
             Output::Abort => self.drop_connection(),
             Output::ApplyConfig { hash, .. } => self.applying = Some(hash),
+            Output::Action(action) => panic!("no optional feature is enabled: {action:?}"),
             Output::Event(_) | Output::Stopped => {}
         }
     }
@@ -208,8 +209,8 @@ impl Simulation {
     fn push(&mut self) -> Vec<Bytes> {
         let framed = self.transport == Transport::WebSocket;
         let mut responses = Vec::new();
-        while let Some(answer) = self.server.poll_answer(self.now, &self.server_settings) {
-            responses.push(answer.encode(framed));
+        while let Some(reply) = self.server.poll_reply(self.now, &self.server_settings) {
+            responses.push(reply.encode(framed));
             if self.transport == Transport::Http {
                 break;
             }

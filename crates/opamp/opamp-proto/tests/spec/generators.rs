@@ -168,7 +168,7 @@ pub(crate) fn non_canonical_encoding() -> impl Strategy<Value = Vec<u8>> {
     )
 }
 
-/// An unknown field from a later version: any number from 16 up, any type.
+/// An unknown field from a later version: any number from 17 up, any type.
 pub(crate) fn unknown_field() -> impl Strategy<Value = Vec<u8>> {
     let content = prop_oneof![
         any::<u64>().prop_map(|value| (0, varint(value))),
@@ -176,7 +176,7 @@ pub(crate) fn unknown_field() -> impl Strategy<Value = Vec<u8>> {
         vec(any::<u8>(), 0..6).prop_map(|bytes| (2, [varint(bytes.len() as u64), bytes].concat())),
         any::<[u8; 4]>().prop_map(|four| (5, four.to_vec())),
     ];
-    (16u64..100_000, content)
+    (17u64..100_000, content)
         .prop_map(|(number, (kind, content))| [varint(number << 3 | kind), content].concat())
 }
 

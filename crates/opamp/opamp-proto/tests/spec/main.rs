@@ -3,6 +3,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
+mod agent_attestation;
+mod agent_commands;
 mod agent_connection;
 mod agent_connection_settings;
 mod agent_custom_messages;

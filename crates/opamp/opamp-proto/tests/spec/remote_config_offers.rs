@@ -38,7 +38,7 @@ impl Server {
 
     /// Polls at this second. Returns `None` if nothing is sent, otherwise whether the message offers a configuration.
     fn send(&mut self, second: u64) -> Option<bool> {
-        let answer = self.session.poll_answer(Moment(second * 1000), &self.settings)?;
+        let answer = self.session.poll_reply(Moment(second * 1000), &self.settings)?.answer;
         let message = wire::ServerToAgent::decode(answer.encode(false)).expect("a ServerToAgent");
         Some(message.remote_config.is_some())
     }
@@ -49,7 +49,7 @@ fn cfg_10_offer_is_pushed_immediately_with_its_content() {
     let mut server = Server::connected(Transport::WebSocket);
     let offer = offer("a: 1");
     server.session.offer_config(Some(offer.clone()));
-    let answer = server.session.poll_answer(Moment(1000), &server.settings).expect("a push");
+    let answer = server.session.poll_reply(Moment(1000), &server.settings).expect("a push").answer;
     let message = wire::ServerToAgent::decode(answer.encode(false)).expect("a ServerToAgent");
     let config = message.remote_config.expect("s3: with its content");
     assert_eq!(&config.config_hash, offer.hash());
@@ -235,7 +235,7 @@ fn retx_9_only_the_latest_offer_is_sent() {
     let last = offer("a: 2");
     server.session.offer_config(Some(last.clone()));
     server.receive(&Report::bare(0));
-    let answer = server.session.poll_answer(Moment(1), &server.settings).expect("an answer");
+    let answer = server.session.poll_reply(Moment(1), &server.settings).expect("an answer").answer;
     assert_eq!(answer.config.expect("an offer").hash(), last.hash());
 }
 

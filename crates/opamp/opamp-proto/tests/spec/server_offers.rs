@@ -209,3 +209,63 @@ fn queued_messages_keep_their_order_and_errors_and_commands_are_sent_alone() {
         assert_eq!(received, (0..64).map(message).collect::<Vec<_>>());
     }
 }
+
+#[test]
+fn cmd_5_each_queued_restart_is_sent_once_with_its_id() {
+    let mut session = connect(Transport::WebSocket, &[Bit::AcceptsRestartCommand]);
+    poll(&mut session, 0).unwrap();
+    for id in ["a", "b", "a"] {
+        session.restart_with_id(id.as_bytes()).unwrap();
+    }
+    for id in ["a", "b"] {
+        assert_eq!(poll(&mut session, 0).unwrap().command.unwrap().command_id, id);
+    }
+    assert_eq!(poll(&mut session, 0), None);
+}
+
+/// A session that has asked for the full state of an agent that reports its health.
+fn awaiting_full_state() -> ServerSession {
+    let mut session = ServerSession::new(uid(1), Transport::WebSocket);
+    receive(&mut session, AgentToServer { capabilities: Bit::ReportsHealth as u64, ..Default::default() });
+    assert_eq!(poll(&mut session, 0).unwrap().flags, 1);
+    session
+}
+
+#[test]
+fn stat_14_requested_state_may_come_in_later_messages() {
+    let mut session = awaiting_full_state();
+    let early = [
+        AgentToServer::default(),
+        AgentToServer { remote_config_status: Some(Default::default()), ..Default::default() },
+        AgentToServer { agent_description: Some(Default::default()), ..Default::default() },
+    ];
+    for message in early {
+        receive(&mut session, message);
+        assert_eq!(poll(&mut session, 1), Some(ServerToAgent::acknowledge(uid(1))));
+        assert!(!session.is_complete());
+    }
+    assert!(session.config_hash().is_some(), "what came meanwhile is kept");
+    receive(&mut session, AgentToServer { health: Some(Default::default()), ..Default::default() });
+    assert!(session.is_complete());
+}
+
+#[test]
+fn an_agent_that_never_sends_a_promised_part_is_not_asked_again() {
+    let mut session = awaiting_full_state();
+    receive(
+        &mut session,
+        AgentToServer { agent_description: Some(Default::default()), ..Default::default() },
+    );
+    assert_eq!(poll(&mut session, 30), Some(ServerToAgent::acknowledge(uid(1))));
+    assert!(session.is_complete());
+}
+
+#[test]
+fn only_the_state_applied_counts_as_applied() {
+    let mut session = connect(Transport::WebSocket, &[Bit::ReportsRemoteConfig]);
+    for status in 0..6 {
+        let remote_config_status = Some(wire::RemoteConfigStatus { status, ..Default::default() });
+        receive(&mut session, AgentToServer { remote_config_status, ..Default::default() });
+        assert_eq!(session.config_applied(), status == wire::RemoteConfigStatuses::Applied as i32);
+    }
+}

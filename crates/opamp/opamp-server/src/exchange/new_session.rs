@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use opamp_proto::server::{Answer, Received, ServerSession};
-use opamp_proto::{InstanceUid, Moment, RawAgentToServer};
+use opamp_proto::server::{Received, ServerSession};
+use opamp_proto::{InstanceUid, Moment, PartSet, RawAgentToServer};
 use tokio::sync::Semaphore;
 
-use super::{Channel, Outcome, acknowledge, bad_request, wants_uid};
+use super::{Channel, Outcome, bad_request, wants_uid};
 use crate::agent::{Agent, Disconnect, NewAgent};
 use crate::duplicates::is_duplicate;
 use crate::handler::{Direction, Handler, Overload, Rejection, StatusReport};
@@ -77,7 +77,7 @@ impl<H: Handler> Applicant<H> {
         let requests = Requests::decode(message).map_err(Rejection::BadRequest)?;
         let received = agent.lock().session.receive(message);
         let received = received.map_err(|refused| Rejection::BadRequest(refused.to_string()))?;
-        let report = StatusReport { message, received, first: true };
+        let report = StatusReport { message, received, first: true, presumed: PartSet::EMPTY };
         let busy = |delay| Rejection::Unavailable(Overload { retry_after: Some(delay) });
         let _permit = shared.admission.enter().map_err(busy)?;
         let uid = agent.instance_uid();
@@ -160,6 +160,8 @@ impl<H: Handler> Channel<H> {
 
     /// Carries out a decision, and answers the first message.
     pub(crate) fn conclude(&mut self, first: &FirstMessage<'_>, decision: Decision<H>) -> Outcome {
+        // On a gateway, other agents have spoken since.
+        self.note_attestation(&first.message);
         let (uid, now) = (first.uid, self.shared.clock.now());
         let (agent, received, requests) = match decision {
             Decision::Admit { agent, received, requests } => (agent, received, requests),
@@ -183,9 +185,10 @@ impl<H: Handler> Channel<H> {
         self.shared.traffic.admitted().add(1);
         self.counters().processed(true);
         self.shared.handler.passed(&agent, Direction::FromAgent, first.data);
-        self.shared
-            .handler
-            .reported(&agent, &StatusReport { message: &first.message, received, first: true });
+        self.shared.handler.reported(
+            &agent,
+            &StatusReport { message: &first.message, received, first: true, presumed: PartSet::EMPTY },
+        );
         if let Some(requests) = requests {
             return self.dispatch_requests(&agent, *requests, received);
         }
@@ -206,11 +209,6 @@ impl<H: Handler> Channel<H> {
         // The new instance_uid will not be a second agent.
         self.last_applicant = None;
         self.shared.handler.renamed(&self.principal, uid, new);
-        let response = Answer {
-            capabilities: self.shared.settings.session.announced(),
-            renamed_to: Some(new),
-            ..acknowledge(uid)
-        };
-        Outcome::Response { bytes: response.encode(self.outbox.is_some()), wake: None }
+        self.assign_uid(uid.to_bytes(), new)
     }
 }

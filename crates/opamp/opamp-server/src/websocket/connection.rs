@@ -124,7 +124,7 @@ struct Connection<H: Handler> {
 /// The refusal of a connection's only agent. Many agents take any message as proof that they are connected, so only a
 /// gateway gets it. An agent on its own gets the close frame alone.
 struct WithheldRefusal {
-    message: wire::ServerToAgent,
+    encoded: Bytes,
     /// When to close the connection, unless another agent speaks.
     deadline: Moment,
 }
@@ -301,7 +301,7 @@ impl<H: Handler> Connection<H> {
         };
         drop(data);
         if let Some(refusal) = self.withheld.take_if(|_| self.channel.is_gateway()) {
-            self.send_message(&refusal.message).await?;
+            self.send(Frame::binary(refusal.encoded)).await?;
         }
         match outcome {
             Some(outcome) => self.handle_outcome(outcome).await,
@@ -331,11 +331,12 @@ impl<H: Handler> Connection<H> {
         let kind = wire::ServerErrorResponseType::BadRequest;
         let message = wire::ServerToAgent::refuse(uid.to_bytes(), kind, reason);
         if self.channel.is_gateway() {
-            return self.send_message(&message).await;
+            return self.send_message(message).await;
         }
         if self.withheld.is_none() {
             let deadline = self.channel.shared.clock.now() + GATEWAY_GRACE;
-            self.withheld = Some(Box::new(WithheldRefusal { message, deadline }));
+            self.withheld =
+                Some(Box::new(WithheldRefusal { encoded: self.channel.encode(message), deadline }));
             self.wake_at(Some(deadline));
         }
         Ok(())
@@ -349,7 +350,7 @@ impl<H: Handler> Connection<H> {
             }
             Outcome::BadRequest(reply) => {
                 self.count_refusal(Reason::BadRequest);
-                self.send_message(&reply).await
+                self.send_message(*reply).await
             }
             Outcome::Unauthorized(uid, reason) => self.refuse_credential(uid, reason).await,
             Outcome::Busy(uid, overload) => {
@@ -366,7 +367,7 @@ impl<H: Handler> Connection<H> {
     /// Sends UNAVAILABLE. The client then disconnects.
     async fn send_unavailable(&mut self, uid: Bytes, overload: Overload) -> Result<(), End> {
         let nanos = overload.retry_after.map_or(0, |wait| u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX));
-        self.send_message(&wire::ServerToAgent::unavailable(
+        self.send_message(wire::ServerToAgent::unavailable(
             uid,
             "the server is busy, unavailable or at its limit of agents",
             nanos,
@@ -374,8 +375,10 @@ impl<H: Handler> Connection<H> {
         .await
     }
 
-    async fn send_message(&mut self, message: &wire::ServerToAgent) -> Result<(), End> {
-        self.send(Frame::binary(frame::encode(message))).await
+    /// Encodes at once, so that the future does not hold the message.
+    fn send_message(&mut self, message: wire::ServerToAgent) -> impl Future<Output = Result<(), End>> {
+        let encoded = self.channel.encode(message);
+        self.send(Frame::binary(encoded))
     }
 
     async fn run_commands(&mut self, mut commands: Commands) -> Result<(), End> {
@@ -405,7 +408,7 @@ impl<H: Handler> Connection<H> {
     fn pending_frame(&mut self, uid: InstanceUid) -> Option<Frame> {
         let agent = self.channel.agent(uid)?.clone();
         let now = self.channel.shared.clock.now();
-        let (reply, wake) = {
+        let (reply, wake, attestation) = {
             let mut live = agent.lock();
             if live.ended {
                 drop(live);
@@ -419,10 +422,10 @@ impl<H: Handler> Connection<H> {
             } else {
                 live.session.poll_reply(now, &self.channel.shared.settings.session)
             };
-            (reply, live.deadline())
+            (reply, live.deadline(), live.attestation())
         };
         self.wake_at(wake);
-        reply.map(|reply| Frame::binary(self.channel.encode_reply(&agent, &reply)))
+        reply.map(|reply| Frame::binary(self.channel.encode_reply(&agent, reply, attestation)))
     }
 
     async fn on_timer(&mut self) -> Result<(), End> {

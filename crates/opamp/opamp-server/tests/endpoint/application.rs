@@ -18,6 +18,7 @@ pub(crate) enum Event {
     Admitted(InstanceUid),
     Reported(InstanceUid, PartSet),
     Disconnected(InstanceUid, Disconnect),
+    Command(InstanceUid, wire::CommandStatus),
 }
 
 /// Responses that a test injects.
@@ -83,6 +84,10 @@ impl Handler for RecordingHandler {
 
     fn disconnected(&self, agent: &Arc<Agent<Self>>, reason: Disconnect) {
         self.record(Event::Disconnected(agent.instance_uid(), reason));
+    }
+
+    fn command_status(&self, agent: &Arc<Agent<Self>>, status: wire::CommandStatus) {
+        self.record(Event::Command(agent.instance_uid(), status));
     }
 
     fn passed(&self, agent: &Arc<Agent<Self>>, direction: Direction, message: &[u8]) {

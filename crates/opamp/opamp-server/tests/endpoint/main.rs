@@ -5,7 +5,9 @@
 
 mod admission;
 mod application;
+mod attestation;
 mod closing;
+mod commands;
 mod duplicates;
 mod gateways;
 mod library;

@@ -4,7 +4,7 @@ mod ephemeral;
 
 use std::time::Duration;
 
-use api::tokens::NewToken;
+use fleet_api::tokens::NewToken;
 use opamp_proto::wire::{AgentToServer, Message};
 use testkit::raw::Connection;
 use testkit::with_deadline;
@@ -18,7 +18,7 @@ async fn post(server: &TestServer, token: &str, message: &AgentToServer) -> u16 
 }
 
 fn new_token(label: &str) -> NewToken {
-    NewToken { label: label.to_owned(), expires_in_seconds: None }
+    NewToken { label: label.to_owned(), ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -66,7 +66,7 @@ async fn expired_token_rejects_only_new_agents() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
-    let new = NewToken { label: "short".to_owned(), expires_in_seconds: Some(5) };
+    let new = NewToken { label: "short".to_owned(), expires_in_seconds: Some(5), ..Default::default() };
     let created = admin.create_token(&new).await.unwrap();
     assert_eq!(post(&server, &created.token, &full_report(1)).await, 200);
     // Expiry uses the server's clock, so keep enrolling new agents until one is rejected.

@@ -1,6 +1,6 @@
 //! The API shows exactly what agents report, with secrets masked.
 
-use api::agents::{AgentQuery, Attribute};
+use fleet_api::agents::{AgentQuery, Attribute};
 use opamp_proto::wire::{
     AgentDisconnect, AgentToServer, AnyValue, ArrayValue, AvailableComponents, ComponentDetails,
     CustomCapabilities, KeyValueList, PackageDownloadDetails, PackageStatus, PackageStatusEnum,
@@ -11,8 +11,8 @@ use testkit::raw::Connection;
 use testkit::until_async;
 
 use crate::fixture::{
-    TestServer, attribute, config, full_report, heartbeat, typed_attribute, uid, uid_only_message,
-    wait_for_agent,
+    TestServer, attribute, config, forget_agent, full_report, heartbeat, typed_attribute, uid,
+    uid_only_message, wait_for_agent,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -245,24 +245,24 @@ async fn s14_agent_disconnect_or_closed_socket_disconnects_immediately() {
     graceful.round_trip(&full_report(1)).await;
     let mut abrupt = server.websocket().await;
     abrupt.round_trip(&full_report(2)).await;
-    let connected = |agent: &api::agents::AgentDetail| agent.summary.state == "connected";
+    let connected = |agent: &fleet_api::agents::AgentDetail| agent.summary.state == "connected";
     let agent = wait_for_agent(&admin, 1, "the agent", connected).await;
     assert_eq!(agent.summary.transport.as_deref(), Some("websocket"));
     assert!(agent.summary.connected_since.is_some() && agent.summary.peer_address.is_some());
-    let forget = admin.forget_agent(&uid(1).to_string()).await.unwrap_err();
+    let forget = forget_agent(&admin, 1).await.unwrap_err();
     assert_eq!(forget.status(), Some(409));
     graceful
         .send_message(&AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..heartbeat(1, 1) })
         .await;
     drop(abrupt);
     for number in [1, 2] {
-        let is_disconnected = |agent: &api::agents::AgentDetail| agent.summary.state == "disconnected";
+        let is_disconnected = |agent: &fleet_api::agents::AgentDetail| agent.summary.state == "disconnected";
         let agent = wait_for_agent(&admin, number, "the end of its session", is_disconnected).await;
         assert_eq!(agent.summary.connected_since, None);
     }
     let query = AgentQuery { state: Some("disconnected".to_owned()), ..Default::default() };
     until_async("the list", async || admin.agents(&query).await.unwrap().total == 2).await;
-    admin.forget_agent(&uid(1).to_string()).await.unwrap();
+    forget_agent(&admin, 1).await.unwrap();
     assert_eq!(admin.agent(&uid(1).to_string()).await.unwrap_err().status(), Some(404));
     server.stop().await;
 }

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use api::agents::AgentQuery;
-use api::labels::{LabelChange, LabelOutcome, Labels};
-use api::views::{NewView, ViewQuery};
+use api_base::ClientError;
+use fleet_api::Client;
+use fleet_api::agents::AgentQuery;
+use fleet_api::labels::{LabelChange, LabelOutcome, Labels};
+use fleet_api::views::{NewView, ViewQuery};
+use reqwest::Method;
 use testkit::raw::Connection;
 
 use crate::fixture::{TestServer, full_report, uid, wait_for_agent};
@@ -13,7 +16,7 @@ fn labels(list: &[(&str, &str)]) -> BTreeMap<String, String> {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-async fn with_agents(server: &TestServer, count: u8) -> api::Client {
+async fn with_agents(server: &TestServer, count: u8) -> Client {
     let admin = server.admin().await;
     let authorization = server.bearer();
     let mut http = Connection::to(server.opamp).await;
@@ -25,7 +28,11 @@ async fn with_agents(server: &TestServer, count: u8) -> api::Client {
     admin
 }
 
-async fn select_uids(client: &api::Client, selector: &str) -> Vec<String> {
+async fn set_labels(client: &Client, uid: &str, labels: &Labels) -> Result<Labels, ClientError> {
+    client.send(Method::PUT, &format!("/agents/{uid}/labels"), Some(labels)).await
+}
+
+async fn select_uids(client: &Client, selector: &str) -> Vec<String> {
     let query = AgentQuery { selector: Some(selector.to_owned()), ..Default::default() };
     client.agents(&query).await.unwrap().items.into_iter().map(|agent| agent.instance_uid).collect()
 }
@@ -37,7 +44,7 @@ async fn labels_are_shown_selectable_and_removable() {
     let admin = with_agents(&server, 2).await;
     let (one, two) = (uid(1).to_string(), uid(2).to_string());
     let set = Labels { labels: labels(&[("team", "a"), ("ring", "0")]) };
-    assert_eq!(admin.set_labels(&one, &set).await.unwrap(), set);
+    assert_eq!(set_labels(&admin, &one, &set).await.unwrap(), set);
     assert_eq!(admin.agent(&one).await.unwrap().summary.labels, set.labels);
     assert_eq!(select_uids(&admin, "team=a,ring").await, std::slice::from_ref(&one));
     let change = LabelChange {
@@ -47,7 +54,7 @@ async fn labels_are_shown_selectable_and_removable() {
         ..Default::default()
     };
     let outcome = admin.change_labels(&change).await.unwrap();
-    assert_eq!(outcome, LabelOutcome { matched: 2, changed: 2, full: 0 });
+    assert_eq!(outcome, LabelOutcome { matched: 2, changed: 2, full: 0, effects: Vec::new() });
     assert_eq!(select_uids(&admin, "team=b").await.len(), 2);
     assert!(select_uids(&admin, "ring").await.is_empty());
     let change = LabelChange {
@@ -66,7 +73,7 @@ async fn invalid_label_change_is_rejected_with_field() {
     let server = TestServer::start(dir.path()).await;
     let admin = server.admin().await;
     let assert_rejected = async |change: LabelChange, status: u16, field: &str| {
-        let api::ClientError::Problem(problem) = admin.change_labels(&change).await.unwrap_err() else {
+        let ClientError::Problem(problem) = admin.change_labels(&change).await.unwrap_err() else {
             panic!("no problem document");
         };
         assert_eq!((problem.status, problem.field.as_deref()), (status, Some(field)), "{}", problem.detail);
@@ -84,7 +91,7 @@ async fn invalid_label_change_is_rejected_with_field() {
         "agents",
     )
     .await;
-    let unknown = admin.set_labels(&uid(9).to_string(), &Labels::default()).await.unwrap_err();
+    let unknown = set_labels(&admin, &uid(9).to_string(), &Labels::default()).await.unwrap_err();
     assert_eq!(unknown.status(), Some(404));
     server.stop().await;
 }
@@ -123,7 +130,7 @@ async fn view_rejects_invisible_characters_and_invalid_queries() {
     let admin = server.admin().await;
     let assert_rejected = async |name: &str, query: ViewQuery, field: &str| {
         let new = NewView { name: name.to_owned(), query };
-        let api::ClientError::Problem(problem) = admin.create_view(&new).await.unwrap_err() else {
+        let ClientError::Problem(problem) = admin.create_view(&new).await.unwrap_err() else {
             panic!("no problem document");
         };
         assert_eq!((problem.status, problem.field.as_deref()), (422, Some(field)), "{new:?}");
@@ -143,7 +150,7 @@ async fn view_rejects_invisible_characters_and_invalid_queries() {
         assert_rejected("v", ViewQuery { columns: vec![invisible.to_owned()], ..none() }, "query.columns")
             .await;
         let set = Labels { labels: labels(&[("a", invisible)]) };
-        assert_eq!(admin.set_labels(&uid(1).to_string(), &set).await.unwrap_err().status(), Some(422));
+        assert_eq!(set_labels(&admin, &uid(1).to_string(), &set).await.unwrap_err().status(), Some(422));
     }
     for (field, query) in [
         ("query.state", ViewQuery { state: text("well"), ..Default::default() }),

@@ -14,16 +14,16 @@ use crate::archive::{backup, restore};
 use crate::fixture::{TestServer, bearer, settings};
 use crate::fleet;
 
-const CAPABILITIES: [Bit; 2] = [Bit::AcceptsPackages, Bit::ReportsPackageStatuses];
+pub(super) const CAPABILITIES: [Bit; 2] = [Bit::AcceptsPackages, Bit::ReportsPackageStatuses];
 
-struct PackageFixture {
-    test_server: TestServer,
-    operator: Operator,
+pub(super) struct PackageFixture {
+    pub(super) test_server: TestServer,
+    pub(super) operator: Operator,
     authorization: String,
 }
 
 impl PackageFixture {
-    async fn start(dir: &Path) -> Self {
+    pub(super) async fn start(dir: &Path) -> Self {
         let test_server = TestServer::start(dir).await;
         let session =
             test_server.session("admin", test_server.first_start.admin_password.as_ref().unwrap()).await;
@@ -34,7 +34,7 @@ impl PackageFixture {
         }
     }
 
-    async fn upload(&self, name: &str, version: &str, content: &[u8]) -> u16 {
+    pub(super) async fn upload(&self, name: &str, version: &str, content: &[u8]) -> u16 {
         let line = format!("PUT /api/v1/packages/{name}/versions/{version}");
         let mut connection = Connection::to(self.test_server.console).await;
         connection.request(&line, &[("authorization", &self.authorization)], content).await.status
@@ -46,7 +46,7 @@ async fn offer(agent: &mut Poller) -> PackagesAvailable {
 }
 
 /// Reports the same status for every offered package.
-async fn report(agent: &mut Poller, offer: &PackagesAvailable, status: Status) {
+pub(super) async fn report(agent: &mut Poller, offer: &PackagesAvailable, status: Status) {
     let statuses = agent.state.package_statuses.get_or_insert_default();
     statuses.server_provided_all_packages_hash = offer.all_packages_hash.clone();
     statuses.packages.retain(|name, _| offer.packages.contains_key(name));
@@ -466,4 +466,69 @@ async fn a_download_that_is_a_web_page_or_differs_from_its_published_checksum_is
         fixture.operator.call_ok("PUT", &path(directory), Value::Null).await;
     }
     fixture.test_server.stop().await;
+}
+
+/// Sets the status of package `a` as in a removal, and reports that the agent has this offer.
+async fn report_removal(agent: &mut Poller, offer: &PackagesAvailable, status: i32, error: &str) {
+    let statuses = agent.state.package_statuses.as_mut().unwrap();
+    statuses.server_provided_all_packages_hash = offer.all_packages_hash.clone();
+    let package = statuses.packages.get_mut("a").unwrap();
+    package.server_offered_hash.clear();
+    package.status = status;
+    package.error_message = error.to_owned();
+    agent.poll().await;
+}
+
+async fn until_agent_shows(operator: &Operator, assignment: &str, state: &str) -> Value {
+    let path = format!("{assignment}/agents");
+    operator.poll_until(state, &path, |page| page["items"][0]["state"] == state).await["items"][0].clone()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_uninstall_keeps_the_rollout_until_a_retry_removes_the_package() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = PackageFixture::start(dir.path()).await;
+    let PackageFixture { test_server, operator, .. } = &server;
+    server.upload("a", "1?type=addon", b"x").await;
+    let assignment = assign(operator, "package/a", 1, 100).await;
+    let mut agent = Poller::new(test_server, 1, "amd64", &CAPABILITIES);
+    let offered = offer(&mut agent).await;
+    report(&mut agent, &offered, Status::Installed).await;
+    until_state(operator, &assignment, "done").await;
+
+    operator.call_ok("DELETE", &format!("{assignment}?clear=true"), Value::Null).await;
+    let empty = offer(&mut agent).await;
+    assert!(empty.packages.is_empty());
+    report_removal(&mut agent, &empty, Status::Uninstalling.into(), "").await;
+    until_agent_shows(operator, &assignment, "applying").await;
+    report_removal(&mut agent, &empty, Status::UninstallFailed.into(), "in use").await;
+    assert_eq!(until_agent_shows(operator, &assignment, "failed").await["error"], "uninstall failed: in use");
+
+    operator.call_ok("POST", &format!("{assignment}/retry"), json!({})).await;
+    assert_eq!(offer(&mut agent).await, empty);
+    report(&mut agent, &empty, Status::Installed).await;
+    operator.poll_until("the end of clearing", "/assignments", |page| page["total"] == 0).await;
+    server.test_server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn package_with_an_unknown_or_uninstall_status_is_not_installed() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = PackageFixture::start(dir.path()).await;
+    let PackageFixture { test_server, operator, .. } = &server;
+    server.upload("a", "1?type=addon", b"x").await;
+    let assignment = assign(operator, "package/a", 1, 100).await;
+    let mut agent = Poller::new(test_server, 1, "amd64", &CAPABILITIES);
+    let offered = offer(&mut agent).await;
+    for (status, state) in [
+        (99, "applying"),
+        (Status::Uninstalling.into(), "offered"),
+        (Status::UninstallFailed.into(), "offered"),
+    ] {
+        report(&mut agent, &offered, Status::Installed).await;
+        until_agent_shows(operator, &assignment, "in sync").await;
+        report_removal(&mut agent, &offered, status, "").await;
+        until_agent_shows(operator, &assignment, state).await;
+    }
+    server.test_server.stop().await;
 }

@@ -9,9 +9,9 @@ mod lifecycle;
 
 use std::sync::Arc;
 
-use api::trust::AgentTrust;
-use api::{Client, Trust};
+use api_base::{Client, Trust};
 use control_plane::RawConfig;
+use fleet_api::trust::AgentTrust;
 use opamp_proto::wire::{AgentCapabilities as Bit, AgentToServer, OpAmpConnectionSettings, ServerToAgent};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -27,7 +27,7 @@ use crate::fixture::{TestServer, full_report, settings, uid};
 
 struct Server {
     test_server: TestServer,
-    admin: Client,
+    admin: fleet_api::Client,
     session: String,
     bearer: String,
     dir: tempfile::TempDir,
@@ -48,17 +48,13 @@ impl Server {
         let (test_server, client) = serve(&dir).await;
         let login = json!({ "username": "admin", "password": test_server.first_start.admin_password, "want_token": true });
         let session = client.login(&from_value(login).unwrap()).await.unwrap().token.unwrap();
-        let admin = client.with_token(Some(session.clone()));
+        let admin = fleet_api::Client::from(client.with_token(Some(session.clone())));
         let body = "receivers: {otlp/a: {}, kafka/b: {}}\n";
         let config = json!({ "name": "all", "files": [{ "name": "a.yaml", "body": body }] });
         admin.create_config(&from_value(config).unwrap()).await.unwrap();
         // Without a rollback it is settled at once, so an agent's first reply offers it.
         let assignment = json!({ "config": "all", "selector": "", "batch_percent": 100, "strategy": { "on_failure": "pause" } });
-        let pin = hex::decode(test_server.ca_fingerprint.as_ref().unwrap()).unwrap().try_into().unwrap();
-        let current =
-            api_base::Client::new(admin.base(), &api_base::Trust::Pinned(pin), Some(session.clone()))
-                .unwrap();
-        let _: Value = current.send(reqwest::Method::POST, "/assignments", Some(&assignment)).await.unwrap();
+        let _: Value = admin.post("/assignments", &assignment).await.unwrap();
         let server = Self { bearer: test_server.bearer(), test_server, admin, session, dir };
         server.set_policy(policy).await;
         server
@@ -68,7 +64,7 @@ impl Server {
         drop(self.admin);
         self.test_server.stop().await;
         let (test_server, client) = serve(&self.dir).await;
-        Self { test_server, admin: client.with_token(Some(self.session.clone())), ..self }
+        Self { test_server, admin: client.with_token(Some(self.session.clone())).into(), ..self }
     }
 
     async fn set_policy(&self, change: Value) {

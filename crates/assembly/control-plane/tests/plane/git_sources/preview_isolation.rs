@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host_proto::message::Facts;
-use host_proto::task::backup::{BACKUPS_PATH, LOADERS};
+use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER, LOADERS};
 use host_proto::task::{BUILDS, Build, EXEC_JOBS, JOBS, JobKind, Outcome, TaskResult, masking};
 use host_proto::{ToAgent, ToServer};
 use serde_json::{Value, json};
@@ -65,9 +65,12 @@ async fn join(server: &TestServer, api: &Api<'_>, checks_masks: bool) -> Arc<Mut
             };
             let (step, outcome) = match &job.work {
                 JobKind::Backup(backup) => {
-                    let line = format!("PUT {BACKUPS_PATH}/{}", backup.backup_id);
+                    let line = format!("PATCH {BACKUPS_PATH}/{}", backup.backup_id);
                     let bearer = format!("Bearer {}", token.expose());
-                    Connection::to(address).await.request(&line, &[("authorization", &bearer)], DUMP).await;
+                    Connection::to(address)
+                        .await
+                        .request(&line, &[("authorization", &bearer), (LAST_HEADER, "true")], DUMP)
+                        .await;
                     let digest = Some(format!("sha256:{}", hex::encode(Sha256::digest(DUMP))));
                     (Some("dump"), Outcome { digest, ..Outcome::default() })
                 }

@@ -8,7 +8,7 @@ use testkit::forge::{Forge, refuse};
 use testkit::{ImageBehavior, poll_until_some};
 use tokio::time::{Instant, sleep};
 
-use super::{TOKEN, assert_outcome, set_variable, until_status};
+use super::{TOKEN, assert_outcome, poll_slowly, set_variable, until_status};
 use crate::fixture::{TestServer, simulate};
 use crate::hosting::domains::IngressHost;
 use crate::hosting::hosts::Api;
@@ -44,7 +44,7 @@ async fn start(server: &TestServer, api: &Api<'_>, forge: &Forge, limit: u32) ->
 /// Waits until these are the previews, each as the end of its name and its state. Returns them.
 async fn until_previews(api: &Api<'_>, expected: &[&str]) -> Value {
     let deadline = Instant::now() + Duration::from_mins(15);
-    poll_until_some(async || {
+    poll_slowly(async || {
         let list = api.call("GET", "/previews", None).await.1["items"].clone();
         assert!(Instant::now() < deadline, "not {expected:?}: {list}");
         let describe = |preview: &Value| {
@@ -65,7 +65,7 @@ async fn until_comment(forge: &Forge, text: &str) {
 
 async fn until_plan(api: &Api<'_>, is_expected: impl Fn(&str) -> bool) {
     let deadline = Instant::now() + Duration::from_mins(15);
-    poll_until_some(async || {
+    poll_slowly(async || {
         let plan = api.call("GET", "/previews", None).await.1["items"][0]["merge_plan"].to_string();
         assert!(Instant::now() < deadline, "{plan}");
         is_expected(&plan).then_some(())
@@ -112,7 +112,7 @@ async fn life_of_a_request(forge: Forge) {
             .any(|replica| replica.env.get("KEY").is_some_and(|key| key.expose() == "test-1"))
             .then_some(())
     };
-    testkit::within(Duration::from_mins(5), "the variable", poll_until_some(has_key)).await;
+    testkit::within(Duration::from_mins(5), "the variable", poll_slowly(has_key)).await;
     host.observed
         .lock()
         .unwrap()
@@ -380,7 +380,7 @@ async fn a_preview_and_a_staging_ask_for_productions_login_and_wait_before_they_
         let path = format!("/sources/{name}");
         let until_state = async |state: &str| {
             let found = async || Some(api.call("GET", &path, None).await.1).filter(|it| it["state"] == state);
-            testkit::within(Duration::from_mins(15), state, poll_until_some(found)).await
+            testkit::within(Duration::from_mins(15), state, poll_slowly(found)).await
         };
         let waiting = until_state("waiting").await;
         assert!(waiting["reasons"].to_string().contains("db.example.com/shop, as shop does"), "{waiting}");
@@ -396,6 +396,6 @@ async fn a_preview_and_a_staging_ask_for_productions_login_and_wait_before_they_
     forge.push_request(1, false, &[("compose.yaml", &file(3))]);
     let has_next =
         async || state().replicas.iter().any(|it| it.image.reference.ends_with("web:3")).then_some(());
-    testkit::within(Duration::from_mins(5), "the next commit", poll_until_some(has_next)).await;
+    testkit::within(Duration::from_mins(5), "the next commit", poll_slowly(has_next)).await;
     server.stop().await;
 }

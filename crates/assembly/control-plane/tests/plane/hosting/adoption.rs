@@ -65,7 +65,7 @@ pub(super) async fn plan(api: &Api<'_>, request: Value) -> Value {
     plan
 }
 
-pub(super) async fn deploy(api: &Api<'_>, request: Value) -> api::services::Deployment {
+pub(super) async fn deploy(api: &Api<'_>, request: Value) -> hosting_api::services::Deployment {
     let (status, body) = api.call("POST", "/projects/shop/deployments", Some(request)).await;
     assert_eq!(status, StatusCode::CREATED, "{body}");
     api.outcome(&body["id"]).await
@@ -147,7 +147,7 @@ async fn service_is_placed_with_its_volume_or_plan_explains_why_not() {
 async fn plan_lists_empty_volumes_and_deleted_files_first() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
     let _host = host(&server, &api, "h1", json!({}), false).await;
     let mut archive = tar::Builder::new(Vec::new());
     for name in ["root/kept.txt", "root/photos/a.jpg"] {
@@ -331,10 +331,8 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
         "a missing image stopped them"
     );
     let failed = deploy(&api, adopt(&STACK.replace("db:1", "db:2"))).await;
-    assert!(
-        failed.reason.as_ref().unwrap().ends_with("the Compose containers are as they were before"),
-        "{failed:?}"
-    );
+    let headline = failed.reason.as_ref().unwrap().lines().next().unwrap();
+    assert!(headline.ends_with("the Compose containers are as they were before"), "{failed:?}");
     until_async("the adoption to be forgotten", async || listed().await["adopted_as"].is_null()).await;
     assert_eq!(listed().await["running"], 2);
     assert_eq!(api.call("GET", "/projects/shop", None).await.1["volumes"], json!([]));

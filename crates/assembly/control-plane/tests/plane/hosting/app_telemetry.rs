@@ -21,7 +21,7 @@ async fn the_collector_follows_its_project_and_its_credentials_stay_secret() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
-    let (_outdated, mut hosts) = (api.live_host("old").await, Vec::new());
+    let mut hosts = Vec::new();
     for machine in ["h1", "h2"].map(Machine::named) {
         let hello_options = HelloOptions {
             facts: Some(Facts { telemetry: true, ..machine.facts() }),
@@ -42,7 +42,6 @@ async fn the_collector_follows_its_project_and_its_credentials_stay_secret() {
         let response = api.call("PATCH", "/app-telemetry", Some(change)).await.1.to_string();
         assert!(response.contains(expected), "{response}");
     }
-    assert!(api.deploy(&app("old")).await.1.to_string().contains("too old for this service"));
 
     let counts = || hosts.iter().map(|it| it.observed.lock().unwrap().replicas.len()).collect::<Vec<_>>();
     deploy_ok(&api, &app("h2")).await;

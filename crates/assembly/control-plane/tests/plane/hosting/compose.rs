@@ -21,21 +21,11 @@ fn engine_metrics(facts: Option<DockerFacts>) -> ToServer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_needs_it() {
+async fn an_upload_is_verified_sealed_and_served_only_to_a_host_that_needs_it() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&server).await, server.admin().await);
-    let machine = Machine::named("released");
-    let released = api.join(&machine).await;
-    let mut host =
-        SimHost::connect(server.console, released.host_token.expose(), &machine, HelloOptions::default())
-            .await;
-    host.send(engine_metrics(Some(DockerFacts::default()))).await;
-    tokio::spawn(host.run());
-    let plan = json!({ "files": [{ "name": "compose.yaml", "text": BIND }] });
-    let plan = async || api.call("POST", "/projects/shop/plan", Some(plan.clone())).await.1.to_string();
-    until_async("a refusal", async || plan().await.contains("too old for this service")).await;
-
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
+    let other = api.join(&Machine::named("other")).await;
     let (_, current, _host) = api.live_host("current").await;
     let content = b"a private key in an uploaded file";
     let hash = hex::encode(Sha256::digest(content));
@@ -55,7 +45,7 @@ async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_nee
     let (client, url) = (reqwest::Client::new(), format!("{}/api/agent/v1/blobs/{hash}", server.url()));
     let get = async |token: &str| client.get(&url).bearer_auth(token).send().await.unwrap();
     assert_eq!(get(current.host_token.expose()).await.bytes().await.unwrap().as_ref(), content);
-    assert_eq!(get(released.host_token.expose()).await.status(), StatusCode::NOT_FOUND);
+    assert_eq!(get(other.host_token.expose()).await.status(), StatusCode::NOT_FOUND);
     assert_eq!(get("unknown").await.status(), StatusCode::UNAUTHORIZED);
     server.stop().await;
     for file in std::fs::read_dir(dir.path()).unwrap() {
@@ -68,7 +58,7 @@ async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_nee
 async fn changing_one_file_of_a_large_bind_mount_stores_little_more_than_that_file() {
     let (dir, project) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let server = TestServer::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
     let (_, joined, _host) = api.live_host("h1").await;
     std::fs::write(project.path().join("compose.yaml"), format!("name: shop\n{BIND}")).unwrap();
     std::fs::create_dir(project.path().join("a")).unwrap();

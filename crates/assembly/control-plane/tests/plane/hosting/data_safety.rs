@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host_proto::inventory::{DataSetReport, DataSetState};
 use host_proto::report::ResolvedImage;
-use host_proto::task::backup::{BACKUPS_PATH, DIRECTORIES, LOADERS};
+use host_proto::task::backup::{BACKUPS_PATH, DIRECTORIES, LAST_HEADER, LOADERS};
 use host_proto::task::{EXEC_JOBS, JOBS, JobKind, Outcome, TaskResult, sync};
 use host_proto::volume_check::VolumeChecked;
 use host_proto::{Frame, Secret, ToAgent, ToServer};
@@ -90,9 +90,12 @@ async fn back_up(
     if matches!(backup.source, host_proto::task::backup::BackupLocation::Directory(_)) {
         return Outcome::empty_volume();
     }
-    let line = format!("PUT {BACKUPS_PATH}/{}", backup.backup_id);
+    let line = format!("PATCH {BACKUPS_PATH}/{}", backup.backup_id);
     let bearer = format!("Bearer {}", token.expose());
-    Connection::to(server).await.request(&line, &[("authorization", &bearer)], STREAM).await;
+    Connection::to(server)
+        .await
+        .request(&line, &[("authorization", &bearer), (LAST_HEADER, "true")], STREAM)
+        .await;
     if let Some(data_set) = &backup.data_set {
         disk.lock().unwrap().noted.entry(data_set.to_string()).or_default().push(backup.backup_id.clone());
     }
@@ -435,7 +438,7 @@ async fn deploying_the_same_files_after_a_removal_deletes_nothing() {
         request
     };
     let hash = hex::encode(Sha256::digest("archive"));
-    server.admin().await.put_blob(&hash, b"archive".to_vec()).await.unwrap();
+    server.hosting_admin().await.put_blob(&hash, b"archive".to_vec()).await.unwrap();
     let deployment = operator.call_ok("POST", "/projects/shop/deployments", with_upload(&hash)).await;
     api.outcome(&deployment["id"]).await;
     let removal = operator.call_ok("DELETE", "/projects/shop", Value::Null).await;

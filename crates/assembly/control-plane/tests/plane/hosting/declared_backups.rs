@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host_proto::task::backup::{BACKUPS_PATH, BackupLocation, REPLAY};
+use host_proto::task::backup::{BACKUPS_PATH, BackupLocation, LAST_HEADER};
 use host_proto::task::{EXEC_JOBS, JOBS, JobKind, Outcome, TaskResult};
 use host_proto::{Secret, ToAgent, ToServer};
 use model::alert::Rule;
@@ -30,12 +30,8 @@ pub(super) async fn host(server: &TestServer, api: &Api<'_>) -> Jobs {
 }
 
 async fn connect(server: &TestServer, api: &Api<'_>, token: Secret) -> Jobs {
-    connect_with(server, api, token, &[JOBS, EXEC_JOBS]).await
-}
-
-async fn connect_with(server: &TestServer, api: &Api<'_>, token: Secret, features: &[&str]) -> Jobs {
     let (machine, address, jobs) = (Machine::named("h1"), server.console, Jobs::default());
-    let features = features.iter().copied().map(str::to_owned).collect();
+    let features = [JOBS, EXEC_JOBS].map(str::to_owned).into();
     let options = HelloOptions { features, ..HelloOptions::default() };
     let (mut host, seen) = (SimHost::connect(address, token.expose(), &machine, options).await, jobs.clone());
     tokio::spawn(async move {
@@ -47,9 +43,12 @@ async fn connect_with(server: &TestServer, api: &Api<'_>, token: Secret, feature
             seen.lock().unwrap().push(job.work.clone());
             let outcome = match &job.work {
                 JobKind::Backup(backup) => {
-                    let line = format!("PUT {BACKUPS_PATH}/{}", backup.backup_id);
+                    let line = format!("PATCH {BACKUPS_PATH}/{}", backup.backup_id);
                     let bearer = format!("Bearer {}", token.expose());
-                    Connection::to(address).await.request(&line, &[("authorization", &bearer)], STREAM).await;
+                    Connection::to(address)
+                        .await
+                        .request(&line, &[("authorization", &bearer), (LAST_HEADER, "true")], STREAM)
+                        .await;
                     let digest = Some(format!("sha256:{}", hex::encode(Sha256::digest(STREAM))));
                     Outcome { digest, ..Outcome::default() }
                 }
@@ -213,6 +212,7 @@ async fn one_line_dumps_a_database_and_tests_the_dump_and_a_failed_test_alerts()
     let failed = test("broken").await;
     assert!(failed["last_restore_test"]["error"].to_string().contains("no table"), "{failed}");
     assert_eq!(failed["last_restored_at"], tested["last_restored_at"]);
+    assert_eq!(failed["last_restore_was_test"], true);
     views_agree(&server, &operator, Rule::RestoreTestFailed, "shop/data", &["/volumes"]).await;
     let status = operator.call_ok("GET", "/status", Value::Null).await.to_string();
     assert_eq!(status.matches("The last restore test").count(), 1, "{status}");
@@ -227,8 +227,7 @@ async fn a_continuous_schedule_can_be_set_by_request_where_it_could_be_declared(
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let (api, operator) = (Api::admin(&server).await, operator(&server).await);
-    let token = api.join(&Machine::named("h1")).await.host_token;
-    connect_with(&server, &api, token, &[JOBS, EXEC_JOBS, REPLAY]).await;
+    host(&server, &api).await;
     let file = "{services: {db: {image: 'postgres:17', volumes: ['data:/var/lib/postgresql/data']}, \
                 cms: {image: 'mariadb:11', volumes: ['pages:/var/lib/mysql']}}, volumes: {data: {}, pages: {}}}";
     deploy_ok(&api, file).await;
@@ -273,7 +272,7 @@ async fn a_continuous_backup_is_refused_or_fails_loudly_where_it_cannot_work() {
     }
     deploy_ok(&api, &continuous).await;
     let failed = until_volume(&operator, "the first base", |it| it["last_backup"]["state"] == "failed").await;
-    assert!(failed["last_backup"]["error"].to_string().contains("too old"), "{failed}");
+    assert!(failed["last_backup"]["error"].to_string().contains("where it ends"), "{failed}");
     let restore = json!({ "backups": [failed["last_backup"]["id"]], "at": "2027-01-01T00:00:00Z" });
     assert!(operator.call("POST", "/restores", restore).await.1.to_string().contains("no continuous backup"));
     let ended = plan(&api, request(&stack("db", "data", "daily"))).await;
@@ -287,7 +286,7 @@ async fn a_continuous_backup_that_cannot_work_is_named_in_the_plan_and_falls_bac
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let (api, operator) = (Api::admin(&server).await, operator(&server).await);
-    // Its agent is too old for a base.
+    // Its bases do not say where they end.
     host(&server, &api).await;
     let continuous =
         stack("db", "data", "{schedule: continuous, base_schedule: '0 3 17 7 *', restore_test: false}");
@@ -382,7 +381,7 @@ async fn a_plan_warns_of_exactly_the_backups_that_stop_a_service() {
         (member, "image: mongo, command: --replSet rs0", Some("cannot dump")),
         (nested, "image: app", None),
         ("image: prom/prometheus, volumes: ['a:/prometheus']", "image: app", Some("keeps a database")),
-        ("image: app, volumes: ['a:/uploads']", "image: app", Some("too old")),
+        ("image: app, volumes: ['a:/uploads']", "image: app", None),
     ] {
         let file = format!(
             "{{services: {{db: {{{service}, x-muster: {{backup: daily}}}}, other: {{{other}}}}}, volumes: {{a: {{}}, b: {{}}}}}}"

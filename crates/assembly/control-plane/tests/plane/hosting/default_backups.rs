@@ -91,6 +91,26 @@ async fn only_the_file_ends_a_default_backup_and_it_needs_no_approval() {
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_backup_that_its_target_has_lost_is_replaced_within_minutes() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+    host(&server, &api).await;
+    deploy_ok(&api, "{services: {web: {image: 'web:1', volumes: ['data:/srv']}}, volumes: {data: {}}}").await;
+    let has_succeeded = |volume: &Value| volume["last_backup"]["state"] == "succeeded";
+    let first = until_volume(&operator, "the first backup", has_succeeded).await["last_backup"].clone();
+
+    std::fs::remove_file(first["location"].as_str().unwrap()).unwrap();
+    operator.call_ok("POST", "/backup-targets/server/scan", Value::Null).await;
+    let is_replaced = |volume: &Value| has_succeeded(volume) && volume["last_backup"]["id"] != first["id"];
+    until_volume(&operator, "another backup", is_replaced).await;
+    let path = format!("/backups/{}", first["id"].as_str().unwrap());
+    assert_eq!(operator.call_ok("GET", &path, Value::Null).await["state"], "missing");
+    server.stop().await;
+}
+
 /// A host that leaves its backups unanswered, apart from the failures that a test sends.
 async fn slow_host(
     server: &TestServer,

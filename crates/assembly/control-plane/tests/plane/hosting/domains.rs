@@ -29,7 +29,7 @@ fn web(version: u32, domains: &str) -> String {
 
 pub(crate) struct IngressHost {
     pub(crate) observed: Arc<Mutex<SimHostState>>,
-    outbox: mpsc::UnboundedSender<ToServer>,
+    pub(crate) outbox: mpsc::UnboundedSender<ToServer>,
 }
 
 impl IngressHost {
@@ -97,7 +97,7 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
     let (first, second) =
         (IngressHost::join(&server, &api, "h1").await, IngressHost::join(&server, &api, "h2").await);
     let third = IngressHost::join(&server, &api, "h3").await;
-    let (_, _, old_agent) = api.live_host("h4").await;
+    let (_, _, without_ingress) = api.live_host("h4").await;
     deploy_ok(&api, &web(1, NAME)).await;
     let lost = first.order().await;
     assert_eq!(second.state(|it| it.ingress).await.acme, None);
@@ -115,13 +115,13 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
     };
     second.outbox.send(ToServer::CertFailed(failure)).unwrap();
     until_response_contains(&api, "/domains", "wrong record").await;
-    server.admin().await.retry_domain(NAME).await.unwrap();
+    server.hosting_admin().await.retry_domain(NAME).await.unwrap();
     let next = second.state(|it| it.ingress?.acme?.orders.pop().filter(|it| *it != order)).await;
     let key = second.issue(&next, NAME);
     assert_eq!(third.state(|mut it| it.certificates.pop()).await.key_pem, key);
     first.state(|it| (it.ingress.is_none() && it.certificates.is_empty()).then_some(())).await;
     assert!(
-        old_agent
+        without_ingress
             .observed
             .lock()
             .unwrap()
@@ -261,12 +261,11 @@ async fn a_domain_that_the_hosts_cannot_serve_is_not_added() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
-    let _old_agent = api.live_host("h1").await;
+    let _without_ingress = api.live_host("h1").await;
     deploy_ok(&api, &web(1, "[]")).await;
     let new = Some(json!({"name": NAME, "project": "shop", "service": "web"}));
     assert_refused(api.call("POST", "/domains", new.clone()).await, "no host can serve domains");
     let _host = IngressHost::join(&server, &api, "h2").await;
-    assert_refused(api.call("POST", "/domains", new.clone()).await, "too old");
     deploy_ok(&api, "services: {web: {image: web, ports: ['80:80'], x-muster: {placement: {host: h2}}}}")
         .await;
     assert_refused(api.call("POST", "/domains", new).await, "the ingress on h2 needs port 80");

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::hosts::{CreatedJoinToken, Host, HostList};
-use api::services::{Deployment, Plan, Service};
 use host_proto::ToAgent;
 use host_proto::join::JoinResponse;
+use hosting_api::hosts::{CreatedJoinToken, Host, HostList};
+use hosting_api::services::{Deployment, Plan, Service};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use server_base::simulation::Simulation;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host_proto::desired::{AccessRules, DesiredState, Egress};
 use host_proto::message::{Facts, IngressStatus};
-use host_proto::task::backup::BACKUPS_PATH;
+use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER};
 use host_proto::task::{JOBS, JobKind, Outcome, TaskResult};
 use host_proto::{Secret, ToAgent, ToServer};
 use serde_json::{Value, json};
@@ -54,9 +54,12 @@ async fn serve(
         let mut outcome = Outcome::default();
         match &job.work {
             JobKind::Backup(backup) => {
-                let line = format!("PUT {BACKUPS_PATH}/{}", backup.backup_id);
+                let line = format!("PATCH {BACKUPS_PATH}/{}", backup.backup_id);
                 let bearer = format!("Bearer {}", token.expose());
-                Connection::to(server).await.request(&line, &[("authorization", &bearer)], STREAM).await;
+                Connection::to(server)
+                    .await
+                    .request(&line, &[("authorization", &bearer), (LAST_HEADER, "true")], STREAM)
+                    .await;
                 outcome.digest = Some(format!("sha256:{}", hex::encode(Sha256::digest(STREAM))));
             }
             JobKind::Restore { .. } => {

@@ -167,7 +167,7 @@ async fn req_5_a_published_host_downloads_its_upgrade_and_succeeds_by_returning_
     const SHA256: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let server = TestServer::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
     let agent = Agent::join(&server, &api, "h1").await;
     std::fs::write(files.path().join("binary"), "abc").unwrap();
     let binary = tokio::fs::File::open(files.path().join("binary")).await.unwrap();

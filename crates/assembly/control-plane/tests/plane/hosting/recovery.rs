@@ -1,8 +1,7 @@
-//! Recovery from a lost host or server: backups, scans, fenced singletons and clones, also with outdated agents.
+//! Recovery from a lost host or server: backups, scans, fenced singletons and clones.
 
 use host_proto::join::{CONNECT_PATH, HOST_ID_HEADER};
-use host_proto::message::Facts;
-use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER, OFFSET_HEADER, XATTRS};
+use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER, OFFSET_HEADER};
 use host_proto::task::{JOBS, Outcome, TaskResult};
 use host_proto::{ToAgent, ToServer};
 use reqwest::StatusCode;
@@ -11,32 +10,7 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 
 use super::hosts::{Api, deploy_ok, start_host_with};
-use crate::fixture::{TestServer, simulate};
-
-#[tokio::test]
-async fn wait_for_server_service_runs_only_on_agents_that_support_it() {
-    simulate();
-    const SERVICE: &str =
-        "services: {cron: {image: cron, x-muster: {singleton: true, wait_for_server: true}}}";
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _outdated = api.live_host("h1").await;
-    let (_, error) = api.deploy(SERVICE).await;
-    assert!(error.to_string().contains("too old for this service"), "{error}");
-    let machine = Machine::named("h2");
-    let facts = Some(Facts { wait_for_server: true, ..machine.facts() });
-    let host = start_host_with(
-        &server,
-        &api.join(&machine).await,
-        &machine,
-        HelloOptions { facts, ..HelloOptions::default() },
-    )
-    .await;
-    deploy_ok(&api, SERVICE).await;
-    assert!(host.observed.lock().unwrap().last().replicas[0].wait_for_server);
-    server.stop().await;
-}
+use crate::fixture::TestServer;
 
 fn hello_options(features: &[&str]) -> HelloOptions {
     HelloOptions { features: features.iter().map(|it| (*it).to_owned()).collect(), ..HelloOptions::default() }
@@ -47,7 +21,7 @@ async fn until_backup(api: &Api<'_>, id: &str, state: &str) -> Value {
     until_some(state, async || backup().await.filter(|it| it["state"] == state)).await
 }
 
-/// Deploys a volume on h1, backs it up on the server and returns the backup's ID. An outdated agent sends one request.
+/// Deploys a volume on h1, backs it up on the server and returns the backup's ID. Without `xattrs`, it is one `PUT`.
 pub(super) async fn back_up(server: &TestServer, api: &Api<'_>, xattrs: bool) -> String {
     back_up_with(server, api, Outcome { xattrs, ..Outcome::default() }).await
 }
@@ -57,7 +31,7 @@ async fn back_up_with(server: &TestServer, api: &Api<'_>, outcome: Outcome) -> S
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
     let token = joined.host_token.expose();
-    let mut host = SimHost::connect(server.console, token, &machine, hello_options(&[JOBS, XATTRS])).await;
+    let mut host = SimHost::connect(server.console, token, &machine, hello_options(&[JOBS])).await;
     let (uploaded, upload_done) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
         let job = loop {
@@ -118,27 +92,10 @@ async fn a_backup_says_whether_its_host_stopped_the_services() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn agent_without_xattr_support_restores_only_backups_without_xattrs() {
-    for xattrs in [true, false] {
-        let dir = tempfile::tempdir().unwrap();
-        let server = TestServer::start(dir.path()).await;
-        let api = Api::admin(&server).await;
-        let (id, outdated) = (back_up(&server, &api, xattrs).await, Machine::named("h2"));
-        let _host =
-            start_host_with(&server, &api.join(&outdated).await, &outdated, hello_options(&[JOBS])).await;
-        let restore = json!({ "backups": [id], "host": "h2", "dry_run": true });
-        let (status, response) = api.call("POST", "/restores", Some(restore)).await;
-        assert_eq!(response.to_string().contains("extended attributes"), xattrs, "{response}");
-        assert_eq!(status, if xattrs { StatusCode::CONFLICT } else { StatusCode::CREATED });
-        server.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scan_imports_unknown_backups_and_tracks_missing_ones() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
     let id = back_up(&server, &api, false).await;
     let known = admin.backup(&id).await.unwrap();
     let other = known.location.replace(&id, "bak_1");
@@ -189,7 +146,7 @@ async fn backup_uploaded_in_parts_downloads_from_any_offset() {
     let api = Api::admin(&server).await;
     let (id, machine) = (back_up(&server, &api, true).await, Machine::named("h2"));
     let joined = api.join(&machine).await;
-    let _host = start_host_with(&server, &joined, &machine, hello_options(&[JOBS, XATTRS])).await;
+    let _host = start_host_with(&server, &joined, &machine, hello_options(&[JOBS])).await;
     let (status, response) =
         api.call("POST", "/restores", Some(json!({ "backups": [id], "host": "h2" }))).await;
     assert!(status.is_success(), "{response}");

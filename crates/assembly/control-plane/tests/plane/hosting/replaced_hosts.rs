@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use testkit::sim_host::SimHostState;
 use testkit::{HelloOptions, Machine, SimHost, until, until_async, until_some};
 
-use super::hosts::{Api, deploy_ok};
+use super::hosts::{Api, deploy_ok, files};
 use super::recovery::back_up;
 use crate::fixture::{TestServer, simulate};
 
@@ -147,6 +147,38 @@ async fn a_replaced_hosts_service_without_a_backup_waits_for_a_person() {
 async fn a_new_machine_does_not_create_the_volume_of_a_global_service_before_it_is_checked() {
     waits_until_its_volume_is_given_up(&DATABASE.replace("image: db", "image: db, deploy: {mode: global}"))
         .await;
+}
+
+#[tokio::test]
+async fn the_status_of_a_recovery_lists_only_the_data_that_needs_a_person() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _old = api.live_host("h1").await;
+    let app = DATABASE.replace("db: {", "web: {image: web, depends_on: [db]}, db: {");
+    let cache = DATABASE.replace("db: {", "cache: {x-muster: {backup: false}, ");
+    for (project, compose) in [("blog", &app), ("chat", &cache), ("shop", &app), ("wiki", &cache)] {
+        let (_, started) =
+            api.call("POST", &format!("/projects/{project}/deployments"), Some(files(compose))).await;
+        assert_eq!(api.outcome(&started["id"]).await.state, "done");
+    }
+    let _machine = connect(&server, &join_as_h1(&server, &api).await, Inventory::default()).await;
+    until_lost(&api).await;
+    until_async("the services to be down", async || api.service("web").await.state == "failed").await;
+    let listed = async || {
+        let mut all = items(&api, "/status").await;
+        all.retain(|item| {
+            ["blog/", "shop/"].iter().any(|name| item["subject"].as_str().unwrap().starts_with(name))
+        });
+        all.iter().map(|item| json!([item["subject"], item["condition"]["reason"]])).collect::<Vec<_>>()
+    };
+    let expected = [json!(["blog/data", "lost"]), json!(["shop/data", "lost"])];
+    until_async("one item for each lost volume", async || listed().await == expected).await;
+    let (status, body) = api.call("POST", "/hosts/h1/recover", Some(json!({ "empty_volumes": true }))).await;
+    assert!(status.is_success(), "{body}");
+    until_async("the services", async || api.service("web").await.state == "running").await;
+    server.stop().await;
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Spread placement: replicas land where the plan says, and the plan explains why.
 
-use api::services::Plan;
+use hosting_api::services::Plan;
 use reqwest::StatusCode;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! Stream requests that are refused before they reach a host. tests/lab/test_streams.py covers real streams.
 
-use api::streams::StreamRequest;
+use hosting_api::streams::StreamRequest;
 use serde_json::json;
 
 use super::hosts::{Api, deploy_ok};
@@ -10,7 +10,7 @@ use crate::fixture::TestServer;
 async fn stream_errors_name_their_cause_and_a_protocol_1_0_host_stays_connected() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
     let (_, _, host) = api.live_host("old").await;
     deploy_ok(&api, "services: {web: {image: 'web:1'}}").await;
     let open_error = async |service: &str, request| {

@@ -146,6 +146,24 @@ async fn a_project_comes_back_whole_after_another_had_its_name() {
 }
 
 #[tokio::test]
+async fn a_project_in_the_trash_says_so_and_has_no_stopped_services() {
+    simulate();
+    let site = Site::start(&database("data", "")).await;
+    let api = Api::admin(&site.server).await;
+    assert_eq!(items(&api, "/projects").await[0]["in_trash"], false);
+    ok(&api, "DELETE", "/projects/shop?volumes=true", Value::Null).await;
+    until_async("no services", async || items(&api, "/services").await.is_empty()).await;
+    assert_eq!(items(&api, "/projects").await[0]["in_trash"], true);
+
+    remove_shop(&api, "?volumes=true").await;
+    let (status, problem) = api.call("GET", "/projects/shop", None).await;
+    assert_eq!((status, &problem["type"]), (StatusCode::NOT_FOUND, &json!("urn:muster:problem:in-trash")));
+    ok(&api, "PUT", "/projects/shop/secrets/token", json!({ "content": "YQ==" })).await;
+    assert_eq!(items(&api, "/projects").await[0]["in_trash"], false, "this is another project");
+    site.server.stop().await;
+}
+
+#[tokio::test]
 async fn a_fixed_name_is_refused_until_its_volume_leaves_the_trash() {
     simulate();
     let named = database("data", "name: pgdata");
@@ -364,7 +382,7 @@ async fn a_deleted_backup_keeps_its_file_until_it_is_purged() {
     let server =
         TestServer::start_with(RawConfig { disk_reserve: "900000GiB".to_owned(), ..settings(dir.path()) })
             .await;
-    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
     let id = super::recovery::back_up(&server, &api, false).await;
     let backup = admin.backup(&id).await.unwrap();
     admin.delete_backup(&id).await.unwrap();

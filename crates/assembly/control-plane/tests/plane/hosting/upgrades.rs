@@ -1,9 +1,9 @@
 //! Host upgrades at the API, with simulated hosts. tests/lab/test_upgrades.py covers real agents.
 
-use api::Client;
-use api::upgrades::NewHostUpgrade;
 use host_proto::upgrade::{UpgradePhase, UpgradeStatus};
 use host_proto::{ToAgent, ToServer};
+use hosting_api::Client;
+use hosting_api::upgrades::NewHostUpgrade;
 use serde_json::{Value, json};
 use testkit::{HelloOptions, Machine, SimHost, poll_until_some, with_deadline};
 
@@ -22,7 +22,7 @@ fn request(hosts: &[&str]) -> NewHostUpgrade {
     serde_json::from_value(json!({ "binaries": [binary], "hosts": hosts })).unwrap()
 }
 
-async fn upload(admin: &Client, dir: &std::path::Path, content: &str) -> Result<(), api::ClientError> {
+async fn upload(admin: &Client, dir: &std::path::Path, content: &str) -> Result<(), api_base::ClientError> {
     std::fs::write(dir.join("binary"), content).unwrap();
     admin.upload_agent_binary(SHA256, tokio::fs::File::open(dir.join("binary")).await.unwrap()).await
 }
@@ -48,7 +48,9 @@ async fn next_upgrade_id(host: &mut SimHost) -> String {
 async fn req_5_an_upgrade_is_validated_skips_old_agents_and_resumes_after_a_server_restart() {
     let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let server = TestServer::start(dir.path()).await;
-    let (api, admin, machine) = (Api::admin(&server).await, server.admin().await, Machine::named("new"));
+    let api = Api::admin(&server).await;
+    let admin = server.hosting_admin().await;
+    let machine = Machine::named("new");
     let _old = api.live_host("old").await;
     let token = api.join(&machine).await.host_token;
     let mut host = connect(&server, token.expose(), &machine).await;
@@ -69,8 +71,11 @@ async fn req_5_an_upgrade_is_validated_skips_old_agents_and_resumes_after_a_serv
     server.stop().await;
 
     let server = TestServer::start(dir.path()).await;
-    let (admin, mut host) =
-        (server.log_in(&password).await, connect(&server, token.expose(), &machine).await);
+    let session = server.session("admin", &password).await;
+    let (admin, mut host) = (
+        Client::from(server.anonymous_client().with_token(Some(session))),
+        connect(&server, token.expose(), &machine).await,
+    );
     let responder = tokio::spawn(async move {
         loop {
             let upgrade_id = next_upgrade_id(&mut host).await;

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use host_proto::desired::VolumeOrigin;
 use host_proto::inventory::Inventory;
-use host_proto::task::backup::{BACKUPS_PATH, BackupLocation};
+use host_proto::task::backup::{BACKUPS_PATH, BackupLocation, LAST_HEADER};
 use host_proto::task::{JOBS, JobKind, Outcome, TaskResult};
 use host_proto::{ToAgent, ToServer};
 use hosting_model::dump;
@@ -219,8 +219,11 @@ async fn dumping_host(server: &TestServer, api: &Api<'_>) {
             let block = (u32::from(size) << 3 | 1).to_le_bytes();
             let stream = [&[0x28, 0xb5, 0x2f, 0xfd, 0x20, size], &block[..3], &output.stdout].concat();
             let (line, bearer) =
-                (format!("PUT {BACKUPS_PATH}/{}", backup.backup_id), format!("Bearer {}", token.expose()));
-            Connection::to(address).await.request(&line, &[("authorization", &bearer)], &stream).await;
+                (format!("PATCH {BACKUPS_PATH}/{}", backup.backup_id), format!("Bearer {}", token.expose()));
+            Connection::to(address)
+                .await
+                .request(&line, &[("authorization", &bearer), (LAST_HEADER, "true")], &stream)
+                .await;
             let digest = Some(format!("sha256:{}", hex::encode(Sha256::digest(&stream))));
             let outcome = match output.status.code() {
                 Some(0) => Outcome { digest, ..Outcome::default() },

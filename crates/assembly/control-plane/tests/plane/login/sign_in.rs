@@ -7,11 +7,11 @@ mod requirements;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api::api_tokens::NewApiToken;
-use api::session::Login;
-use api::session::sign_in::{SsoCode, SsoProvider};
-use api::users::AccountChange;
-use api::{Client, ClientError};
+use api_base::api_tokens::NewApiToken;
+use api_base::session::Login;
+use api_base::session::sign_in::{SsoCode, SsoProvider};
+use api_base::users::AccountChange;
+use api_base::{Client, ClientError};
 use reqwest::{Response, Url};
 use serde_json::{Value, from_value, json};
 use testkit::until_async;
@@ -22,7 +22,7 @@ use provider::{Provider, key, now};
 struct Setup {
     dir: tempfile::TempDir,
     server: TestServer,
-    admin: Client,
+    admin: fleet_api::Client,
     provider: Arc<Provider>,
     browser: reqwest::Client,
 }
@@ -63,7 +63,11 @@ impl Setup {
 
     /// Starts a sign-in. Returns the path that the provider would send the browser to, and the browser's cookie.
     async fn begin(&self, query: &str) -> (String, String) {
-        let response = self.get(&format!("/sign-in/sso/start?{query}"), "").await;
+        self.begin_with_cookie(query, "").await
+    }
+
+    async fn begin_with_cookie(&self, query: &str, sent: &str) -> (String, String) {
+        let response = self.get(&format!("/sign-in/sso/start?{query}"), sent).await;
         let target = Url::parse(response.headers()["location"].to_str().unwrap()).unwrap();
         let request: HashMap<_, _> = target.query_pairs().collect();
         self.provider.set("nonce", json!(request["nonce"]));
@@ -80,7 +84,12 @@ impl Setup {
     }
 
     async fn api_token(&self, user: &Client) -> Client {
-        let new = NewApiToken { label: "script".to_owned(), role: "viewer".to_owned(), expires_in: None };
+        let new = NewApiToken {
+            label: "script".to_owned(),
+            role: "viewer".to_owned(),
+            expires_in: None,
+            scope: None,
+        };
         self.server.anonymous_client().with_token(Some(user.create_api_token(&new).await.unwrap().token))
     }
 }
@@ -112,6 +121,21 @@ async fn is_signed_out(client: &Client) -> bool {
 async fn permissions(client: &Client) -> Value {
     let role = client.session().await.unwrap().user.role;
     json!([role, client.session_scope().await.unwrap().scope.map(|it| it.projects)])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sign_in_ends_the_session_that_it_replaces_once_it_succeeds() {
+    let setup = Setup::start().await;
+    let elsewhere = setup.sign_in().await;
+    let (callback, sso_cookie) = setup.begin("").await;
+    let first = cookie(&setup.get(&callback, &sso_cookie).await, "muster_session").unwrap();
+
+    let (callback, sso_cookie) = setup.begin_with_cookie("", &first).await;
+    assert_eq!(setup.get("/session", &first).await.status(), 200);
+    let second = cookie(&setup.get(&callback, &sso_cookie).await, "muster_session").unwrap();
+    assert_eq!(setup.get("/session", &first).await.status(), 401);
+    assert_eq!(setup.get("/session", &second).await.status(), 200);
+    assert!(!is_signed_out(&elsewhere).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -307,6 +331,6 @@ async fn disabling_password_login_needs_sso_admin_and_local_reset_restores_it() 
     let storage = control_plane::config::Storage::new(setup.dir.path(), database, None).unwrap();
     control_plane::admin::reset_login(&storage, Some("ada"), "0.0.0-test").await.unwrap_err();
     let password = control_plane::admin::reset_login(&storage, None, "0.0.0-test").await.unwrap();
-    assert_eq!(permissions(&setup.server.log_in(&password).await).await, json!(["admin", null]));
+    assert_eq!(permissions(&*setup.server.log_in(&password).await).await, json!(["admin", null]));
     setup.server.stop().await;
 }

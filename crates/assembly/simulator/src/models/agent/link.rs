@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use opamp_attestation::{AttestationError, Recipient, Verifier};
 use opamp_proto::agent::{Failure, Input, Output};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Notify;
@@ -16,6 +17,8 @@ use testkit::raw::{Connection, Frame};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Longer than the server waits for a gateway's agent with the same instance_uid.
 const POLL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The length of the header before each WebSocket message.
+const WEBSOCKET_HEADER: usize = 1;
 const BINARY: u8 = 2;
 const CLOSE: u8 = 8;
 const PING: u8 = 9;
@@ -26,10 +29,14 @@ struct Link {
     socket: Option<Connection>,
     /// The connection that a partition cut off. It stays open, so the server only sees silence.
     severed: Option<Connection>,
+    verifier: Option<Verifier>,
 }
 
 pub(super) async fn run(supervisor: Rc<RefCell<Supervisor>>, wake: Rc<Notify>) {
-    let mut link = Link { supervisor, socket: None, severed: None };
+    let anchor = supervisor.borrow().installation.required_anchor().cloned();
+    let verifier =
+        anchor.map(|anchor| Verifier::new(Some(anchor), &rustls::crypto::aws_lc_rs::default_provider()));
+    let mut link = Link { supervisor, socket: None, severed: None, verifier };
     loop {
         if !link.is_partitioned() {
             link.severed = None;
@@ -76,6 +83,21 @@ impl Link {
         self.supervisor.borrow_mut().handle(input);
     }
 
+    /// Nothing alters a message on its way here, so one that fails its checks is the server's fault.
+    fn deliver(&mut self, data: Vec<u8>, header: usize) {
+        let Some(verifier) = &mut self.verifier else { return self.handle(Input::Received(data.into())) };
+        let instance_uid = self.supervisor.borrow().instance_uid();
+        let mut open =
+            |now| verifier.open(&data[header..], &Recipient { instance_uid, host: "localhost", now });
+        let message = match open(server_base::clock::now_utc().into()) {
+            // The server renews its certificate within a minute of a jump of its clock. The agent's has not jumped.
+            Err(AttestationError::Expired(at)) => open(at - Duration::from_secs(1)),
+            Err(AttestationError::NotYetValid(at)) => open(at),
+            other => other,
+        };
+        self.handle(Input::Attested(Box::new(message.unwrap())));
+    }
+
     fn fail(&mut self) {
         self.socket = None;
         self.handle(Input::Failed(Failure::Broken("connection lost".to_owned())));
@@ -98,6 +120,7 @@ impl Link {
         match output {
             Output::Connect if self.is_partitioned() => self.fail(),
             Output::Connect => {
+                self.verifier.iter_mut().for_each(Verifier::reset);
                 self.socket = timeout(TIMEOUT, self.connect()).await.ok().flatten();
                 if self.socket.is_some() { self.handle(Input::Connected) } else { self.fail() }
             }
@@ -126,7 +149,7 @@ impl Link {
         let installation = self.supervisor.borrow().installation.clone();
         let credential = format!("Bearer {}", installation.token);
         match timeout(POLL_TIMEOUT, post(installation.server, "/v1/opamp", &credential, payload)).await {
-            Ok(Some((200, body))) => self.handle(Input::Received(body.into())),
+            Ok(Some((200, body))) => self.deliver(body, 0),
             Ok(Some((code, _))) => {
                 self.handle(Input::Failed(Failure::Status { code, retry_after: None, text: String::new() }))
             }
@@ -137,7 +160,7 @@ impl Link {
     async fn receive(&mut self, frame: Option<Frame>) {
         let Some(frame) = frame else { return self.fail() };
         match frame.opcode {
-            BINARY => self.handle(Input::Received(frame.payload.into())),
+            BINARY => self.deliver(frame.payload, WEBSOCKET_HEADER),
             PING => drop(self.send(PONG, &frame.payload).await),
             CLOSE => {
                 self.send(CLOSE, &frame.payload).await;

@@ -16,7 +16,7 @@ use fleet_model::usage::report::{REPORT_TYPE, Report};
 use model::WallTime;
 use opamp_proto::Moment;
 use opamp_proto::agent::{
-    self, Action, AgentSession, Command, ConfigOutcome, ConnectionState, Input, Output, Saved, Status,
+    self, Action, AgentSession, CommandLog, ConfigOutcome, ConnectionState, Input, Output, Saved, Status,
 };
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _, RemoteConfigStatuses};
 use tokio::time::Instant;
@@ -53,6 +53,8 @@ pub struct Supervisor {
     /// Since when the server has received every export of the running Collector.
     pub observed_since: Option<Instant>,
     pub metering: metering::Metering,
+    /// When a command last made it start a Collector.
+    pub restarted_at: Option<Instant>,
     backlog_seen_at: Option<Instant>,
     pub(super) events: Vec<Event>,
     pub(super) partition_end: Instant,
@@ -66,7 +68,8 @@ pub struct Supervisor {
     waiting: Option<Offer>,
     /// The offer that is in its healthy window, and the end of that.
     trial: Option<(Offer, Instant)>,
-    restart_commands: u32,
+    /// The IDs of the restart commands that it has not carried out.
+    restart_commands: Vec<Bytes>,
     comparing: comparing::Comparing,
     /// The exporters for which it defers a restart.
     blocked: BTreeSet<String>,
@@ -86,6 +89,7 @@ impl Supervisor {
             link_since: now,
             observed_since: None,
             metering: metering::Metering::default(),
+            restarted_at: None,
             backlog_seen_at: None,
             events: Vec::new(),
             partition_end: now,
@@ -97,7 +101,7 @@ impl Supervisor {
             next_export: now,
             waiting: None,
             trial: None,
-            restart_commands: 0,
+            restart_commands: Vec::new(),
             comparing: comparing::Comparing::default(),
             blocked: BTreeSet::new(),
         }
@@ -132,7 +136,7 @@ impl Supervisor {
         self.down_since = None;
         self.waiting = None;
         self.trial = None;
-        self.restart_commands = 0;
+        self.restart_commands.clear();
         self.blocked.clear();
         self.set_online(false);
     }
@@ -168,6 +172,10 @@ impl Supervisor {
 
     pub(super) fn handle(&mut self, input: Input) {
         self.session.handle(self.now(), input);
+    }
+
+    pub(super) fn instance_uid(&self) -> opamp_proto::InstanceUid {
+        self.session.instance_uid()
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -230,19 +238,18 @@ impl Supervisor {
     /// Handles the session's outputs, and returns the next one that needs I/O.
     pub(super) fn poll_output(&mut self) -> Option<Output> {
         loop {
-            while let Some(action) = self.session.poll_action() {
+            let output = self.session.poll_output();
+            if let Some(Output::Action(action)) = output {
                 self.perform(action);
+                continue;
             }
             self.set_online(self.is_running && self.session.is_online());
-            match self.session.poll_output()? {
+            match output? {
                 Output::Persist(saved) => self.saved = Some(saved),
                 Output::ApplyConfig { hash, config } if self.is_running => {
                     self.receive_offer(Offer { hash, config: Config::read(config) });
                 }
-                Output::Event(agent::Event::RestartRequested) => {
-                    self.restart_commands += 1;
-                    self.review_unless_queues_matter();
-                }
+                Output::Event(agent::Event::RestartRequested) => self.request_restart(Bytes::new()),
                 output => return Some(output),
             }
         }
@@ -251,8 +258,9 @@ impl Supervisor {
     fn perform(&mut self, action: Action) {
         match action {
             Action::PersistConnection(state) => self.connection = *state,
+            Action::Restart { id } => self.request_restart(id),
             Action::PrepareSettings(offers) => {
-                self.session.command(self.now(), Command::SettingsPrepared(Ok(offers)));
+                self.session.handle(self.now(), Input::SettingsPrepared(Ok(offers)));
             }
             Action::CustomMessage(message) if message.capability == COMPARE_CAPABILITY => {
                 self.comparing.receive(&message.data, &self.config);
@@ -279,6 +287,28 @@ impl Supervisor {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn request_restart(&mut self, id: Bytes) {
+        self.restart_commands.push(id);
+        self.review_unless_queues_matter();
+    }
+
+    fn restart(&mut self) {
+        self.launch();
+        let result = match self.collector {
+            Some(_) => Ok(()),
+            None => Err("the Collector does not run".to_owned()),
+        };
+        if result.is_ok() {
+            self.restarted_at = Some(Instant::now());
+        }
+        let ids = std::mem::take(&mut self.restart_commands);
+        if self.installation.style == Style::Muster {
+            for id in ids {
+                self.handle(Input::CommandFinished { id, result: result.clone() });
+            }
         }
     }
 
@@ -335,7 +365,7 @@ impl Supervisor {
 
     /// Muster's supervisor decides after the next export, which shows whether the queues are empty.
     fn review_unless_queues_matter(&mut self) {
-        let has_change = self.waiting.is_some() || self.restart_commands > 0;
+        let has_change = self.waiting.is_some() || !self.restart_commands.is_empty();
         if self.installation.style == Style::Upstream || self.collector.is_none() || !has_change {
             self.review();
         }
@@ -354,13 +384,12 @@ impl Supervisor {
     fn review(&mut self) {
         let was_blocked = !std::mem::take(&mut self.blocked).is_empty();
         let defers = self.installation.style == Style::Muster;
-        if (defers && self.trial.is_some()) || (self.waiting.is_none() && self.restart_commands == 0) {
+        if (defers && self.trial.is_some()) || (self.waiting.is_none() && self.restart_commands.is_empty()) {
             return;
         }
         let backlogs = self.protected_backlogs(self.waiting.as_ref().map_or(&self.config, |it| &it.config));
-        if self.restart_commands > u32::from(defers && !backlogs.is_empty()) {
-            self.restart_commands = 0;
-            self.launch();
+        if self.restart_commands.len() > usize::from(defers && !backlogs.is_empty()) {
+            self.restart();
         } else if defers && !backlogs.is_empty() {
             self.blocked = backlogs.into_iter().map(|it| it.exporter).collect();
             self.events.extend((!was_blocked).then_some(Event::Deferred));
@@ -480,6 +509,12 @@ fn new_session(
     };
     let mut session = AgentSession::new(settings, installation.seed).unwrap();
     session.enable_custom_messages(8);
+    if installation.style == Style::Muster {
+        session.enable_command_status(CommandLog::default());
+    }
+    if installation.required_anchor().is_some() {
+        session.require_attestation(false);
+    }
     let scheme = if installation.polls { "http" } else { "ws" };
     let destination_endpoint = format!("{scheme}://{}/v1/opamp", installation.server);
     let local = wire::OpAmpConnectionSettings { destination_endpoint, ..Default::default() };

@@ -44,7 +44,7 @@ pub(super) struct Disk {
     pub(super) previous_token: Option<Secret>,
     pub(super) session_secret: Option<Secret>,
     pub(super) cache: Option<ReceivedState>,
-    /// `None` if its agent is too old to keep records.
+    /// `None` if its agent keeps no records.
     pub(super) records: Option<Records>,
 }
 

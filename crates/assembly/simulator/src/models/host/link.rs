@@ -8,7 +8,6 @@ use host_proto::Secret;
 use host_proto::agent::{Failure, Input, Output};
 use host_proto::join::CONNECT_PATH;
 use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER};
-use host_proto::task::sync::STREAM_PREFIX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -152,8 +151,7 @@ impl Link {
     /// Sends a backup or a pass of a move, and returns its digest.
     pub(super) async fn upload(&self, id: &str, rows: &Rows, token: &Secret) -> Option<String> {
         let (stream, digest) = self.encode(rows);
-        let method = if id.starts_with(STREAM_PREFIX) { "PATCH" } else { "PUT" };
-        let head = format!("{method} {BACKUPS_PATH}/{id} HTTP/1.1\r\n{LAST_HEADER}: true\r\n");
+        let head = format!("PATCH {BACKUPS_PATH}/{id} HTTP/1.1\r\n{LAST_HEADER}: true\r\n");
         (self.request(&head, token, &stream).await?.0 < 300).then_some(digest)
     }
 

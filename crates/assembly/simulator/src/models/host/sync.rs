@@ -13,6 +13,9 @@ pub(super) fn check(request: &VolumeCheck, environment: &Environment<'_>) -> Vol
     let is_mounted = |name: &String| {
         engine.has_foreign_writer(name) || engine.active().any(|it| it.volume.as_ref() == Some(name))
     };
+    let is_served = |name: &String| {
+        engine.active().any(|it| it.volume.as_ref() == Some(name) && !it.spec.networks.is_empty())
+    };
     let noted = |data_set: &host_proto::id::DataSetId| {
         let all = engine.noted_backups.get(data_set.as_str()).map_or(&[][..], Vec::as_slice);
         all[all.len().saturating_sub(host_proto::task::backup::MAX_NOTED_BACKUPS)..].to_vec()
@@ -22,6 +25,7 @@ pub(super) fn check(request: &VolumeCheck, environment: &Environment<'_>) -> Vol
         free_bytes: Some(if environment.is_disk_full { 0 } else { 50 << 30 }),
         bytes: volume.map(|name| engine.rows.get(name).map_or(0, |rows| rows.len() as u64)),
         in_use: volume.map(is_mounted),
+        is_served: volume.map(is_served),
         error: None,
         noted_backups: request.data_set.as_ref().map(noted),
     }

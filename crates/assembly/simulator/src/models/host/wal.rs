@@ -35,7 +35,7 @@ pub(super) fn mark(engine: &mut Engine, volume: &str) -> String {
 /// The function of `wal.sh` that a command calls, with its arguments.
 pub(super) fn call(command: &str) -> Vec<&str> {
     let line = command.split_once("; identify; ").and_then(|it| it.1.lines().next()).unwrap_or_default();
-    line.split([' ', '\'', '\\']).filter(|it| !it.is_empty()).collect()
+    line.split([' ', '\'', '"', '\\']).filter(|it| !it.is_empty()).collect()
 }
 
 /// All that the host sends on the stream of a command.

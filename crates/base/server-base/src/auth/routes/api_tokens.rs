@@ -5,6 +5,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::duration::parse_duration;
+use model::states::ApiTokenState;
 use model::{ApiTokenId, ApiTokenText, Role};
 use serde_json::json;
 
@@ -26,7 +27,13 @@ pub(super) async fn list(
     let owner = (caller.role() < Role::Admin).then(|| caller.user_name().to_owned());
     let mut tokens = context.store.api_tokens(owner).await?;
     tokens.retain(|token| is_visible(&caller, token));
-    Ok(Json(ApiTokenList { items: tokens.into_iter().map(token_to_api).collect() }))
+    let now = clock::wall();
+    let owners_with_access = context.store.users_with_access(now).await?;
+    let items = tokens.into_iter().map(|token| {
+        let state = token.state(owners_with_access.contains(&token.owner), now);
+        token_to_api(token, state)
+    });
+    Ok(Json(ApiTokenList { items: items.collect() }))
 }
 
 /// Creates an API token with at most the caller's role and scope. Requires a login session, not an API token.
@@ -79,7 +86,10 @@ pub(super) async fn create(
     tracing::info!(token = token.id.0, by = %caller.name(), "API token {} created", token.id);
     Ok((
         StatusCode::CREATED,
-        Json(CreatedApiToken { item: token_to_api(token), token: text.as_str().to_owned() }),
+        Json(CreatedApiToken {
+            item: token_to_api(token, ApiTokenState::Valid),
+            token: text.as_str().to_owned(),
+        }),
     ))
 }
 
@@ -114,13 +124,14 @@ fn is_visible(caller: &Caller, token: &model::ApiToken) -> bool {
     }
 }
 
-fn token_to_api(token: model::ApiToken) -> ApiToken {
+fn token_to_api(token: model::ApiToken, state: ApiTokenState) -> ApiToken {
     let model::ApiToken { id, label, role, scope, owner, created_at, expires_at, revoked_at, last_used_at } =
         token;
     ApiToken {
         id: id.to_string(),
         label,
         role: role.as_str().to_owned(),
+        state: state.into(),
         created_by: owner,
         created_at: rfc3339(created_at),
         expires_at: expires_at.map(rfc3339),

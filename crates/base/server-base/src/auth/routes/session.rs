@@ -8,11 +8,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use cookie::{Cookie, SameSite};
 use model::{RunningTime, TokenHash, WallTime};
 use store::{Actor, ActorKind, AuditEntry, Expected, NewSession, UserChange};
 use zeroize::Zeroizing;
 
 use super::passwords::{MAX_PASSWORD, validate_and_hash};
+use super::user_sessions::{cookie_session, end_replaced};
 use crate::auth::{COOKIE, PasswordCheck, SessionSecret, is_cross_origin};
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
@@ -68,6 +70,9 @@ pub(crate) async fn log_in_locally(
     }
     let user = verify(context, client, &username, password).await?;
     crate::auth::sign_in::totp::require(context, user.id, code).await?;
+    if !want_token {
+        end_replaced(context, cookie_session(headers)).await?;
+    }
     let (cookie, session) = begin_session(context, client, user, want_token).await?;
     Ok((cookie, Json(session)).into_response())
 }
@@ -163,10 +168,13 @@ pub(crate) async fn verify_caller_password(
 }
 
 fn cookie(context: &Context, client: Client, value: &str, lifetime: Duration) -> HeaderMap {
-    let secure = if context.info.secure || client.secure { "; Secure" } else { "" };
-    let seconds = lifetime.as_secs();
-    let text = format!("{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict; Max-Age={seconds}{secure}");
-    let value = HeaderValue::try_from(text).ok();
+    let cookie = Cookie::build((COOKIE, value))
+        .path("/")
+        .http_only(true)
+        .same_site(SameSite::Strict)
+        .max_age(lifetime.try_into().unwrap_or_default())
+        .secure(context.info.secure || client.secure);
+    let value = HeaderValue::try_from(cookie.to_string()).ok();
     value.into_iter().map(|value| (header::SET_COOKIE, value)).collect()
 }
 

@@ -109,6 +109,12 @@ pub(super) async fn change(
         check_role(role.unwrap_or(before.role), scope.as_ref().unwrap_or(&before.scope).as_ref())?;
     }
     let (generated_password, password_hash) = match password {
+        // A reset ends the session that would show the new password.
+        Some(NewPassword::Make(true)) if name == caller.user_name() => {
+            return Err(ApiError::conflict(
+                "you cannot reset your own password; change it in the console's settings, or with muster passwd",
+            ));
+        }
         None | Some(NewPassword::Make(false)) => (None, None),
         Some(NewPassword::Make(true)) => {
             generate_password(&context).await.map(|(password, hash)| (Some(password), Some(hash)))?

@@ -16,9 +16,7 @@ use store::accounts::sign_in as stored;
 
 use super::issuer::{Issuers, secure_url};
 use super::settings::require_admin_session;
-use super::{
-    duration_text, invalid, parse_duration_field, parse_grant, parse_line_field, quoted, sign_in_failed,
-};
+use super::{invalid, parse_duration_field, parse_grant, parse_line_field, quoted, sign_in_failed};
 use crate::Context;
 use crate::auth::scope_to_api;
 use crate::clock::{self, rfc3339};
@@ -210,7 +208,7 @@ fn rule_to_api(rule: stored::CiRule) -> CiRule {
         claims: rule.claims,
         role: rule.role.to_string(),
         scope: rule.scope.as_ref().map(scope_to_api),
-        lifetime: Some(duration_text(rule.lifetime)),
+        lifetime: Some(model::duration::to_text(rule.lifetime)),
         created_by: rule.owner,
     }
 }

@@ -14,6 +14,7 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Json};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cookie::{Cookie, SameSite};
 use model::hash::sha256;
 use model::{TokenHash, User};
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,7 @@ use super::issuer::{Issuers, secure_url};
 use super::provider::{Expect, OidcClient, REFRESH_TOKEN, UserInfo};
 use super::{quoted, sign_in_failed};
 use crate::auth::routes::session::begin_session;
+use crate::auth::routes::user_sessions::{cookie_session, end_replaced};
 use crate::http::client_address::Client;
 use crate::http::openapi::BASE;
 use crate::http::problem::ApiError;
@@ -39,6 +41,8 @@ const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(600);
 enum Pending {
     Console {
         next: String,
+        /// The hash of the browser's session. The redirect from the provider comes without that cookie.
+        replaces: Option<[u8; 32]>,
     },
     Cli {
         challenge: String,
@@ -73,10 +77,11 @@ pub(super) async fn start(
     State(context): State<Context>,
     Extension(issuers): Extension<Arc<Issuers>>,
     client: Client,
+    headers: HeaderMap,
     base: BaseUrl,
     query: Parameters,
 ) -> Response {
-    redirect_to_provider(&context, &issuers, client, &base, query)
+    redirect_to_provider(&context, &issuers, client, &headers, &base, query)
         .await
         .unwrap_or_else(|error| error_page(&error, client))
 }
@@ -85,6 +90,7 @@ async fn redirect_to_provider(
     context: &Context,
     issuers: &Issuers,
     client: Client,
+    headers: &HeaderMap,
     base: &BaseUrl,
     query: Parameters,
 ) -> Result<Response, ApiError> {
@@ -96,6 +102,7 @@ async fn redirect_to_provider(
         }
         None => Pending::Console {
             next: query.get("next").filter(|it| is_local_path(it)).unwrap_or("/").to_owned(),
+            replaces: cookie_session(headers).map(|hash| hash.0),
         },
     };
     let secret = hex::encode(random::bytes::<32>().map_err(|error| ApiError::internal(&error))?);
@@ -159,7 +166,10 @@ async fn handle_callback(
     let pending = pending.ok_or_else(expired)?;
     let user = identify(context, &oidc, secret, base, query).await?;
     match pending {
-        Pending::Console { next } => {
+        Pending::Console { next, replaces } => {
+            end_replaced(context, replaces.map(TokenHash)).await?;
+            // A provider on the same site lets the cookie through, which may be newer.
+            end_replaced(context, cookie_session(headers)).await?;
             let (cookie, _) = begin_session(context, client, user, false).await?;
             Ok((cookie, Redirect::to(&next)).into_response())
         }
@@ -322,17 +332,19 @@ fn derive_value(context: &Context, purpose: &str, secret: &str) -> String {
 /// `SameSite=Lax`, because the provider redirects back from another site. An empty secret deletes the cookie.
 fn cookie(context: &Context, client: Client, state: &str, secret: &str) -> String {
     let name = hex::encode(&sha256(state.as_bytes())[..4]);
-    let secure = if context.info.secure || client.secure { "; Secure" } else { "" };
-    let seconds = if secret.is_empty() { 0 } else { SIGN_IN_TIMEOUT.as_secs() };
-    format!(
-        "muster_sso_{name}={secret}; Path={BASE}/sign-in/sso; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}"
-    )
+    let lifetime = if secret.is_empty() { Duration::ZERO } else { SIGN_IN_TIMEOUT };
+    Cookie::build((format!("muster_sso_{name}"), secret))
+        .path(format!("{BASE}/sign-in/sso"))
+        .http_only(true)
+        .same_site(SameSite::Lax)
+        .max_age(lifetime.try_into().unwrap_or_default())
+        .secure(context.info.secure || client.secure)
+        .to_string()
 }
 
 /// Returns the cookie secret from which `state` was derived.
 fn find_cookie_secret<'h>(context: &Context, headers: &'h HeaderMap, state: &str) -> Option<&'h str> {
-    let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
-    let mut values = lines.flat_map(|line| line.split(';')).filter_map(|pair| Some(pair.split_once('=')?.1));
+    let mut values = crate::auth::session::cookies(headers).filter_map(|cookie| cookie.value_raw());
     values.find(|secret| derive_value(context, "state", secret) == state)
 }
 

@@ -15,7 +15,7 @@ use store::StoreError;
 use store::accounts::sign_in::{CLIENT_SECRET, Identity, Provider};
 
 use super::issuer::{Issuers, secure_url};
-use super::{OidcError, duration_text, flow, invalid, parse_duration_field, parse_grant, parse_line_field};
+use super::{OidcError, flow, invalid, parse_duration_field, parse_grant, parse_line_field};
 use crate::Context;
 use crate::auth::scope_to_api;
 use crate::clock::{self, rfc3339};
@@ -231,8 +231,8 @@ async fn settings(context: &Context) -> Result<Json<SignInSettings>, ApiError> {
         oauth_scopes: it.scopes,
         groups_claim: Some(it.groups_claim),
         parameters: it.parameters,
-        check_every: Some(duration_text(it.check_every)),
-        outage_limit: Some(duration_text(it.outage_limit)),
+        check_every: Some(model::duration::to_text(it.check_every)),
+        outage_limit: Some(model::duration::to_text(it.outage_limit)),
     });
     let group = |it: store::accounts::sign_in::Group| SsoGroup {
         name: it.name,

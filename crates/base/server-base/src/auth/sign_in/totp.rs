@@ -9,6 +9,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
+use data_encoding::BASE32;
 use model::{TokenHash, UserId};
 use store::accounts::sign_in::{Totp, TotpProof, TotpVerdict};
 use subtle::ConstantTimeEq;
@@ -91,7 +92,7 @@ pub(super) async fn begin(
         caller.user_name(),
         public_url.as_ref().and_then(url::Url::host_str).unwrap_or("muster")
     );
-    let (secret, account) = (base32(&key), byte_serialize(account.as_bytes()).collect::<String>());
+    let (secret, account) = (BASE32.encode(&key), byte_serialize(account.as_bytes()).collect::<String>());
     Ok(Json(TotpSecret {
         otpauth_uri: format!("otpauth://totp/Muster:{account}?secret={secret}&issuer=Muster"),
         secret,
@@ -202,12 +203,6 @@ fn code_at(key: &hmac::Key, step: i64) -> String {
     format!("{:06}", (number & 0x7fff_ffff) % 1_000_000)
 }
 
-fn base32(bytes: &[u8; 20]) -> String {
-    let bit = |index: usize| usize::from(bytes[index / 8] >> (7 - index % 8) & 1);
-    let digit = |position: usize| (0..5).fold(0, |all, index| all << 1 | bit(position * 5 + index));
-    (0..32).map(|position| char::from(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"[digit(position)])).collect()
-}
-
 fn recovery_hash(code: &str) -> TokenHash {
     TokenHash::of(code.trim())
 }
@@ -227,6 +222,6 @@ mod tests {
         for (seconds, code) in [(59, "287082"), (1_111_111_109, "081804"), (20_000_000_000, "353130")] {
             assert_eq!(code_at(&key, seconds / 30), code);
         }
-        assert_eq!(base32(secret), "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ");
+        assert_eq!(BASE32.encode(secret), "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ");
     }
 }

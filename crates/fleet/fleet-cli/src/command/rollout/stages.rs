@@ -1,6 +1,7 @@
 //! A rollout's strategy and stage as text.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
@@ -10,9 +11,7 @@ use fleet_api::assignments::{Assignment, GateCoverage, RolloutStrategy};
 const MAX_LISTED_STAGES: usize = 12;
 
 fn duration(seconds: u64) -> String {
-    let units = [(86_400, 'd'), (3600, 'h'), (60, 'm')];
-    let unit = units.into_iter().find(|(size, _)| seconds > *size && seconds.is_multiple_of(*size));
-    unit.map_or_else(|| format!("{seconds}s"), |(size, unit)| format!("{}{unit}", seconds / size))
+    model::duration::to_text(Duration::from_secs(seconds))
 }
 
 /// The fields that are set, in one line.

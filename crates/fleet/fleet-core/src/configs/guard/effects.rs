@@ -161,8 +161,9 @@ impl Configs {
         tracker: &ConfigTracker,
         offer: &ConfigOffer,
     ) -> Result<(), Withheld> {
-        let (is_sent, has_no_hash, capabilities) = agent
-            .read(|session| (was_sent(session, offer), runs_nothing_remote(session), session.capabilities()));
+        let has_no_hash = runs_nothing_remote(agent);
+        let (is_sent, capabilities) =
+            agent.read(|session| (was_sent(session, offer), session.capabilities()));
         if is_sent {
             return self.check_deferral(agent, plan, tracker, offer);
         }

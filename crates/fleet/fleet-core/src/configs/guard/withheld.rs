@@ -40,6 +40,8 @@ pub(in crate::configs) enum Pending {
     Reconnecting,
     #[error("the agent has not described itself")]
     Undescribed,
+    #[error("waiting for the agent to report which configuration it runs")]
+    AwaitingStatus,
     #[error("waiting for the Bridge to report its current resources")]
     AwaitingReport,
     #[error("saving the Bridge's resources for a rollback")]

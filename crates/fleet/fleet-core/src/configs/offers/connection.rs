@@ -3,7 +3,6 @@
 //! An agent reports one hash and one status for all of them. The hash therefore has a segment for each, so that a
 //! status can be attributed to the rollouts without remembering past offers.
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use fleet_model::Slot;
 use fleet_model::assignment::Desired;
 use fleet_model::trust::{Origin, Presented};
@@ -13,6 +12,7 @@ use model::{RevisionId, TokenHash};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::server::ConnectionOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, ConnectionSettingsStatuses as Statuses, Message};
+use pem::{EncodeConfig, LineEnding, Pem};
 
 use super::kept::Kept;
 use super::{Offers, Outcome, SharedOfferState};
@@ -220,8 +220,8 @@ fn uses_enrolment_token(agent: &LiveAgent) -> bool {
 /// Returns the certificate that the agent authenticated with. The agent already has its private key.
 fn presented_certificate(agent: &LiveAgent) -> Option<wire::TlsCertificate> {
     let der = agent.peer().certificate.as_deref().filter(|_| !uses_enrolment_token(agent))?;
-    let lines: Vec<_> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
-    let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"));
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    let pem = pem::encode_config(&Pem::new("CERTIFICATE", der), config);
     Some(wire::TlsCertificate { cert: pem.into(), ..Default::default() })
 }
 

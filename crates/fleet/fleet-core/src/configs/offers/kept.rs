@@ -1,12 +1,14 @@
-//! Compares an agent's packages and connection settings with a database that lost changes.
+//! Decides which packages and connection settings an agent keeps: it has not reported them yet, or they differ from a
+//! database that lost changes.
 
 use fleet_model::Slot;
-use fleet_model::assignment::recovery::{Evidence, Verdict};
+use fleet_model::assignment::recovery::{Evidence, OfferVerdict};
 use fleet_model::trust::Presented;
+use opamp_proto::Part;
 
 use super::{AssignedSlot, Offers, Outcome, outcome};
 use crate::configs::recovery::mismatch;
-use crate::configs::{Configs, Plan};
+use crate::configs::{Configs, Plan, late_statuses};
 use crate::opamp::LiveAgent;
 
 /// What must not be offered.
@@ -30,6 +32,12 @@ impl Configs {
         let credential =
             recovery.frozen_since.is_some() && is_shared && data.is_approved() && !data.was_enrolled();
         let mut kept = Kept { credential, ..Kept::default() };
+        // It would delete the packages that an offer omits.
+        let has_packages = offers.slots.iter().any(|assigned| matches!(assigned.slot, Slot::Package(_)));
+        if has_packages && late_statuses::may_follow(agent, Part::PackageStatuses) {
+            kept.packages = true;
+            self.wait_for_state(agent);
+        }
         if recovery.lost_at.is_none() {
             return kept;
         }
@@ -41,24 +49,28 @@ impl Configs {
                 Outcome::Unsupported(_) | Outcome::Unreleased => continue,
                 Outcome::Unreported => Evidence::Unreported,
                 Outcome::Applying(_) | Outcome::Applied | Outcome::Failed(_) => Evidence::Same,
-                Outcome::Offered if is_package => mismatch(agent, offers.packages.has_offer),
-                Outcome::Offered => mismatch(agent, offers.settings.has_offer()),
+                Outcome::Offered if is_package => {
+                    mismatch(agent, Part::PackageStatuses, offers.packages.has_offer)
+                }
+                Outcome::Offered => {
+                    mismatch(agent, Part::ConnectionSettingsStatus, offers.settings.has_offer())
+                }
             };
             if !is_package {
                 settings.push((slot, winner, evidence));
                 continue;
             }
             match self.compare(agent, plan, (slot, evidence), [winner].into_iter()) {
-                Verdict::Offer => {}
-                Verdict::Keep => kept.slots.push(slot),
-                Verdict::Wait => kept.packages = true,
+                OfferVerdict::Offer => {}
+                OfferVerdict::Keep => kept.slots.push(slot),
+                OfferVerdict::Wait => kept.packages = true,
             }
         }
         if let Some(evidence) = settings.iter().map(|(.., evidence)| *evidence).max() {
             let winners = settings.iter().map(|(_, winner, _)| *winner);
             let verdict = self.compare(agent, plan, (Slot::Opamp, evidence), winners);
-            kept.settings = verdict != Verdict::Offer;
-            settings.retain(|(.., evidence)| verdict == Verdict::Keep && *evidence != Evidence::Same);
+            kept.settings = verdict != OfferVerdict::Offer;
+            settings.retain(|(.., evidence)| verdict == OfferVerdict::Keep && *evidence != Evidence::Same);
             kept.slots.extend(settings.into_iter().map(|(slot, ..)| slot));
         }
         kept

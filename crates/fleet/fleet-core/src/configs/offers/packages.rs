@@ -29,8 +29,10 @@ type Hash = Option<[u8; 32]>;
 #[derive(Debug, Default)]
 pub(super) struct Statuses {
     platform: Box<str>,
-    /// `None` before the first report of this session.
+    /// `None` before the first report of this session, or of the agent's present run.
     packages: Option<Box<[ReportedPackage]>>,
+    /// Until that report, what it reported before. It may still have these packages, but they prove no progress.
+    earlier: Box<[ReportedPackage]>,
     /// The error with which the agent rejected the whole current offer.
     offer_error: Option<Box<str>>,
     /// Whether it reports any offer, current or not.
@@ -43,8 +45,77 @@ struct ReportedPackage {
     version: Box<str>,
     installed: Hash,
     offered: Hash,
+    status: Reported,
+}
+
+impl ReportedPackage {
+    fn all(statuses: &wire::PackageStatuses, sanitize: &dyn Fn(&str) -> String) -> Box<[Self]> {
+        let packages = statuses.packages.iter().take(MAX_STATUSES).map(|(name, package)| Self {
+            name: name.chars().take(MAX_NAME_LEN).collect(),
+            version: package.agent_has_version.chars().take(MAX_NAME_LEN).collect(),
+            installed: package.agent_has_hash[..].try_into().ok(),
+            offered: package.server_offered_hash[..].try_into().ok(),
+            status: Reported::of(package, sanitize),
+        });
+        packages.collect()
+    }
+}
+
+/// The status of one package.
+#[derive(Debug)]
+enum Reported {
     /// The installation status of `offered`.
-    outcome: Outcome,
+    Installation(Outcome),
+    Uninstalling,
+    UninstallFailed(String),
+    /// A value that this version does not know. It proves neither an installation nor a removal.
+    Unknown(i32),
+}
+
+impl Reported {
+    fn of(package: &wire::PackageStatus, sanitize: impl Fn(&str) -> String) -> Self {
+        let Some(status) = package.known_status() else { return Self::Unknown(package.status) };
+        Self::Installation(match (status, &package.download_details) {
+            (Status::Uninstalling, _) => return Self::Uninstalling,
+            (Status::UninstallFailed, _) => return Self::UninstallFailed(sanitize(&package.error_message)),
+            (Status::Installed, _) if package.agent_has_hash.is_empty() => Outcome::Applied,
+            (Status::Installed, _) => Outcome::Offered,
+            (Status::InstallFailed, _) => Outcome::Failed(sanitize(&package.error_message)),
+            (Status::Downloading, Some(details)) => {
+                Outcome::Applying(format!("downloading, {:.0}%", details.download_percent.clamp(0.0, 100.0)))
+            }
+            (Status::InstallPending | Status::Installing | Status::Downloading, _) => {
+                Outcome::Applying(String::new())
+            }
+        })
+    }
+
+    /// The progress of a package that the agent should have.
+    fn installation(&self) -> Outcome {
+        match self {
+            Self::Installation(outcome) => outcome.clone(),
+            // An earlier offer caused these. The agent reports them until it has handled the current one.
+            Self::Uninstalling | Self::UninstallFailed(_) => Outcome::Offered,
+            Self::Unknown(number) => Outcome::Applying(format!("unknown package status {number}")),
+        }
+    }
+
+    /// The progress of a package that the agent should remove; `None` if it has not begun to.
+    fn removal(&self) -> Option<Outcome> {
+        match self {
+            Self::Installation(_) => None,
+            Self::Uninstalling => Some(Outcome::Applying("uninstalling".to_owned())),
+            Self::UninstallFailed(error) if error.is_empty() => {
+                Some(Outcome::Failed("uninstall failed".to_owned()))
+            }
+            Self::UninstallFailed(error) => Some(Outcome::Failed(format!("uninstall failed: {error}"))),
+            Self::Unknown(_) => Some(self.installation()),
+        }
+    }
+
+    const fn is_in_progress(&self) -> bool {
+        matches!(self, Self::Installation(Outcome::Applying(_)) | Self::Uninstalling)
+    }
 }
 
 impl Statuses {
@@ -58,23 +129,8 @@ impl Statuses {
     pub(super) fn update(&mut self, encoded: &[u8], agent: &LiveAgent, plan: &Plan) {
         let statuses = wire::PackageStatuses::decode(encoded).unwrap_or_default();
         let sanitize = |text: &str| sanitize_text(&plan.secrets.scrubber.scrub_text(text));
-        let packages = statuses.packages.iter().take(MAX_STATUSES).map(|(name, package)| ReportedPackage {
-            name: name.chars().take(MAX_NAME_LEN).collect(),
-            version: package.agent_has_version.chars().take(MAX_NAME_LEN).collect(),
-            installed: package.agent_has_hash[..].try_into().ok(),
-            offered: package.server_offered_hash[..].try_into().ok(),
-            outcome: match (package.status(), &package.download_details) {
-                (Status::Installed, _) if package.agent_has_hash.is_empty() => Outcome::Applied,
-                (Status::Installed, _) => Outcome::Offered,
-                (Status::InstallFailed, _) => Outcome::Failed(sanitize(&package.error_message)),
-                (Status::Downloading, Some(details)) => Outcome::Applying(format!(
-                    "downloading, {:.0}%",
-                    details.download_percent.clamp(0.0, 100.0)
-                )),
-                _ => Outcome::Applying(String::new()),
-            },
-        });
-        let is_first = self.packages.replace(packages.collect()).is_none();
+        let is_first = self.packages.replace(ReportedPackage::all(&statuses, &sanitize)).is_none();
+        self.earlier = Box::default();
         let (is_current, was_never_sent) = agent.read(|session| match session.offered_packages() {
             Some((offer, state)) => (
                 *offer.hash() == statuses.server_provided_all_packages_hash,
@@ -89,20 +145,44 @@ impl Statuses {
         // An agent that restarted during an installation has acknowledged the offer, but may no longer have it.
         if is_first
             && was_never_sent
-            && (refused || self.iter().any(|package| matches!(package.outcome, Outcome::Applying(_))))
+            && (refused || self.iter().any(|package| package.status.is_in_progress()))
         {
             agent.retry_packages();
         }
+    }
+
+    /// Takes the statuses that an earlier session stored. Their errors are never shown.
+    pub(super) fn recall(&mut self, encoded: &[u8]) {
+        let statuses = wire::PackageStatuses::decode(encoded).unwrap_or_default();
+        self.earlier = ReportedPackage::all(&statuses, &|_| String::new());
+        self.has_offer = self.earlier.iter().any(|package| package.offered.is_some());
+    }
+
+    /// The agent has started again, and has not said which packages it has.
+    pub(super) fn restarted(&mut self) {
+        if let Some(packages) = self.packages.take() {
+            self.earlier = packages;
+        }
+        self.offer_error = None;
     }
 
     fn iter(&self) -> impl Iterator<Item = &ReportedPackage> {
         self.packages.iter().flatten()
     }
 
+    /// The packages that it reported last, in this session or before.
+    fn last_known(&self) -> impl Iterator<Item = &ReportedPackage> {
+        self.iter().chain(self.earlier.iter())
+    }
+
     /// The installed packages that came from an offer, as entries that leave them unchanged. Agents compare the hash
     /// first, so a version that was deleted from the server needs no file.
     fn installed(&self, plan: &Plan, endpoint: &str) -> BTreeMap<String, wire::PackageAvailable> {
         let entry = |package: &ReportedPackage| {
+            // Offering it again would undo its removal.
+            if matches!(package.status, Reported::Uninstalling | Reported::UninstallFailed(_)) {
+                return None;
+            }
             let hash = package.installed?;
             let known = plan.catalogue.by_hash(&hash).map(|build| build.available(endpoint, false));
             let deleted = package.offered.map(|_| wire::PackageAvailable {
@@ -112,7 +192,7 @@ impl Statuses {
             });
             Some((package.name.to_string(), known.or(deleted)?))
         };
-        self.iter().filter_map(entry).collect()
+        self.last_known().filter_map(entry).collect()
     }
 
     /// The state of one package. `goal` is the version that its assignment rolls out.
@@ -124,14 +204,7 @@ impl Statuses {
         capabilities: AgentCapabilities,
     ) -> Outcome {
         if let Desired::Clear(id) = desired {
-            let remains = self
-                .iter()
-                .any(|package| package.installed.is_some() && Some(&*package.name) == package_name(plan, id));
-            return match &self.offer_error {
-                _ if !remains => Outcome::Applied,
-                Some(error) => Outcome::Failed(error.to_string()),
-                None => Outcome::Offered,
-            };
+            return self.removal(package_name(plan, id), capabilities);
         }
         let build = |revision: Option<RevisionId>| plan.catalogue.build(revision?, &self.platform);
         if build(goal).is_none() {
@@ -144,19 +217,42 @@ impl Statuses {
             return Outcome::Unreported;
         }
         // After a rollback, opamp-go keeps reporting the failure of the newer version beside the hash that it has.
-        if self.iter().any(|package| package.installed == hash) {
-            return Outcome::Applied;
+        if let Some(package) = self.iter().find(|package| package.installed == hash) {
+            return match (&package.status, &self.offer_error) {
+                (Reported::Installation(_), _) => Outcome::Applied,
+                (_, Some(error)) => Outcome::Failed(error.to_string()),
+                (status, None) => status.installation(),
+            };
         }
         match (self.iter().find(|package| package.offered == hash), &self.offer_error) {
-            (Some(package), _) => package.outcome.clone(),
+            (Some(package), _) => package.status.installation(),
             (None, Some(error)) => Outcome::Failed(error.to_string()),
             (None, None) => Outcome::Offered,
         }
     }
 
+    /// The state of a package that the agent should not have.
+    fn removal(&self, name: Option<&str>, capabilities: AgentCapabilities) -> Outcome {
+        // Its statuses may follow in a later message.
+        if self.packages.is_none() && capabilities.has(Bit::ReportsPackageStatuses) {
+            return Outcome::Offered;
+        }
+        let Some(package) = self.iter().find(|package| Some(&*package.name) == name) else {
+            return Outcome::Applied;
+        };
+        if let Some(outcome) = package.status.removal() {
+            return outcome;
+        }
+        match &self.offer_error {
+            _ if package.installed.is_none() => Outcome::Applied,
+            Some(error) => Outcome::Failed(error.to_string()),
+            None => Outcome::Offered,
+        }
+    }
+
     /// The version of an assignment's package that the agent has installed.
     pub(super) fn installed_version(&self, agent: &LiveAgent, plan: &Plan, id: AssignmentId) -> SlotContent {
-        let status = self.iter().find(|package| Some(&*package.name) == package_name(plan, id));
+        let status = self.last_known().find(|package| Some(&*package.name) == package_name(plan, id));
         match status.filter(|package| package.installed.is_some() || !package.version.is_empty()) {
             Some(package) => {
                 let build = package.installed.and_then(|hash| plan.catalogue.by_hash(&hash));
@@ -177,15 +273,20 @@ impl Statuses {
         }
     }
 
-    /// Clears a failure to install this version. Returns whether there was one.
+    /// Clears a failure to install this version. Returns whether its installation or removal had failed.
     pub(super) fn clear_failure(&mut self, plan: &Plan, revision: RevisionId) -> bool {
         let Some(build) = plan.catalogue.build(revision, &self.platform) else { return false };
         let mut failed = self.offer_error.take().is_some();
         for package in self.packages.iter_mut().flatten() {
-            if package.offered == Some(build.hash) && matches!(package.outcome, Outcome::Failed(_)) {
-                package.outcome = Outcome::Offered;
+            if package.offered == Some(build.hash)
+                && matches!(package.status, Reported::Installation(Outcome::Failed(_)))
+            {
+                package.status = Reported::Installation(Outcome::Offered);
                 failed = true;
             }
+            // This failure stands until the agent reports otherwise, since it may fail again with the same report.
+            failed |= *package.name == *build.row.file.name
+                && matches!(package.status, Reported::UninstallFailed(_));
         }
         failed
     }

@@ -12,8 +12,17 @@ const LATER: RunningTime = RunningTime(ATTENTION_SPAN.as_millis() as i64);
 
 fn worst(assignment: &Assignment, reach: &Reach, status: Option<&Status>, now: RunningTime) -> Condition {
     let title = "web revision 2";
-    let facts =
-        Facts { assignment, title, fault: "", reach, status, released_subject: None, is_frozen: false, now };
+    let facts = Facts {
+        assignment,
+        title,
+        fault: "",
+        reach,
+        status,
+        released_subject: None,
+        is_frozen: false,
+        is_staged_secret: false,
+        now,
+    };
     let worst = conditions(facts).into_iter().rev().max_by_key(Condition::health).unwrap();
     let is_explained = worst.message.contains(title) && worst.next_step.is_some();
     assert!(worst.health() == Healthy || is_explained, "{worst:?}");

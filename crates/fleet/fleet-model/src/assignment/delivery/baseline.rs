@@ -170,8 +170,6 @@ pub struct Baseline {
     pub comparison: Option<u32>,
     /// If its supervisor answers only with a finding: for how long that is awaited.
     pub quiet_seconds: Option<u8>,
-    /// Whether the comparison is with what it ran before a revision whose rollout stopped.
-    pub(super) has_earlier_base: bool,
     /// Why its supervisor was not asked.
     pub skipped: Option<Skipped>,
 }

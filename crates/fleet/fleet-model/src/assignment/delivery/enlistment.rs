@@ -77,6 +77,5 @@ impl Enlistment {
         self.reporting += usize::from(!is_quiet);
         baseline.comparison = Some(request.id);
         baseline.quiet_seconds = is_quiet.then_some(request.seconds as u8 + REPLAY_SECONDS);
-        baseline.has_earlier_base = base.is_some();
     }
 }

@@ -96,13 +96,6 @@ pub struct Comparison {
     pub unseen: Vec<String>,
 }
 
-impl Comparison {
-    /// Whether it is from a supervisor that compares only some fields, and ignores a request's `base`.
-    pub(super) const fn is_outdated(&self) -> bool {
-        self.records > 0 && self.sources.is_empty()
-    }
-}
-
 /// The last error that a component has logged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComponentError {

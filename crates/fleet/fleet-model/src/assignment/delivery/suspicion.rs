@@ -1,4 +1,9 @@
 //! One symptom of an updated agent, and whether the revision is to blame for it.
+//!
+//! A symptom must span two reports and the confirmation time. The witnesses then decide. In an outage, the stage waits
+//! without a limit. If they deliver, the agent fails once its exporter has had time to retry, unless it alone was
+//! failing before the update. If they have had nothing to send, it waits for a limited time. Without any witness it
+//! fails, unless the cause may be older than the revision. Traffic that the witnesses have lost too is no fault.
 
 use std::fmt;
 use std::time::Duration;

@@ -11,7 +11,7 @@ const TICK: i64 = 5;
 
 /// What a revision does to an agent 10 s after its release.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Effect {
+enum RevisionEffect {
     Nothing,
     Unhealthy,
     Crashes,
@@ -23,7 +23,7 @@ fn roll_out(
     agents: u64,
     per_minute: u64,
     strategy: Strategy,
-    effect: Effect,
+    effect: RevisionEffect,
     mut seed: u64,
 ) -> (Step, Vec<u64>) {
     let batch_size = batch_size(agents, 10);
@@ -46,14 +46,14 @@ fn roll_out(
         rollout.set_others_departed(others);
         for (uid, age) in pods.iter().filter_map(|(number, at)| Some((uid(*number), second - (*at)?))) {
             let has_effect = |expected| effect == expected && age >= 10;
-            rollout.update_status(uid, ApplyStatus::Applied, Some(!has_effect(Effect::Unhealthy)));
+            rollout.update_status(uid, ApplyStatus::Applied, Some(!has_effect(RevisionEffect::Unhealthy)));
             rollout.update_presence(
                 uid,
-                !has_effect(Effect::Crashes) && !has_effect(Effect::ShutsDown),
+                !has_effect(RevisionEffect::Crashes) && !has_effect(RevisionEffect::ShutsDown),
                 None,
                 now,
             );
-            rollout.set_departed(uid, has_effect(Effect::ShutsDown));
+            rollout.set_departed(uid, has_effect(RevisionEffect::ShutsDown));
         }
         rollout.evaluate(now);
         let candidates = pods.iter().filter(|(_, released)| released.is_none()).count() as u64;
@@ -86,12 +86,12 @@ fn staged() -> Strategy {
 fn good_revisions_finish_and_bad_ones_stop(agents: u64, rounds: u64) {
     for seed in 0..rounds {
         let run = |effect| roll_out(agents, agents / 50, Strategy::default(), effect, seed);
-        let (end, stages) = run(Effect::Nothing);
+        let (end, stages) = run(RevisionEffect::Nothing);
         assert_eq!((end, stages.len()), (Step::Finish, 10), "seed {seed}: {stages:?}");
         let (effect, kind) = [
-            (Effect::Unhealthy, FaultKind::HealthLost),
-            (Effect::Crashes, FaultKind::Disconnected),
-            (Effect::ShutsDown, FaultKind::Left),
+            (RevisionEffect::Unhealthy, FaultKind::HealthLost),
+            (RevisionEffect::Crashes, FaultKind::Disconnected),
+            (RevisionEffect::ShutsDown, FaultKind::Left),
         ][seed as usize % 3];
         let (end, stages) = run(effect);
         assert!(matches!(&end, Step::Stop(fault) if fault.kind == kind), "seed {seed}: {end:?}");
@@ -107,7 +107,7 @@ fn under_churn_good_revisions_finish_and_bad_ones_stop_in_the_first_stage() {
 #[test]
 fn stages_are_sized_once_while_a_pod_is_replaced_every_five_seconds() {
     for seed in 0..5 {
-        let (end, stages) = roll_out(500, 12, staged(), Effect::Nothing, seed);
+        let (end, stages) = roll_out(500, 12, staged(), RevisionEffect::Nothing, seed);
         assert_eq!((end, &stages[..3], stages.len()), (Step::Finish, &[5, 45, 200][..], 4), "seed {seed}");
     }
 }
@@ -115,14 +115,14 @@ fn stages_are_sized_once_while_a_pod_is_replaced_every_five_seconds() {
 #[test]
 fn a_rollout_ends_although_most_agents_are_replaced_within_a_soak() {
     let slow = Strategy { soak_seconds: Some(900), later_soak_seconds: Some(900), ..staged() };
-    let (end, stages) = roll_out(200, 12, slow, Effect::Nothing, 1);
+    let (end, stages) = roll_out(200, 12, slow, RevisionEffect::Nothing, 1);
     assert!(end == Step::Finish && stages.len() <= 5, "{end:?} after {stages:?}");
 }
 
 #[test]
 fn releases_one_agent_at_a_time_while_none_survives_the_soak() {
     for (agents, expected) in [(100, &[1, 1, 1][..]), (2, &[1, 1])] {
-        let (end, stages) = roll_out(agents, 0, staged(), Effect::ShutsDown, 0);
+        let (end, stages) = roll_out(agents, 0, staged(), RevisionEffect::ShutsDown, 0);
         assert!(matches!(&end, Step::Stop(fault) if fault.kind == FaultKind::Left), "{end:?}");
         assert_eq!(stages, expected);
     }

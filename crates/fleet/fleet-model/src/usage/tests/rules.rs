@@ -296,6 +296,20 @@ fn a_target_is_down_after_two_minutes_of_failed_scrapes_until_it_answers_or_is_n
 }
 
 #[test]
+fn a_return_to_an_earlier_revision_takes_the_savings_of_the_later_ones() {
+    let mut world = steady();
+    for revision in [2, 3, 2] {
+        world.run(8, cart);
+        world.start_rollout(revision, &[]);
+        world.end_rollout();
+    }
+    world.run(8, cart);
+    let outcomes: Vec<_> =
+        world.ledger.marks().map(|mark| (mark.rollout.is_rolled_back, mark.savings.is_some())).collect();
+    assert_eq!(outcomes, [(false, true), (true, false), (false, true)]);
+}
+
+#[test]
 fn a_rollout_is_not_credited_with_a_source_that_stopped_before_it_or_if_it_was_rolled_back() {
     for is_rolled_back in [false, true] {
         let mut world = steady();

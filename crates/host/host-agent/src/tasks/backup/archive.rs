@@ -1,11 +1,9 @@
-//! A volume as a GNU tar archive, with numeric owners, modes, times, links, FIFOs, holes and extended attributes.
-//! Sockets and devices are left out.
-//! Containers may change the volume meanwhile, so the walk goes through directory descriptors and follows no link.
+//! A directory as a GNU tar archive, with numeric owners, modes, times, links, FIFOs, holes and extended attributes.
+//! Stored tar backups are unpacked here. Only a copy across file systems packs one, from files that nothing writes to.
 
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, Write};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -13,68 +11,38 @@ use std::time::{Duration, SystemTime};
 use nix::unistd::{Whence, lseek};
 use tar::{Archive, Builder, EntryType, Header};
 
-use super::{databases, xattrs};
+use super::xattrs;
 
 const BLOCK: u64 = 512;
-/// Bounds the stack and the open descriptors.
-const MAX_DEPTH: usize = 256;
-/// The only entry in the archive of a single file.
+/// The only entry in a volume that a single file was restored into.
 pub(super) const SINGLE_FILE: &str = ".muster-file";
-
-/// What to archive.
-#[derive(Debug, Clone)]
-pub(super) struct FileTree {
-    /// A directory or a file. The path has no links.
-    pub(super) root: PathBuf,
-    pub(super) except: Vec<PathBuf>,
-    /// A directory for the snapshots of SQLite databases, if they may be in use.
-    pub(super) spool: Option<PathBuf>,
-}
-
-/// The payload of the I/O error for a volume without files.
-#[derive(Debug, thiserror::Error)]
-#[error("it is empty")]
-pub(super) struct EmptyVolume;
 
 struct Packer<W: Write> {
     tar: Builder<W>,
-    source: FileTree,
     /// The first path seen for each hard-linked file, by device and inode.
     links: HashMap<(u64, u64), PathBuf>,
-    has_xattrs: bool,
 }
 
-impl FileTree {
-    /// Returns whether any entry has extended attributes. An empty directory is an error, because it usually indicates
-    /// a misconfiguration.
-    pub(super) fn pack(self, out: impl Write) -> io::Result<bool> {
-        // `is_dir` hides errors. A volume that cannot be read must not count as empty, which waives a required backup.
-        let is_directory = self.root.try_exists()? && self.root.is_dir();
-        if !self.root.is_file() && (!is_directory || self.root.read_dir()?.next().is_none()) {
-            return Err(io::Error::other(EmptyVolume));
+/// Archives a directory. Sockets and devices are left out.
+pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<()> {
+    let mut packer = Packer { tar: Builder::new(out), links: HashMap::new() };
+    let mut pending = vec![PathBuf::from(".")];
+    while let Some(name) = pending.pop() {
+        let path = root.join(&name);
+        let metadata = path.symlink_metadata()?;
+        packer.append(&path, &name, &metadata)?;
+        if metadata.is_dir() {
+            for entry in path.read_dir()? {
+                // The tar crate drops `./` from short names only, and GNU tar then misses a long name's parent.
+                pending.push(relative(&name).join(entry?.file_name()));
+            }
         }
-        let file = self.root.file_name().filter(|_| !is_directory).map(ToOwned::to_owned);
-        let path = self.root.parent().filter(|_| !is_directory).unwrap_or(&self.root);
-        let directory = databases::open(path)?;
-        let opened = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
-        if opened.read_link()? != path {
-            return Err(io::Error::other("it was moved meanwhile; try again"));
-        }
-        let mut packer =
-            Packer { tar: Builder::new(out), source: self, links: HashMap::new(), has_xattrs: false };
-        if let Some(file) = file {
-            packer.append_entry(&opened.join(file), Path::new(SINGLE_FILE))?;
-        } else {
-            packer.append_xattrs(&opened.join("."))?;
-            packer.append_directory(&directory, Path::new("."))?;
-        }
-        packer.tar.finish().map(|()| packer.has_xattrs)
     }
+    packer.tar.finish()
 }
 
-/// Archives a whole directory that nothing writes to.
-pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<bool> {
-    FileTree { root: root.canonicalize()?, except: Vec::new(), spool: None }.pack(out)
+fn relative(name: &Path) -> &Path {
+    name.strip_prefix(".").unwrap_or(name)
 }
 
 fn header(metadata: &Metadata) -> Header {
@@ -91,7 +59,6 @@ impl<W: Write> Packer<W> {
         if records.is_empty() {
             return Ok(());
         }
-        self.has_xattrs = true;
         let mut header = Header::new_ustar();
         header.set_entry_type(EntryType::XHeader);
         header.set_mode(0o644);
@@ -99,54 +66,22 @@ impl<W: Write> Packer<W> {
         self.tar.append_data(&mut header, "PaxHeader", &records[..])
     }
 
-    fn append_directory(&mut self, directory: &File, name: &Path) -> io::Result<()> {
-        if name.components().count() > MAX_DEPTH {
-            return Err(io::Error::other(format!("directories are nested more than {MAX_DEPTH} deep")));
-        }
-        self.tar.append_data(&mut header(&directory.metadata()?), name, io::empty())?;
-        for entry in fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))? {
-            let entry = entry?;
-            // The tar crate drops `./` from short names only, and GNU tar then misses a long name's parent.
-            let name = name.strip_prefix(".").unwrap_or(name).join(entry.file_name());
-            let is_in_snapshot = self.source.spool.is_some() && databases::is_sqlite_journal(&entry.path());
-            if is_in_snapshot || self.source.except.contains(&name) {
-                continue;
-            }
-            match self.append_entry(&entry.path(), &name) {
-                // Deleted since it was listed.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) if error.raw_os_error().is_some() => {
-                    return Err(io::Error::other(format!("{}: {error}", name.display())));
-                }
-                other => other?,
-            }
-        }
-        Ok(())
-    }
-
-    fn append_entry(&mut self, path: &Path, name: &Path) -> io::Result<()> {
-        let listed = path.symlink_metadata()?;
-        if listed.is_symlink() {
-            let (mut header, target) = (header(&listed), path.read_link()?);
+    fn append(&mut self, path: &Path, name: &Path, metadata: &Metadata) -> io::Result<()> {
+        let mut header = header(metadata);
+        if metadata.is_symlink() {
+            let target = path.read_link()?;
             self.append_xattrs(path)?;
             // `append_link` normalises a target that fits into the header, and keeps a longer one as it is.
             return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
                 Ok(()) => self.tar.append_data(&mut header, name, io::empty()),
                 Err(_) => self.tar.append_link(&mut header, name, target),
             };
-        } else if listed.file_type().is_fifo() {
-            self.append_xattrs(path)?;
-            return self.tar.append_data(&mut header(&listed), name, io::empty());
-        } else if !listed.is_dir() && !listed.is_file() {
-            return Ok(());
         }
-        let mut file = databases::open(path)?;
-        let metadata = file.metadata()?;
-        let (mut header, size) = (header(&metadata), metadata.len());
-        if metadata.is_dir() {
+        if metadata.is_dir() || metadata.file_type().is_fifo() {
             self.append_xattrs(path)?;
-            return self.append_directory(&file, name);
-        } else if !metadata.is_file() {
+            return self.tar.append_data(&mut header, name, io::empty());
+        }
+        if !metadata.is_file() {
             return Ok(());
         }
         if metadata.nlink() > 1 {
@@ -158,28 +93,14 @@ impl<W: Write> Packer<W> {
             }
         }
         self.append_xattrs(path)?;
-        if let Some(spool) = self.source.spool.as_ref().filter(|_| databases::is_sqlite(&file)) {
-            let snapshot = databases::sqlite_snapshot(path, spool);
-            let named = |error: io::Error| io::Error::other(format!("{}: {error}", name.display()));
-            for (suffix, copy) in snapshot.map_err(named)? {
-                header.set_size(copy.metadata()?.len());
-                self.tar.append_data(&mut header.clone(), databases::with_suffix(name, suffix), copy)?;
-            }
-            return Ok(());
-        }
-        let has_holes = lseek(&file, 0, Whence::SeekHole).is_ok_and(|hole| hole.cast_unsigned() < size);
+        let mut file = restic::open_nofollow(path)?;
+        let has_holes =
+            lseek(&file, 0, Whence::SeekHole).is_ok_and(|hole| hole.cast_unsigned() < metadata.len());
         file.rewind()?;
-        if !has_holes {
-            // The content must have the header's size, even if the file grows or shrinks.
-            return self.tar.append_data(&mut header, name, file.chain(io::repeat(0)).take(size));
-        }
-        self.tar.append_file(name, &mut file)?;
-        match file.metadata()?.len() < size {
-            true => Err(io::Error::other(format!(
-                "{} shrank while it was read; use the stop mode",
-                name.display()
-            ))),
-            false => Ok(()),
+        if has_holes {
+            self.tar.append_file(name, &mut file)
+        } else {
+            self.tar.append_data(&mut header, name, file)
         }
     }
 }
@@ -200,7 +121,19 @@ fn next_header(input: &mut io::Take<impl Read>) -> io::Result<(Header, Vec<u8>)>
 
 /// Extracts an archive into an empty directory, which gets the owner and mode of the archive's root.
 pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
-    let (mut input, mut directories) = (input.take(u64::MAX), Vec::new());
+    unpack_only(input, root, &[]).map(drop)
+}
+
+/// The same for the paths in `only`, if it has any, and their parents.
+/// Returns the other paths that some of them are hard links to. Those links are not extracted.
+pub(super) fn unpack_only(input: impl Read, root: &Path, only: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
+    let mut input = input.take(u64::MAX);
+    let mut directories = Vec::new();
+    let mut link_targets = Vec::new();
+    let is_wanted = |name: &Path| {
+        let name = relative(name);
+        only.is_empty() || only.iter().any(|it| name.starts_with(it) || it.starts_with(name))
+    };
     loop {
         // The tar crate gets one entry at a time, without its pax records.
         let (first, attributes) = next_header(&mut input)?;
@@ -211,6 +144,14 @@ pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
         let Some(mut entry) = archive.entries()?.next().transpose()? else { break };
         let (header, name) = (entry.header().clone(), entry.path()?.into_owned());
         let (kind, path) = (header.entry_type(), root.join(&name));
+        if !is_wanted(&name) {
+            io::copy(&mut entry, &mut io::sink())?;
+            continue;
+        }
+        if let Some(target) = entry.link_name()?.filter(|it| kind.is_hard_link() && !is_wanted(it)) {
+            link_targets.push(relative(&target).to_owned());
+            continue;
+        }
         if kind.is_dir() && name == Path::new(".") {
             entry.unpack(root)?;
         } else if name.is_absolute() || !entry.unpack_in(root)? {
@@ -235,7 +176,8 @@ pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
         let mtime = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(mtime));
         File::open(path)?.set_modified(mtime.unwrap_or(SystemTime::UNIX_EPOCH))?;
     }
-    Ok(nix::unistd::syncfs(File::open(root)?)?)
+    nix::unistd::syncfs(File::open(root)?)?;
+    Ok(link_targets)
 }
 
 #[cfg(test)]
@@ -260,7 +202,7 @@ mod tests {
             find . -exec touch -h -d @1700000000 {} +"#;
         sh(source.path(), setup_script);
         let mut archive = tempfile::NamedTempFile::new().unwrap();
-        assert!(!pack(source.path(), &mut archive).unwrap());
+        pack(source.path(), &mut archive).unwrap();
         assert!(archive.as_file().metadata().unwrap().len() < 1 << 20);
         unpack(archive.reopen().unwrap(), restored.path()).unwrap();
         sh(gnu_tar_restored.path(), &format!("tar -xpf {}", archive.path().display()));
@@ -305,7 +247,7 @@ mod tests {
                 .unwrap();
         }
         let mut archive = tempfile::NamedTempFile::new().unwrap();
-        assert!(pack(source.path(), &mut archive).unwrap());
+        pack(source.path(), &mut archive).unwrap();
         unpack(archive.reopen().unwrap(), restored.path()).unwrap();
         sh(
             gnu_tar_restored.path(),
@@ -324,9 +266,22 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_volume_and_an_archive_that_leaves_the_volume_are_refused() {
+    fn some_paths_are_unpacked_and_a_hard_link_names_the_file_that_it_needs() {
+        let [source, restored] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        sh(source.path(), "mkdir a b; echo 1 > a/wanted; echo 2 > a/other; echo 3 > b/x; ln b/x b/y");
+        let mut archive = Vec::new();
+        pack(source.path(), &mut archive).unwrap();
+        assert!(unpack_only(&archive[..], restored.path(), &["a/wanted".into()]).unwrap().is_empty());
+        assert_eq!(sh(restored.path(), "find . | sort; cat a/wanted"), ".\n./a\n./a/wanted\n1\n");
+        let needed = ["b/x", "b/y"].map(|name| {
+            unpack_only(&archive[..], tempfile::tempdir().unwrap().path(), &[name.into()]).unwrap().len()
+        });
+        assert_eq!(needed[0] + needed[1], 1);
+    }
+
+    #[test]
+    fn an_archive_that_leaves_the_volume_is_refused() {
         let [volume, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        assert_eq!(pack(volume.path(), io::sink()).unwrap_err().to_string(), "it is empty");
         let (mut tar, mut entry) = (Builder::new(Vec::new()), header(&volume.path().metadata().unwrap()));
         entry.set_entry_type(EntryType::Symlink);
         tar.append_link(&mut entry, "link", outside.path()).unwrap();

@@ -4,15 +4,15 @@
 use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use host_proto::desired::Upload;
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
+use restic::{SQLITE_JOURNALS, is_sqlite, open_nofollow};
 
-const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 /// The start and length of a database's shared lock. It excludes a commit with a rollback journal.
 const SHARED_LOCK: (i64, i64) = (0x4000_0002, 510);
 /// The first two read locks in `-shm`. One excludes a checkpoint, and the other a restart of the write-ahead log.
@@ -25,33 +25,14 @@ const MARKERS: [&str; 3] = ["KEYREGISTRY", "write.lock", "chunks_head"];
 /// Extensions of Bolt, H2, DuckDB, Firebird and LMDB.
 const EXTENSIONS: [&str; 6] = ["bolt", "boltdb", "db", "duckdb", "fdb", "mdb"];
 
-/// Opens a file without following a link or waiting for a FIFO.
-pub(super) fn open(path: &Path) -> io::Result<File> {
-    File::options().read(true).custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits()).open(path)
-}
-
 pub(super) fn open_regular(path: &Path) -> Option<File> {
-    path.symlink_metadata().ok().filter(std::fs::Metadata::is_file).and_then(|_| open(path).ok())
+    path.symlink_metadata().ok().filter(std::fs::Metadata::is_file).and_then(|_| open_nofollow(path).ok())
 }
 
 pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
-}
-
-pub(super) fn is_sqlite(file: &File) -> bool {
-    let mut header = [0; 16];
-    file.read_exact_at(&mut header, 0).is_ok() && header == *SQLITE_HEADER
-}
-
-/// Whether a file belongs to the SQLite database beside it.
-pub(super) fn is_sqlite_journal(path: &Path) -> bool {
-    let name = path.as_os_str().as_bytes();
-    let database = ["-wal", "-shm", "-journal"].iter().find_map(|it| name.strip_suffix(it.as_bytes()));
-    database
-        .and_then(|it| open_regular(Path::new(std::ffi::OsStr::from_bytes(it))))
-        .is_some_and(|it| is_sqlite(&it))
 }
 
 /// Takes a read lock, which lasts until the file is closed.
@@ -107,27 +88,53 @@ pub(super) fn copy_sqlite(
     Err(io::Error::other("this SQLite database changed during each copy; use the stop mode"))
 }
 
-/// Finds a database that cannot be copied while it runs.
-pub(super) fn needing_stop(root: &Path, except: &[PathBuf]) -> Option<PathBuf> {
+/// Finds a database that cannot be copied while it runs. It opens only files that may be one: those with a database's
+/// extension or a journal, and those that have changed `since`.
+pub(super) fn needing_stop(root: &Path, except: &[PathBuf], since: Option<SystemTime>) -> Option<PathBuf> {
+    let except: Vec<PathBuf> = except.iter().map(|it| root.join(it)).collect();
     let mut pending = vec![root.to_owned()];
     while let Some(path) = pending.pop() {
-        if except.iter().any(|it| path == root.join(it)) {
-            continue;
-        }
-        if needs_stop(&path) {
+        let Some(stat) = path.symlink_metadata().ok().filter(|_| !except.contains(&path)) else { continue };
+        if markers().any(|it| path.ends_with(it)) {
             return Some(path);
         }
-        if path.symlink_metadata().is_ok_and(|it| it.is_dir()) {
+        if stat.is_dir() {
             pending.extend(path.read_dir().into_iter().flatten().flatten().map(|it| it.path()));
+            continue;
+        }
+        if let Some(database) = database_of_journal(&path).filter(|it| needs_stop(it)) {
+            return Some(database);
+        }
+        let may_be_in_use = has_database_extension(&path) || has_changed(&stat, since);
+        if may_be_in_use && needs_stop(&path) {
+            return Some(path);
         }
     }
     None
 }
 
+fn markers() -> impl Iterator<Item = &'static str> {
+    Upload::DATABASE_MARKERS.into_iter().chain(MARKERS)
+}
+
+/// Whether a directory is that of a database with several files.
+pub(super) fn has_marker(directory: &Path) -> bool {
+    markers().any(|it| directory.join(it).symlink_metadata().is_ok())
+}
+
+pub(super) fn database_of_journal(path: &Path) -> Option<PathBuf> {
+    let name = path.as_os_str().as_bytes();
+    let database = SQLITE_JOURNALS.iter().find_map(|it| name.strip_suffix(it.as_bytes()))?;
+    Some(std::ffi::OsStr::from_bytes(database).into())
+}
+
+fn has_changed(stat: &std::fs::Metadata, since: Option<SystemTime>) -> bool {
+    let changed =
+        Duration::new(stat.ctime().try_into().unwrap_or(0), stat.ctime_nsec().try_into().unwrap_or(0));
+    since.is_none_or(|since| SystemTime::UNIX_EPOCH + changed >= since)
+}
+
 fn needs_stop(path: &Path) -> bool {
-    if Upload::DATABASE_MARKERS.iter().chain(&MARKERS).any(|it| path.ends_with(it)) {
-        return true;
-    }
     let Some(file) = open_regular(path) else { return false };
     if is_sqlite(&file) {
         return lock(&file, SHARED_LOCK).is_err();
@@ -148,15 +155,17 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
         std::fs::create_dir(root.join("queue")).unwrap();
-        for (name, content) in
-            [("app.db", &SQLITE_HEADER[..]), ("app.db-wal", b"log"), ("Thumbs.db", b"x"), ("new.db", b"")]
-        {
+        for (name, content) in [
+            ("app.db", &b"SQLite format 3\0"[..]),
+            ("app.db-wal", b"log"),
+            ("Thumbs.db", b"x"),
+            ("new.db", b""),
+        ] {
             std::fs::write(root.join(name), content).unwrap();
         }
-        assert_eq!(needing_stop(root, &[]), None);
-        assert!(is_sqlite_journal(&root.join("app.db-wal")) && !is_sqlite_journal(&root.join("new.db-wal")));
+        assert_eq!(needing_stop(root, &[], None), None);
         std::fs::write(root.join("queue/CURRENT"), "MANIFEST-000001").unwrap();
-        assert_eq!(needing_stop(root, &[]), Some(root.join("queue/CURRENT")));
-        assert_eq!(needing_stop(root, &["queue".into()]), None);
+        assert_eq!(needing_stop(root, &[], None), Some(root.join("queue/CURRENT")));
+        assert_eq!(needing_stop(root, &["queue".into()], None), None);
     }
 }

@@ -227,7 +227,7 @@ fn transfer(from: &Path, to: &Path) -> io::Result<()> {
         let mut reader = io::BufReader::new(reader);
         archive::unpack(&mut reader, to)?;
         io::copy(&mut reader, &mut io::sink())?;
-        packing.join().unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map(drop)
+        packing.join().unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()))
     })
 }
 

@@ -7,12 +7,13 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use host_proto::task::schema::{self, MAX_FINGERPRINTS, UNREADABLE, is_busy_column, is_migration_table};
+use restic::is_sqlite;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use sha2::{Digest as _, Sha256};
 
-use super::databases::{copy_sqlite, has_database_extension, is_sqlite, open_regular};
+use super::databases::{copy_sqlite, has_database_extension, open_regular};
 
 /// Apps keep these files near the top, above any number of uploads.
 const MAX_DEPTH: usize = 4;

@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use backoff::Exponential;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::stream;
 use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER, MAX_PART, OFFSET_HEADER, RestoreItem};
 use http::request::Builder;
 use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
-use hyper::body::{Body, Frame, Incoming};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::io::{InspectReader, StreamReader, SyncIoBridge};
+use tokio_util::sync::CancellationToken;
 
 use crate::dial::{Connection, Endpoint};
 use crate::identity::Identity;
@@ -27,17 +28,18 @@ const MAX_FRAME_INPUT: usize = 4 << 20;
 const KEEPALIVE: Duration = Duration::from_secs(20);
 /// How long a transfer may make no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
-const STALLED_MESSAGE: &str = "the transfer stalled for 10 minutes";
+/// The same for a stored backup, which the server only has to read.
+const RESTORE_STALL_TIMEOUT: Duration = Duration::from_secs(180);
 /// The size of parts after one has failed. It fits nginx's default limit.
 const SMALL_PART: usize = 1_000_000;
-const PART_TIMEOUT: Duration = Duration::from_secs(90);
-const BACKOFF: Exponential = Exponential::seconds(1, 8);
+pub(super) const PART_TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const BACKOFF: Exponential = Exponential::seconds(1, 8);
 /// Kept low, because the volume's containers may be stopped during the transfer.
-const RETRIES: u32 = 5;
+pub(super) const RETRIES: u32 = 5;
 
 /// A failed request, with the status of its response if there was one.
 #[derive(Debug)]
-struct Failure(Option<StatusCode>, String);
+pub(super) struct Failure(pub(super) Option<StatusCode>, pub(super) String);
 
 impl From<String> for Failure {
     fn from(text: String) -> Self {
@@ -46,30 +48,31 @@ impl From<String> for Failure {
 }
 
 impl Failure {
-    fn is_retryable(&self) -> bool {
+    pub(super) fn is_retryable(&self) -> bool {
         self.0.is_none_or(|status| matches!(status.as_u16(), 408 | 413 | 429 | 499 | 500..=504 | 520..))
     }
 }
 
-/// Client for one backup's endpoint on the server.
-struct BackupEndpoint {
-    identity: PathBuf,
-    id: String,
+/// Client for one path on the server.
+pub(super) struct BackupEndpoint {
+    pub(super) identity: PathBuf,
+    pub(super) path: String,
 }
 
 impl BackupEndpoint {
+    fn of_stream(identity: &Path, id: &str) -> Self {
+        Self { identity: identity.to_owned(), path: format!("{BACKUPS_PATH}/{id}") }
+    }
+
     /// Opens `connection` if it is `None`.
-    async fn request<B>(
+    pub(super) async fn request(
         &self,
-        connection: &mut Option<Connection<B>>,
+        connection: &mut Option<Connection>,
         request: Builder,
-        body: B,
-    ) -> Result<Response<Incoming>, Failure>
-    where
-        B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + Unpin + 'static,
-    {
+        body: Full<Bytes>,
+    ) -> Result<Response<Incoming>, Failure> {
         let (_, joined) = Identity::read_joined(&self.identity).map_err(|it| it.to_string())?;
-        let endpoint = Endpoint::new(&joined.connect_url)?.with_path(&format!("{BACKUPS_PATH}/{}", self.id));
+        let endpoint = Endpoint::new(&joined.connect_url)?.with_path(&self.path);
         let request = request
             .uri(endpoint.target())
             .header(header::HOST, endpoint.authority())
@@ -153,19 +156,15 @@ impl<S: PartSink> PartUploader<S> {
     }
 }
 
-/// Uploads frames in parts with `PATCH`. Falls back to a single `PUT` if the server answers an initial empty part with
-/// 405.
+fn stalled(timeout: Duration) -> io::Error {
+    io::Error::other(format!("the transfer stalled for {} minutes", timeout.as_secs() / 60))
+}
+
+/// Uploads frames in parts.
 async fn send(remote: BackupEndpoint, mut frames: mpsc::Receiver<Bytes>) -> Result<(), Failure> {
     let mut uploader = PartUploader { sink: (&remote, None), offset: 0, limit: MAX_PART };
-    match uploader.send(Bytes::new(), false).await {
-        Err(Failure(Some(StatusCode::METHOD_NOT_ALLOWED), _)) => {
-            let body =
-                stream::poll_fn(move |cx| frames.poll_recv(cx)).map(|it| io::Result::Ok(Frame::data(it)));
-            let request = Request::builder().method(Method::PUT);
-            return remote.request(&mut None, request, StreamBody::new(body)).await.map(drop);
-        }
-        opened => opened?,
-    }
+    // An empty part finds a refusal before any data is ready.
+    uploader.send(Bytes::new(), false).await?;
     while let Some(frame) = frames.recv().await {
         uploader.send(frame, false).await?;
     }
@@ -179,7 +178,7 @@ pub(super) async fn upload(
     mut input: DuplexStream,
 ) -> Result<(String, u64), String> {
     let (frames, queue) = mpsc::channel(1);
-    let remote = BackupEndpoint { identity: identity.to_owned(), id: id.to_owned() };
+    let remote = BackupEndpoint::of_stream(identity, id);
     let send = async { send(remote, queue).await.map_err(|failure| failure.1) };
     let (chunks, mut uncompressed) = mpsc::channel::<Vec<u8>>(1);
     // Reading goes on during compression, so that the dump does not wait for it.
@@ -203,7 +202,7 @@ pub(super) async fn upload(
             digest.update(&frame);
             let sent = timeout(STALL_TIMEOUT, frames.send(Bytes::from(frame)))
                 .await
-                .map_err(|_| io::Error::other(STALLED_MESSAGE))?;
+                .map_err(|_| stalled(STALL_TIMEOUT))?;
             // The request has ended early, and reports why.
             if sent.is_err() {
                 break;
@@ -221,16 +220,15 @@ struct Download {
     connection: Option<Connection>,
     body: Option<Incoming>,
     received: u64,
+    stall_timeout: Duration,
 }
 
 impl Download {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         let mut delays = BACKOFF.delays(RETRIES);
         loop {
-            let failure = match timeout(STALL_TIMEOUT, self.read())
-                .await
-                .map_err(|_| io::Error::other(STALLED_MESSAGE))?
-            {
+            let patience = self.stall_timeout;
+            let failure = match timeout(patience, self.read()).await.map_err(|_| stalled(patience))? {
                 Ok(chunk) => return Ok(chunk.map(|chunk| (chunk, self))),
                 Err(failure) => failure,
             };
@@ -247,12 +245,7 @@ impl Download {
             body
         } else {
             let request = Request::builder().header(OFFSET_HEADER, self.received);
-            let response = self.remote.request(&mut self.connection, request, Full::default()).await?;
-            // An older server starts from the beginning.
-            if self.received > 0 && !response.headers().contains_key(OFFSET_HEADER) {
-                return Err(Failure(Some(response.status()), broken()));
-            }
-            response.into_body()
+            self.remote.request(&mut self.connection, request, Full::default()).await?.into_body()
         };
         let frame = body.frame().await.transpose().map_err(|_| broken())?;
         let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
@@ -263,15 +256,15 @@ impl Download {
 }
 
 /// Passes a backup's decompressed content to `consume` on a blocking thread, and then verifies its digest.
-pub(super) async fn download(
+pub(super) async fn download<T: Send + 'static>(
     identity: &Path,
     item: &RestoreItem,
-    consume: impl FnOnce(&mut dyn Read) -> io::Result<()> + Send + 'static,
-) -> Result<(), String> {
+    consume: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
     let id = &item.backup_id;
-    match fetch(identity, id, consume).await {
-        Ok((digest, ())) if digest == item.digest => Ok(()),
-        Ok((digest, ())) => {
+    match fetch_within(identity, id, RESTORE_STALL_TIMEOUT, consume).await {
+        Ok((digest, consumed)) if digest == item.digest => Ok(consumed),
+        Ok((digest, _)) => {
             Err(format!("checksum mismatch in backup {id}: expected {}, got {digest}", item.digest))
         }
         Err(error) => Err(format!("cannot restore backup {id}: {error}")),
@@ -284,9 +277,27 @@ pub(super) async fn fetch<T: Send + 'static>(
     id: &str,
     consume: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,
 ) -> Result<(String, T), String> {
-    let remote = BackupEndpoint { identity: identity.to_owned(), id: id.to_owned() };
-    let download = Download { remote, connection: None, body: None, received: 0 };
-    let chunks = stream::try_unfold(download, Download::next);
+    fetch_within(identity, id, STALL_TIMEOUT, consume).await
+}
+
+async fn fetch_within<T: Send + 'static>(
+    identity: &Path,
+    id: &str,
+    stall_timeout: Duration,
+    consume: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,
+) -> Result<(String, T), String> {
+    let remote = BackupEndpoint::of_stream(identity, id);
+    let download = Download { remote, connection: None, body: None, received: 0, stall_timeout };
+    // The thread outlives this future, which is dropped when its task is cancelled.
+    let cancel = CancellationToken::new();
+    let _cancel_on_drop = cancel.clone().drop_guard();
+    let chunks = stream::try_unfold(download, move |download| {
+        let cancel = cancel.clone();
+        async move {
+            let next = cancel.run_until_cancelled(download.next()).await;
+            next.unwrap_or_else(|| Err(io::Error::other("it was cancelled")))
+        }
+    });
     let fetched = tokio::task::spawn_blocking(move || {
         let mut digest = Sha256::new();
         let input = InspectReader::new(StreamReader::new(Box::pin(chunks)), |bytes| digest.update(bytes));

@@ -1,54 +1,25 @@
 //! Extended attributes, which include ACLs and file capabilities, as the `SCHILY.xattr` pax records of GNU tar.
 //! The tar crate splits pax records at newlines, which binary values contain, so they are encoded and parsed here.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use rustix::fs::{XattrFlags, lgetxattr, llistxattr, llistxattr_query, lremovexattr, lsetxattr};
-use rustix::io::Errno;
+use rustix::fs::{XattrFlags, lremovexattr, lsetxattr};
 
 const PREFIX: &[u8] = b"SCHILY.xattr.";
-/// Linux's limit for a value, and for a file's list of names.
-const MAX_SIZE: usize = 64 << 10;
-/// Attributes that the host's security modules and file system assign. They would be wrong or rejected on another host.
-const HOST_SPECIFIC: [&str; 5] =
-    ["security.selinux", "security.SMACK", "security.ima", "security.evm", "trusted.SGI_"];
-const NAMESPACES: [&str; 4] = ["user.", "trusted.", "security.", "system.posix_acl_"];
 /// How GNU tar escapes a name.
 const ESCAPES: [(u8, &[u8]); 2] = [(b'%', b"%25"), (b'=', b"%3D")];
 
-fn is_portable(name: &[u8]) -> bool {
-    let has_prefix = |prefix: &&str| name.starts_with(prefix.as_bytes());
-    NAMESPACES.iter().any(has_prefix) && !HOST_SPECIFIC.iter().any(has_prefix)
-}
-
-/// The names of a file's portable attributes, sorted. A symbolic link is not followed.
-fn names(path: &Path) -> io::Result<BTreeSet<Vec<u8>>> {
-    if matches!(llistxattr_query(path), Ok(0) | Err(Errno::NOTSUP)) {
-        return Ok(BTreeSet::new());
-    }
-    let mut names = vec![0_u8; MAX_SIZE];
-    let listed = llistxattr(path, &mut names[..])?;
-    Ok(names[..listed].split(|byte| *byte == 0).filter(|it| is_portable(it)).map(<[u8]>::to_vec).collect())
-}
-
 /// Removes a file's portable attributes.
 pub(super) fn clear(path: &Path) -> io::Result<()> {
-    names(path)?.iter().try_for_each(|name| Ok(lremovexattr(path, &name[..])?))
+    restic::xattrs::names(path)?.iter().try_for_each(|name| Ok(lremovexattr(path, &name[..])?))
 }
 
 /// The pax records of a file's attributes.
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut records = Vec::new();
-    for name in names(path)?.iter().map(Vec::as_slice) {
-        let mut value = vec![0_u8; MAX_SIZE];
-        let size = match lgetxattr(path, name, &mut value[..]) {
-            // Removed since it was listed.
-            Err(Errno::NODATA) => continue,
-            size => size?,
-        };
-        let record = [b" ", PREFIX, &escape(name), b"=", &value[..size], b"\n"].concat();
+    for (name, value) in restic::xattrs::read(path)? {
+        let record = [b" ", PREFIX, &escape(&name), b"=", &value[..], b"\n"].concat();
         // The length counts its own digits.
         let digits = |length: usize| length.to_string().len();
         records.extend((record.len() + digits(record.len() + digits(record.len()))).to_string().bytes());

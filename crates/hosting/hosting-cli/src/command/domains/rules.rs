@@ -66,8 +66,8 @@ async fn find(client: &Client, target: &Domain) -> Result<Option<DomainRules>, F
     Ok(client.domain_rules().await?.items.into_iter().find(|it| it.id() == target.to_string()))
 }
 
-/// Returns the rules that cover a name, as a table after a blank line. Returns an empty string if there are none or the
-/// server does not support rules.
+/// Returns the rules that cover a name, as a table after a blank line. Returns an empty string if there are none. It
+/// follows a change, which a failure here must not hide.
 pub(super) async fn table_for_name(client: &Client, name: &str) -> String {
     let mut all = client.domain_rules().await.unwrap_or_default().items;
     all.retain(|it| hosting_model::hosting::ingress::name_covers(&it.name, name));
@@ -145,7 +145,7 @@ pub(crate) fn read_secrets(descriptions: Vec<String>) -> Result<Vec<String>, Fai
             .collect::<Result<_, _>>()
             .map_err(|it| cli_base::input::read_failure("the terminal", &it));
     }
-    let text = cli_base::input::secret_text(io::stdin().lock(), "standard input")?;
+    let text = cli_base::input::text(io::stdin().lock(), "standard input")?;
     let mut lines = text.lines();
     let line = |description| {
         lines

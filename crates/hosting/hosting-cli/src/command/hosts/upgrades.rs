@@ -7,7 +7,7 @@ use std::time::Duration;
 use cli_base::args::{Format, Global};
 use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
-use cli_base::input::duration;
+use cli_base::input::{self, duration};
 use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::progress::ProgressDisplay;
@@ -105,10 +105,11 @@ fn inspect_binary(path: &Path, arch: Option<&str>) -> Result<AgentBinary, Failur
     }
     let signature = path.with_added_extension("minisig");
     let mut binary = AgentBinary { sha256: hex::encode(digest.finalize()), ..AgentBinary::default() };
-    binary.signature = std::fs::read_to_string(&signature).map_err(|error| {
+    let signature_file = std::fs::File::open(&signature).map_err(|error| {
         Failure::usage(format!("{}: {error}", signature.display()))
             .hint(format!("Sign the binary with: minisign -S -m {}", path.display()))
     })?;
+    binary.signature = input::text(signature_file, &signature.display().to_string())?;
     let arch = machine.flatten().or(arch).ok_or_else(|| {
         Failure::usage(format!("{} is not a Linux binary for x86_64 or aarch64", path.display()))
             .hint("Unpack it if it is an archive, or name its architecture with --arch.")

@@ -7,6 +7,7 @@ use cli_base::args::Format;
 use cli_base::failure::Failure;
 use cli_base::output;
 use cli_base::output::sanitize;
+use host_proto::ansi::without_colours;
 use hosting_api::services::{LogLine, Logs};
 
 /// ANSI colours for replicas: cyan, yellow, green, magenta, blue, and their bright variants.
@@ -45,7 +46,7 @@ impl Printer {
             Format::Json | Format::Yaml => {
                 output::line(&serde_json::to_string(line).map_err(|error| Failure::of(&error))?)
             }
-            Format::Name => output::line(&sanitize(&line.text)),
+            Format::Name => output::line(&sanitize(&without_colours(&line.text))),
             Format::Table => {
                 let text = self.text(line);
                 output::styled_line(&text)
@@ -58,7 +59,7 @@ impl Printer {
         self.width = self.width.max(replica.chars().count());
         let at = if self.timestamps { format!("{} ", sanitize(&line.at)) } else { String::new() };
         let head = format!("{at}{replica:<width$} |", width = self.width);
-        let text = sanitize(&line.text);
+        let text = sanitize(&without_colours(&line.text));
         match self.is_coloured {
             true => format!("\u{1b}[{}m{head}\u{1b}[0m {text}", self.colour(&line.replica)),
             false => format!("{head} {text}"),

@@ -1,4 +1,4 @@
-//! `muster projects export|variables|redeploy|add`: the stored source of a project.
+//! `muster projects export|redeploy|add`: the stored source of a project.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,10 +16,10 @@ use cli_base::output::sanitize;
 use compose::dotenv;
 use hosting_api::services::Deploy;
 use hosting_api::services::apps::Additions;
-use hosting_api::services::source::{ChangeVariables, ProjectSource, Redeploy};
+use hosting_api::services::source::{ProjectSource, Redeploy};
 
 use crate::args::apps::ProjectsAdd;
-use crate::args::deploy::{ProjectsExport, ProjectsRedeploy, ProjectsVariables, VariableArgs};
+use crate::args::deploy::{ProjectsExport, ProjectsRedeploy, VariableArgs};
 use crate::client;
 use crate::command::deploy::{plan_and_deploy, rehearse};
 use crate::command::{sources, wait_limit};
@@ -95,7 +95,7 @@ fn layout(source: &ProjectSource) -> (BTreeMap<PathBuf, Vec<u8>>, String) {
         command = format!("{command} --env-file {}", add(".env", lines.concat().into_bytes()));
     }
     for profile in &source.profiles {
-        command = format!("{command} --profile '{profile}'");
+        command = format!("{command} --profile {}", model::shell::quote(profile));
     }
     (files, command)
 }
@@ -139,30 +139,6 @@ fn read_env_file(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let file = std::fs::File::open(path).map_err(|error| input::read_failure(&name, &error))?;
     dotenv::parse_variables(&input::text(file, &name)?)
         .map_err(|error| Failure::usage(sanitize(&format!("{name}:{}: {}", error.line, error.reason))))
-}
-
-pub(crate) async fn variables(args: &ProjectsVariables, global: &Global) -> Result<(), Failure> {
-    let (mut change, project) = (ChangeVariables::default(), sanitize(&args.project));
-    change.variables = changes(&args.changes)?;
-    let client = client(&args.connection, global)?;
-    if !change.variables.is_empty() {
-        client.change_project_variables(&args.project, &change).await?;
-        output::note(&format!("Saved. Apply the change with: muster projects redeploy {project}"));
-    }
-    let mut list = client.project_variables(&args.project).await?;
-    list.items.iter_mut().filter(|_| !args.show_values).for_each(|it| it.value = None);
-    let table = || {
-        if list.items.is_empty() {
-            return format!("{project} has no variables. Set one: muster env set {project} NAME=VALUE");
-        }
-        let rows = list.items.iter().map(|it| {
-            let value = it.value.as_deref().map_or_else(|| "(hidden)".to_owned(), sanitize);
-            vec![sanitize(&it.name), value, it.updated_at.clone(), sanitize(&it.updated_by)]
-        });
-        let header = ["name", "value", "set", "by"];
-        if args.show_values { output::full_table(&header, rows) } else { output::table(&header, rows) }
-    };
-    output::value(args.output.format, &list, table, || list.items.iter().map(|it| it.name.clone()).collect())
 }
 
 pub(crate) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<(), Failure> {

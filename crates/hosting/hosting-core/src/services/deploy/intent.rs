@@ -75,6 +75,7 @@ impl ProjectIntent {
         request.allow_host_access = false;
         request.keep_host_access = false;
         request.keep_services = Vec::new();
+        request.new_secrets = BTreeMap::new();
 
         let mut blobs = Vec::new();
         if let Some(build) = &mut request.build {
@@ -138,6 +139,7 @@ impl ProjectIntent {
         request.uploads.extend(body.uploads.clone());
         request.upload_files.retain(|path, _| !body.uploads.contains_key(path));
         request.upload_files.extend(body.upload_files.clone());
+        request.new_secrets.clone_from(&body.new_secrets);
         request.message = body.message.clone();
         request.force = body.force;
         request.allow_host_access = body.allow_host_access;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use bytesize::ByteSize;
 use host_proto::desired::Domain;
 use hosting_model::hosting::{DeploymentId, DeploymentState, Risk};
 use hosting_model::service::HostAccess;
@@ -29,6 +30,11 @@ pub enum PlanRefusal {
          deploy with its files once"
     )]
     FilesNotKept { project: String },
+    #[error(
+        "this server lacks the uploaded files {path} of {service}, as after a takeover or a recovery, so a new \
+         container could not start; run muster deploy in the project's directory to send them again"
+    )]
+    UploadMissing { service: String, path: String },
     #[error("{project}/{service} is stopped; start it with muster services start {project}/{service}")]
     Stopped { project: String, service: String },
     #[error(
@@ -98,7 +104,7 @@ pub enum PlanRefusal {
     #[error(
         "{service}: the desired state of {host} would be {}, including {} for {replicas} replicas of this \
          service, but the limit is {}; use fewer replicas, or smaller variables, labels and files",
-        mib(*.total_bytes), mib(*.service_bytes), mib(MAX_STATE_BYTES)
+        ByteSize(*.total_bytes as u64), ByteSize(*.service_bytes as u64), ByteSize(MAX_STATE_BYTES as u64)
     )]
     StateTooLarge { service: String, host: String, total_bytes: usize, service_bytes: usize, replicas: usize },
     #[error(
@@ -285,9 +291,4 @@ fn describe_unfinished(project: &str, DeploymentId(number): DeploymentId, state:
         return wait;
     }
     format!("{wait}, or abort it: muster deployments abort {number}")
-}
-
-fn mib(bytes: usize) -> String {
-    let tenths = bytes.saturating_mul(10) >> 20;
-    format!("{}.{} MiB", tenths / 10, tenths % 10)
 }

@@ -101,18 +101,19 @@ fn count_replicas(count: u32) -> String {
 }
 
 /// Lists a service's changes, then its relative bind mounts and its host access.
-fn details(planned: &ServicePlan) -> Vec<String> {
+pub(super) fn details(planned: &ServicePlan) -> Vec<String> {
     let mut lines = planned.changes.clone();
     lines.extend(planned.spread.clone());
     let Some(release) = planned.deployed_release() else { return lines };
     let spec = &release.spec;
-    if planned.change == Change::New {
+    let is_new = planned.change == Change::New;
+    if is_new {
         for domain in &spec.domains {
             lines.push(format!("domain {}", scheduler::describe::domain(domain)));
         }
     }
     lines.extend(binds::describe(&spec.container));
-    lines.extend(scheduler::storage::describe_backup(spec, planned.change == Change::New));
+    lines.extend(scheduler::storage::describe_backup(spec, is_new));
     lines.extend_from_slice(&planned.adopted);
     if spec.host_access {
         lines.push(format!("host access: {}", host_access::describe(spec)));

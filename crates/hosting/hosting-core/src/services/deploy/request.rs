@@ -49,11 +49,17 @@ pub struct SuppliedFile {
     pub(super) kind: FileKind,
     pub(super) name: String,
     pub(super) bytes: Vec<u8>,
+    /// For an external secret that the request sets, its name among the project's secrets.
+    pub(super) external: Option<String>,
 }
 
 impl SuppliedFile {
     pub(super) fn key(&self) -> FileKey {
         (self.kind, self.name.clone())
+    }
+
+    pub(super) fn stored_name(&self) -> &str {
+        self.external.as_deref().unwrap_or(&self.name)
     }
 }
 
@@ -123,12 +129,16 @@ impl ValidatedDeployment {
         let mut files = Files::new();
         for secret in &self.compose.secrets {
             let SecretSource::Stored(name) = &secret.source else { continue };
+            let key = (FileKind::Secret, secret.name.clone());
+            if self.supplied(&key).is_some() {
+                continue;
+            }
             let Some(version) = known.iter().find(|file| file.kind == FileKind::Secret && file.name == *name)
             else {
                 let project = self.compose.name.clone();
                 return Err(PlanRefusal::SecretNotSet { project, secret: name.clone() }.into());
             };
-            files.insert((FileKind::Secret, secret.name.clone()), version.id.clone());
+            files.insert(key, version.id.clone());
         }
         Ok(files)
     }
@@ -147,6 +157,7 @@ fn supplied_files(compose: &compose::Project, body: &Deploy) -> Result<Vec<Suppl
     let mut files = Vec::new();
     for secret in &compose.secrets {
         let name = secret.name.clone();
+        let mut external = None;
         let bytes = match &secret.source {
             SecretSource::File(path) => decode_file(&body.secret_files, path)?,
             SecretSource::Variable(variable) => {
@@ -157,16 +168,20 @@ fn supplied_files(compose: &compose::Project, body: &Deploy) -> Result<Vec<Suppl
                 };
                 value.clone().into_bytes()
             }
+            SecretSource::Stored(stored) if body.new_secrets.contains_key(stored) => {
+                external = Some(stored.clone());
+                decode_file(&body.new_secrets, stored)?
+            }
             SecretSource::Stored(_) => continue,
         };
-        files.push(SuppliedFile { kind: FileKind::Secret, name, bytes });
+        files.push(SuppliedFile { kind: FileKind::Secret, name, bytes, external });
     }
     for config in &compose.configs {
         let bytes = match &config.source {
             ConfigSource::File(path) => decode_file(&body.config_files, path)?,
             ConfigSource::Content(text) => text.clone().into_bytes(),
         };
-        files.push(SuppliedFile { kind: FileKind::Config, name: config.name.clone(), bytes });
+        files.push(SuppliedFile { kind: FileKind::Config, name: config.name.clone(), bytes, external: None });
     }
     if let Some(oversized) = files.iter().find(|file| file.bytes.len() > MAX_FILE_BYTES) {
         return Err(DeployError::Input(format!("{} is larger than {MAX_FILE_BYTES} bytes", oversized.name)));

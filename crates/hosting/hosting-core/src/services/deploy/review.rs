@@ -7,7 +7,7 @@ pub(crate) mod deletions;
 pub(crate) mod domains;
 pub(crate) mod exposure;
 mod manual_domains;
-pub(crate) mod old_agents;
+mod outdated_hosts;
 mod passwords;
 mod published;
 pub(crate) mod replaced_files;
@@ -41,7 +41,6 @@ pub(crate) struct ReviewInputs<'a> {
     pub(crate) before: &'a ProjectSnapshot,
     /// The project with the plan as its running deployment.
     pub(crate) deploying: &'a ProjectSnapshot,
-    pub(crate) old_agents: old_agents::OldAgents,
     pub(crate) storage: storage::StorageInputs,
     pub(crate) ingress: domains::IngressInputs<'a>,
     /// The size of the desired state of each host to which the plan adds much.
@@ -74,8 +73,10 @@ pub(crate) fn review(
         passwords::check(&mut plan, before);
     }
     published::check(&mut plan, deploying, &hosts, &inputs.ingress.all_hosts);
-    old_agents::check(&mut plan, &hosts, &inputs.ingress.claims, &inputs.old_agents);
-    storage::check(&mut plan, deploying, &hosts, &inputs.storage, &inputs.old_agents);
+    if !matches!(kind, PlanKind::Internal) {
+        outdated_hosts::check(&mut plan, before, &hosts);
+    }
+    storage::check(&mut plan, deploying, &hosts, &inputs.storage);
     domains::check(&mut plan, &inputs.ingress);
     manual_domains::check(&mut plan, &inputs.ingress);
     plan.refusals.extend(growths.refusals(&inputs.state_bytes));

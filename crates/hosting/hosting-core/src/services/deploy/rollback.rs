@@ -61,9 +61,8 @@ pub(crate) fn roll_back(
     Ok(draft)
 }
 
-/// Drafts the return of the services in the snapshot's deployment to their previous releases.
-pub(crate) fn revert(mut snapshot: ProjectSnapshot) -> Draft {
-    let items = scheduler::data_steps::revertible_items(&snapshot);
+/// Drafts the return of a deployment's items to their previous releases.
+pub(crate) fn revert(mut snapshot: ProjectSnapshot, items: Vec<DeploymentItem>) -> Draft {
     snapshot.deployment = None;
     let mut planned = Vec::new();
     for item in items {

@@ -4,6 +4,7 @@ mod build_arguments;
 mod missing_inputs;
 mod overrides;
 mod rollbacks;
+mod untouched;
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,7 @@
 
 mod counts;
 mod target;
+mod touched;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -256,6 +257,10 @@ impl<'a> UndoRange<'a> {
                     plan.warnings.push(PlanWarning::DataDoesNotReturn { volume, number: deployment.id.0 });
                     continue;
                 };
+                if !self.has_touched(snapshot, backup) {
+                    plan.warnings.push(PlanWarning::UntouchedDataStays { volume, backup: id.clone() });
+                    continue;
+                }
                 plan.data.reloads.push(reload_of(snapshot, service, &volume, id.clone()));
                 reloaded.push(backup.clone());
             }
@@ -311,7 +316,8 @@ impl<'a> UndoRange<'a> {
     }
 
     fn summary(&self, project: &str, backups: &[LinkedBackup]) -> String {
-        let outcome = if !self.request.includes_data() {
+        let has_backup = self.undone.iter().any(|deployment| deployment.data.has_backup());
+        let outcome = if !self.request.includes_data() || (has_backup && backups.is_empty()) {
             "the code returns, and the data stays as it is"
         } else if backups.is_empty() {
             "the code returns, and the data stays as it is, because no backup was taken"

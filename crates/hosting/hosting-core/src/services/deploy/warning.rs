@@ -82,18 +82,10 @@ pub enum PlanWarning {
     )]
     UnknownState { host: String, presence: Presence, engine_down: bool },
     #[error(
-        "{host} has no stable service addresses, so a client that resolves a name only once needs a \
-         restart; upgrade its agent, then run systemctl restart muster-netd muster-agent there"
+        "{host} uses the published wire format, which has no stable service addresses, so a client that \
+         resolves a name only once needs a restart"
     )]
     NoStableAddresses { host: String },
-    #[error(
-        "{host} does not check that new replicas accept connections on their domains' ports; upgrade its agent"
-    )]
-    NoPortCheck { host: String },
-    #[error(
-        "after a reboot, {host} starts services before their depends_on are healthy; upgrade its agent first"
-    )]
-    NoBootOrder { host: String },
     #[error(
         "{service}: the credential for {registry} is not granted to {project} on {host}, so a private image \
          will fail to pull; an admin can change that with muster registries grant"
@@ -176,6 +168,10 @@ pub enum PlanWarning {
     #[error("volume {volume} keeps its current data, because deployment {number} has no backup of it")]
     DataDoesNotReturn { volume: String, number: i64 },
     #[error(
+        "volume {volume} keeps its current data, because nothing has migrated it, so what was deleted since stays deleted; to return it too: muster backups restore {backup}"
+    )]
+    UntouchedDataStays { volume: String, backup: String },
+    #[error(
         "{service} was removed and its releases are no longer kept, so it returns only with its Compose file"
     )]
     ServiceDoesNotReturn { service: String },
@@ -188,12 +184,6 @@ pub enum PlanWarning {
 /// A warning about a service on the hosts that were chosen for it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostWarning {
-    #[error("the agent on {host} ignores some container options; upgrade it and deploy with --force")]
-    IgnoresOptions { host: String },
-    #[error(
-        "the agent on {host} deletes the data in an image's VOLUME when it replaces a container; upgrade it first"
-    )]
-    DeletesAnonymousVolumes { host: String },
     #[error(
         "{host} uses the published wire format, so an update keeps only the data in named volumes, not in \
          an image's VOLUME"

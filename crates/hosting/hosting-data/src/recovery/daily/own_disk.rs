@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use host_proto::records::server_backups::{DIRECTORY, ServerBackupFile, ServerBackups, fitting};
 use server_base::blobs::files;
 use server_base::blobs::s3::describe;
@@ -16,7 +17,6 @@ use crate::Context;
 use crate::recovery::bucket::{Bucket, Location, SUFFIX, blob_name, key_directory};
 use crate::recovery::snapshot::Snapshot;
 use crate::recovery::succession::ServerBackup;
-use crate::space::format_bytes;
 use crate::volumes::installation::Installation;
 use crate::volumes::scan::time_in_key;
 
@@ -89,7 +89,7 @@ impl<'a> OwnDisk<'a> {
         // The copy, the compressed file and the encrypted one exist side by side.
         let needed = database_bytes.saturating_mul(3).saturating_add(HEADROOM);
         if store.free_space().await.map_err(describe)? < needed {
-            return Err(format!("it needs {} of free space in the data directory", format_bytes(needed)));
+            return Err(format!("it needs {} of free space in the data directory", ByteSize(needed)));
         }
         Ok(())
     }

@@ -19,10 +19,10 @@ use hosting_model::hosting::{Host, ProjectSnapshot, Risk, RiskKind};
 use hosting_model::service::{HostAccess, StorageKind, bind};
 use hosting_store::{Consent, ProjectWrite};
 use model::Role;
+use model::duration::describe_rounded_up;
 use scheduler::evacuation::{Division, NeededData, divide, leave};
-use scheduler::mobility::{FenceRefusal, has_old_agent};
+use scheduler::mobility::{FenceRefusal, unreported_data};
 use scheduler::restore::{VolumeSwitch, is_sent_again};
-use scheduler::storage::data_sets::rounded_up;
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -66,7 +66,7 @@ async fn recover_host(
         }
         return Ok(retry_on_conflict(|| start_empty(&context, &caller, &host, &request, dry_run)).await);
     }
-    if has_old_agent(&host) {
+    if host.deletes_image_volumes() {
         return Err(ApiError::conflict(FenceRefusal::AgentDeletesVolumes { host: host.name }.to_string()));
     }
     if let Some(target) = &request.to {
@@ -79,7 +79,7 @@ async fn recover_host(
             outcome.recovery.stranded.push(format!("{project} stays stranded: {}", error.detail()));
         }
     }
-    let Outcome { risks, mut lines, recovery } = outcome;
+    let Outcome { mut risks, mut lines, recovery } = outcome;
     if lines.is_empty() && !recovery.stranded.is_empty() {
         return Err(ApiError::conflict(recovery.stranded.join("; ")));
     }
@@ -89,6 +89,8 @@ async fn recover_host(
              it is powered off. Its volumes are kept.",
             host.name
         );
+        // What is lost for good must not be hidden among the times that backups return to.
+        risks.sort_by_key(|risk| risk.kind == RiskKind::EarlierData);
         lines.extend(recovery.stranded.iter().map(|line| format!("= {line}")));
         return Ok(preview(Plan::new(summary, risks, lines)));
     }
@@ -186,6 +188,9 @@ impl Evacuator<'_> {
             let own_restore = restore.as_ref().filter(|restore| restore.services.contains(service));
             let target = own_restore.map_or("another host", |restore| &restore.host);
             outcome.lines.push(format!("~ {project}/{service} moves to {target}"));
+            if self.host.has_outdated_agent() {
+                outcome.risks.push(unreported_data(&format!("{project}/{service}"), &self.host.name));
+            }
         }
         outcome.recovery.restores.extend(restore.map(|restore| restore.view()));
         Ok(())
@@ -256,7 +261,7 @@ impl Evacuator<'_> {
 fn earlier_data(backup: &BackupRecord, loss: Duration) -> Risk {
     let BackupRecord { id, project, volume, .. } = backup;
     let time = clock::rfc3339(backup.restores_to());
-    let loss = rounded_up(loss);
+    let loss = describe_rounded_up(loss);
     let text = format!(
         "volume {volume} of {project} returns to {time:.19}Z ({id}), without later writes: up to {loss}"
     );
@@ -273,7 +278,7 @@ fn uneven_ages(project: &str, backups: &[BackupRecord]) -> Option<Risk> {
     }
     let old = &oldest.volume;
     let new = &newest.volume;
-    let gap = rounded_up(gap);
+    let gap = describe_rounded_up(gap);
     let text =
         format!("{project} loses {gap} more of {old} than of {new}, so {new} may refer to data that is gone");
     Some(RiskKind::EarlierData.to(&[project, old, new], text))

@@ -110,6 +110,11 @@ fn id(name: &str) -> VolumeId {
     format!("vol_{name}").parse().unwrap()
 }
 
+/// Whether the new volume has its data from the start, as the only copy.
+fn is_switch_back(config: Config) -> bool {
+    matches!(config.method, Method::SwitchBack { .. })
+}
+
 pub(crate) fn empty_project() -> ProjectSnapshot {
     let project = Project {
         classification: Default::default(),
@@ -139,11 +144,18 @@ impl World {
         let empty = staged(&snapshot, "data", id("old"), "hst_a".parse().unwrap(), RunningTime(0));
         let source = promoted(&empty, &empty);
         snapshot.volumes.push(source.clone());
+        let mut disks = BTreeMap::from([(id("old"), Content { rows: [1].into(), is_whole: true })]);
+        if is_switch_back(config) {
+            let kept = staged(&snapshot, "data", id("new"), source.host_id.clone(), RunningTime(0));
+            let kept = retired(&snapshot, &kept);
+            snapshot.volumes.push(kept);
+            disks.insert(id("new"), Content { rows: [BACKUP].into(), is_whole: true });
+        }
         let database = Database {
             snapshot,
             config,
             stage: Stage::Loading,
-            work: Work::Due,
+            work: if is_switch_back(config) { Work::Done } else { Work::Due },
             source,
             new: id("new"),
             has_switched: false,
@@ -155,7 +167,7 @@ impl World {
             name,
             database,
             earlier: Vec::new(),
-            disks: [(id("old"), Content { rows: [1].into(), is_whole: true })].into(),
+            disks,
             serving: Some(id("old")),
             acknowledged: [1].into(),
             faults: Vec::new(),
@@ -169,7 +181,7 @@ impl World {
 
     pub(super) fn suffer(&mut self, fault: Fault) {
         match fault {
-            Fault::Cancel if self.is_sync => self.database.cancellation = Some(Cancellation::Requested),
+            Fault::Cancel => self.database.cancellation = Some(Cancellation::Requested),
             Fault::Unreachable { is_forced } if self.is_sync => {
                 self.unreachable_for = 3;
                 self.was_forced |= is_forced;
@@ -244,6 +256,7 @@ impl World {
                 }
                 ProjectWrite::TrashVolume(id, deletion) => {
                     assert!(!self.has_lost_history, "{}: deletes {id} without its history", self.name);
+                    assert!(!is_switch_back(record.config), "{}: an undo deletes {id}", self.name);
                     volumes.iter_mut().find(|volume| volume.id == id).unwrap().pending_deletion = true;
                     if deletion == deletion.clone().purged() {
                         self.disks.remove(&id);
@@ -271,7 +284,8 @@ impl World {
             return;
         }
         // Before its switch, such a dump is only verified.
-        if config.method != Method::LoadInPlace || *stage == Stage::Isolated {
+        let is_written = config.method != Method::LoadInPlace || *stage == Stage::Isolated;
+        if is_written && !is_switch_back(*config) {
             *content = Content { rows, is_whole: !has_failed };
         }
         self.database.work = if has_failed { Work::Failed } else { Work::Done };
@@ -362,12 +376,9 @@ impl Replacement for Model<'_> {
             Work::Orphaned => Progress::Orphaned,
         };
         let is_unreachable = world.unreachable_for > 0;
-        // Only a move asks its hosts.
         let in_use = match history {
             History::Lost { .. } if is_unreachable => InUse::Unknown,
-            History::Lost { .. } if world.is_sync && world.serving.as_ref() == Some(&record.new) => {
-                InUse::New
-            }
+            History::Lost { .. } if world.serving.as_ref() == Some(&record.new) => InUse::New,
             _ => InUse::Old,
         };
         Ok(Facts {

@@ -16,7 +16,7 @@ use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord};
 use crate::volumes::refusal::BackupRefusal;
 use crate::volumes::target::{TargetRecord, remote};
 use crate::volumes::writers::{WRITERS, Writers};
-use crate::volumes::{installation, load, notify_changed};
+use crate::volumes::{installation, load, notify_changed, repository};
 
 pub(super) async fn delete_files(
     context: &Context,
@@ -30,21 +30,35 @@ pub(super) async fn delete_files(
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.to_string()),
         _ => {}
     }
+    let detail = |error: ApiError| error.detail().to_owned();
     if backup.stored_size().is_none() {
-        return Ok(());
+        return release_unfinished(context, backup).await.map_err(detail);
     }
-    if target.is_some()
-        && is_left_to_its_writer(context, backup).await.map_err(|error| error.detail().to_owned())?
-    {
+    if target.is_some() && is_left_to_its_writer(context, backup).await.map_err(detail)? {
         return Ok(());
     }
     if backup.log.is_some() {
         Folder::of(context, backup).await?.delete().await?;
     }
-    match remote(context, target, &backup.key)? {
-        Some(object) => object.delete().await.map_err(describe),
-        None => Ok(()),
+    if let Some(object) = remote(context, target, &backup.key)? {
+        object.delete().await.map_err(describe)?;
     }
+    // Only now, because a scan would bring back a backup that still has its file.
+    repository::prune::release(context, backup).await.map_err(detail)
+}
+
+/// Gives up what a backup without a file has added to its repository.
+pub(super) async fn release_unfinished(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
+    if backup.snapshot.is_none() {
+        return Ok(());
+    }
+    // The server from which this one was restored may have finished it.
+    if goes_to_bucket(context, backup)
+        && backup.installation != Some(installation::current(context).await?.id)
+    {
+        return Ok(());
+    }
+    repository::prune::release(context, backup).await
 }
 
 /// Whether only the record of a backup in a bucket is deleted, because the server that took it may still count on its file.
@@ -138,6 +152,11 @@ async fn require_unused(context: &Context, backup: &BackupRecord) -> Result<(), 
         let is_in_its_log = other.point.as_ref().is_some_and(|point| point.base == backup.id);
         if is_in_its_log && other.is_restorable() {
             return Err(BackupRefusal::NeededByRestorePoint { point: other.id }.into());
+        }
+    }
+    for restore in crate::volumes::files::restore::active(context).await? {
+        if restore.backup == backup.id {
+            return Err(BackupRefusal::NeededByRestore { restore: restore.id }.into());
         }
     }
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;

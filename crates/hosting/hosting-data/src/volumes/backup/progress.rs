@@ -1,6 +1,5 @@
 //! Follows a backup: running on a host, and uploading until it is verified at the target (H56, H57).
 
-use host_proto::id::TaskId;
 use host_proto::task::Outcome;
 use hosting_api::volumes::BackupMode;
 use hosting_model::dump;
@@ -12,12 +11,15 @@ use server_base::blobs::s3::describe;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 
-use super::deletion::delete_files;
+use super::deletion::{delete_files, release_unfinished};
 use super::goes_to_bucket;
 use crate::Context;
 use crate::volumes::continuous::fallback::Attempts;
 use crate::volumes::continuous::log::Log;
-use crate::volumes::records::{BackupFailure, BackupRecord, BackupState, BackupWarning, ScheduleRecord};
+use crate::volumes::records::{
+    BackupFailure, BackupRecord, BackupState, BackupWarning, HostTask, ScheduleRecord,
+};
+use crate::volumes::repository::snapshots;
 use crate::volumes::target::{TargetRecord, remote};
 use crate::volumes::{self, notify_changed, scan, schedule, transfer};
 
@@ -30,6 +32,7 @@ struct TaskEnd {
     failure: Option<BackupFailure>,
     /// The digest of what the host sent.
     digest: Option<String>,
+    data_bytes: Option<u64>,
     xattrs: bool,
     has_stopped: bool,
     has_open_database: bool,
@@ -44,6 +47,7 @@ impl TaskEnd {
             return false;
         }
         backup.xattrs = self.xattrs;
+        backup.data_bytes = self.data_bytes.or(backup.data_bytes);
         if self.has_stopped && backup.mode == BackupMode::Live {
             backup.mode = BackupMode::Stop;
             backup.warnings = vec![BackupWarning::Stopped.to_string()];
@@ -79,23 +83,52 @@ pub(crate) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
     let Some(backup) = context.store.change_record(&backup.id, None, finish).await? else { return Ok(()) };
     drop(changes);
     if backup.state == BackupState::Failed {
-        let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
-        if !schedule::retry_default(context, &backup).await? {
-            report_failure(context, &backup).await?;
-        }
+        after_failure(context, &backup).await?;
     }
     notify_changed(context, &backup.project);
     Ok(())
+}
+
+async fn after_failure(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
+    let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
+    release_unfinished(context, backup).await?;
+    if schedule::retry_default(context, backup).await? {
+        return Ok(());
+    }
+    report_failure(context, backup).await
+}
+
+/// Whether [`await_host`] would now check a snapshot.
+pub(crate) async fn has_reported_snapshot(
+    context: &Context,
+    backup: &BackupRecord,
+) -> Result<bool, ApiError> {
+    match (&backup.snapshot, &backup.task) {
+        (Some(_), Some(task)) => Ok(volumes::outcome(context, &task.id).await?.is_some()),
+        _ => Ok(false),
+    }
+}
+
+/// Runs [`await_host`], and goes straight on to the upload if it may.
+pub(crate) async fn accept_snapshot(context: Context, backup: BackupRecord, may_transfer: bool) {
+    if let Err(error) = await_host(&context, &backup).await {
+        tracing::warn!(backup = backup.id, "cannot update a backup: {}", error.detail());
+        return tokio::time::sleep(RETRY.delay(0)).await;
+    }
+    let accepted = context.store.record::<BackupRecord>(&backup.id).await.ok().flatten();
+    if may_transfer && let Some(backup) = accepted.filter(|backup| backup.state == BackupState::Uploading) {
+        transfer(context, backup).await;
+    }
 }
 
 /// `None` while the task runs. Cancels the task of a host that went offline before its file arrived.
 async fn task_end(context: &Context, backup: &BackupRecord) -> Result<Option<TaskEnd>, ApiError> {
     let Some(task) = &backup.task else { return Ok(None) };
     if let Some(outcome) = volumes::outcome(context, &task.id).await? {
-        return check_outcome(context, backup, &task.id, outcome).await.map(Some);
+        return check_outcome(context, backup, task, outcome).await.map(Some);
     }
-    // The file is here, and the host can still report once it is back.
-    if backup.file.is_some() {
+    // The data is here, and the host can still report once it is back.
+    if backup.file.is_some() || backup.snapshot.as_ref().is_some_and(|snapshot| snapshot.id.is_some()) {
         return Ok(None);
     }
     if context.services.live.presence(&task.host) != Presence::Offline {
@@ -106,6 +139,7 @@ async fn task_end(context: &Context, backup: &BackupRecord) -> Result<Option<Tas
     Ok(Some(TaskEnd {
         failure,
         digest: None,
+        data_bytes: None,
         xattrs: false,
         has_stopped: false,
         has_open_database: false,
@@ -117,13 +151,14 @@ async fn task_end(context: &Context, backup: &BackupRecord) -> Result<Option<Tas
 async fn check_outcome(
     context: &Context,
     backup: &BackupRecord,
-    task: &TaskId,
+    task: &HostTask,
     outcome: Outcome,
 ) -> Result<TaskEnd, ApiError> {
-    let digest = outcome.digest.clone();
-    let Outcome { xattrs, has_stopped, has_open_database, .. } = outcome;
+    let mut digest = outcome.digest.clone();
+    let summary = outcome.snapshot.clone();
+    let Outcome { data_bytes, xattrs, has_stopped, has_open_database, .. } = outcome;
     let mut noted_by = None;
-    if let Some(task) = backup.task.as_ref().filter(|_| outcome.is_noted) {
+    if outcome.is_noted {
         noted_by = context.store.host(task.host.as_str()).await?.map(|host| host.instance_id);
     }
     let mut log = backup.log.clone();
@@ -131,15 +166,19 @@ async fn check_outcome(
         Some(BackupFailure::EmptyVolume)
     } else if let Some(error) = volumes::failure(outcome) {
         Some(BackupFailure::Task(error))
+    } else if let Some(summary) = summary {
+        let accepted = Box::pin(snapshots::accept(context, backup, &task.host, *summary)).await;
+        digest = accepted.as_ref().ok().cloned();
+        accepted.err()
     } else if let Some(log) = &mut log {
-        let last_line = volumes::last_line(context, task.clone()).await?;
+        let last_line = volumes::last_line(context, task.id.clone()).await?;
         log.begin(last_line, clock::now()).err()
     } else if backup.mode == BackupMode::Dump {
         reject_empty_dump(context, backup).await?
     } else {
         None
     };
-    Ok(TaskEnd { failure, digest, xattrs, has_stopped, has_open_database, noted_by, log })
+    Ok(TaskEnd { failure, digest, data_bytes, xattrs, has_stopped, has_open_database, noted_by, log })
 }
 
 /// Returns why a dump whose command succeeded is no backup. A compressor writes a header even without input.
@@ -166,7 +205,10 @@ pub(crate) async fn report_failure(context: &Context, backup: &BackupRecord) -> 
     let others: Vec<BackupRecord> = context.store.records(Filter::Project(Some(project.clone()))).await?;
     let record = context.store.record::<ScheduleRecord>(&format!("{project}/{volume}")).await?;
     let is_repeat = record.is_some_and(|record| Attempts::of(&record, &others).repeats_failure(backup));
-    if is_repeat || backup.is_still_empty(&others) {
+    // An agent that sends tar cannot back up an empty volume. Whoever asked for the backup sees that it found nothing.
+    let has_nothing_to_lose =
+        !backup.scheduled && backup.found_nothing() && !backup.volume_had_files(&others);
+    if is_repeat || has_nothing_to_lose || backup.is_still_empty(&others) {
         return schedule::apply_retention(context, backup).await;
     }
     let reason = backup.error().unwrap_or_default();
@@ -192,8 +234,11 @@ async fn attempt_transfer(context: &Context, backup: &BackupRecord) -> Result<()
         BackupState::Verifying => scan::verify(context, backup, target).await.map_err(BackupFailure::Storage),
         _ => upload(context, backup, target).await,
     };
-    if let Err(failure) = result {
-        return schedule_retry(context, backup, failure).await;
+    match result {
+        Ok(()) => {}
+        // No retry brings back what a repository has lost.
+        Err(failure @ BackupFailure::Incomplete { .. }) => return fail(context, backup, failure).await,
+        Err(failure) => return schedule_retry(context, backup, failure).await,
     }
     match backup.state {
         BackupState::Deleting => {
@@ -212,6 +257,10 @@ async fn upload(
     target: Option<TargetRecord>,
 ) -> Result<(), BackupFailure> {
     let file = backup.file.as_ref().ok_or(BackupFailure::NoFile)?;
+    // The file comes last, so that one in a bucket stands for a complete backup.
+    if backup.snapshot.is_some() {
+        snapshots::upload(context, backup).await?;
+    }
     let stored = match remote(context, target, &backup.key).map_err(BackupFailure::Storage)? {
         None => transfer::read_local(context, backup).await,
         Some(object) => {
@@ -227,6 +276,23 @@ async fn upload(
     let unverified = |error| BackupFailure::Verification { target: backup.target.clone(), error };
     let chunks = stored.map_err(describe).map_err(unverified)?;
     transfer::verify(chunks, file).await.map_err(unverified)
+}
+
+async fn fail(context: &Context, backup: &BackupRecord, failure: BackupFailure) -> Result<(), ApiError> {
+    let give_up = move |stored: &mut BackupRecord| {
+        if stored.state != BackupState::Uploading {
+            return false;
+        }
+        stored.state = BackupState::Failed;
+        stored.failure = Some(failure.clone());
+        stored.file = None;
+        stored.finished_at = Some(clock::now());
+        true
+    };
+    match context.store.change_record(&backup.id, None, give_up).await? {
+        Some(failed) => after_failure(context, &failed).await,
+        None => Ok(()),
+    }
 }
 
 async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
@@ -247,6 +313,9 @@ async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiErro
     // The local file goes only once the verified copy in the bucket is on record.
     if has_succeeded && goes_to_bucket(context, backup) {
         let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
+    }
+    if has_succeeded && backup.is_default && backup.is_empty() {
+        schedule::look_again(context, backup).await?;
     }
     schedule::apply_retention(context, backup).await
 }

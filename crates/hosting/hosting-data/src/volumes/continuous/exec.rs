@@ -16,7 +16,7 @@ use crate::Context;
 const STDERR_TAIL: usize = 400;
 
 /// The running replica of the database in a volume. One that fails its health check may still take writes.
-pub(super) fn database_replica(snapshot: &ProjectSnapshot, volume: &str) -> Option<Replica> {
+pub(in crate::volumes) fn database_replica(snapshot: &ProjectSnapshot, volume: &str) -> Option<Replica> {
     let snapshot = with_directories(snapshot);
     let service = database_in(&snapshot, volume)?.service;
     users(&snapshot, primary_copy(&snapshot, volume)?)
@@ -26,7 +26,7 @@ pub(super) fn database_replica(snapshot: &ProjectSnapshot, volume: &str) -> Opti
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ExecError {
+pub(in crate::volumes) enum ExecError {
     #[error("its host is not connected")]
     NotConnected,
     #[error("its host is busy or disconnected")]
@@ -41,7 +41,7 @@ pub(super) enum ExecError {
 }
 
 /// Returns the command's output, which may have at most `limit` bytes.
-pub(super) async fn run(
+pub(in crate::volumes) async fn run(
     context: &Context,
     replica: &Replica,
     command: &str,

@@ -28,6 +28,10 @@ pub(super) enum RestoreFailure {
     /// The error of a task whose result is unknown.
     #[error("{0}")]
     TaskLost(String),
+    #[error("the backup's target has not answered for two minutes; see muster backups targets list")]
+    TargetStalled,
+    #[error("host {host} refuses to create its new volume: {reason}")]
+    VolumeRefused { host: String, reason: String },
     #[error("the dump did not load: {0}")]
     Load(String),
     #[error("{0}")]

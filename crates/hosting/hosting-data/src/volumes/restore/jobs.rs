@@ -1,5 +1,5 @@
-//! The jobs of a restore: fill new volumes, swap the files of directories, and load dumps. The volumes of an undo can
-//! be on several hosts, which take their turns in order.
+//! The jobs of a restore: fill new volumes, swap the files of directories, and load dumps. The volumes of an undo or of a
+//! whole project can be on several hosts, which take their turns in order.
 
 use host_proto::Secret;
 use host_proto::id::{HostId, VolumeId};
@@ -44,6 +44,8 @@ fn job_item(item: &RestoreVolume, into: Option<BackupLocation>) -> RestoreItem {
         into,
         replay: None,
         is_postgres_dump: item.is_postgres_dump,
+        snapshot: None,
+        paths: Vec::new(),
     }
 }
 
@@ -51,6 +53,9 @@ impl Transition<'_> {
     fn host_of(&self, item: &RestoreVolume) -> HostId {
         if let Some(placed) = self.snapshot.volumes.iter().find(|volume| volume.id == item.volume_id) {
             return placed.host_id.clone();
+        }
+        if let Some(host) = &item.host {
+            return host.clone();
         }
         if self.restore.deployment.is_some()
             && let Some(host) = reload_host(self.snapshot, &item.volume)
@@ -70,7 +75,8 @@ impl Transition<'_> {
     /// `None` if the work of this stage is complete.
     pub(super) fn next_turn(&self) -> Option<Turn> {
         if self.restore.state == RestoreState::Copying {
-            return self.next_host(|_| true).map(Turn::Fill);
+            // The volumes of an undo have their data.
+            return self.next_host(|_| true).filter(|_| self.restore.undoes.is_none()).map(Turn::Fill);
         }
         if !self.restore.is_swapping {
             return self.next_host(RestoreVolume::loads_in_service).map(Turn::Load);
@@ -130,6 +136,10 @@ impl Transition<'_> {
                 }
                 continue;
             }
+            // The agent may have been replaced by an older one since the plan.
+            let access = super::snapshot_access(self.context, item, &host).await;
+            let access = access
+                .map_err(|error| StepError::Refused(RestoreFailure::Task(error.detail().to_owned())))?;
             let engine_name = engine_volume_name(snapshot, &volume);
             let mut into = item.load.is_none().then(|| BackupLocation::Volume(engine_name.clone()));
             item.is_beside = self.loads_beside(item, &volume);
@@ -151,7 +161,7 @@ impl Transition<'_> {
                 settings: replay.stop.settings(),
             });
             volumes.push(volume);
-            job_items.push(RestoreItem { replay, ..job_item(item, into) });
+            job_items.push(RestoreItem { replay, snapshot: access, ..job_item(item, into) });
         }
         for volume in volumes {
             self.edit.put(volume);
@@ -203,7 +213,16 @@ impl Transition<'_> {
         {
             return false;
         }
-        services_of(self.snapshot, name).iter().any(|user| self.restore.services.contains(&user.service.name))
+        let mut users = services_of(self.snapshot, name).into_iter().map(|user| &user.service.name);
+        users.any(|service| self.restore.services.contains(service) && !self.is_elsewhere(service, host))
+    }
+
+    /// Whether a service has a volume that is restored on another host.
+    fn is_elsewhere(&self, service: &str, host: &HostId) -> bool {
+        let mut others = self.restore.items.iter().filter(|item| self.host_of(item) != *host);
+        others.any(|item| {
+            services_of(self.snapshot, &item.volume).iter().any(|user| user.service.name == service)
+        })
     }
 
     fn directory_volumes(&self) -> Vec<VolumePlacement> {
@@ -248,6 +267,7 @@ impl Transition<'_> {
         let directories = self.directory_volumes();
         self.record_directories();
         self.restore.is_swapping = false;
+        self.restore.has_swapped = true;
         // A lost volume would keep its services from starting.
         for lost in self.existing_volumes().filter(|volume| volume.state.lost) {
             if directories.iter().any(|volume| volume.spec.name.base == lost.spec.name.base) {

@@ -148,7 +148,10 @@ fn kind_of(target: &Project, origin: &Origin<'_>, requested: Option<&str>) -> Re
 }
 
 /// Takes the next step of a restore, unless its first must wait for a lock.
-pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Result<(), ApiError> {
+pub(crate) async fn advance(context: &Context, id: &str) -> Result<(), ApiError> {
+    // A step writes the whole record, which would drop a cancellation that came after the record was read.
+    let _steps = context.backups.restores.steps.lock().await;
+    let Some(mut restore) = context.store.record::<RestoreRecord>(id).await? else { return Ok(()) };
     let Some(host) = awaited_host(context, &restore).await? else {
         return steps::advance(context, restore).await;
     };
@@ -167,6 +170,9 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
 async fn awaited_host(context: &Context, restore: &RestoreRecord) -> Result<Option<String>, ApiError> {
     // A deployment reloads only the project's own data.
     if restore.state != RestoreState::Copying || restore.task.is_some() || restore.deployment.is_some() {
+        return Ok(None);
+    }
+    if restore.is_cancelled {
         return Ok(None);
     }
     let Some(snapshot) = context.store.project(&restore.project).await? else { return Ok(None) };

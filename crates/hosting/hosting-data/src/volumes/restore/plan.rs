@@ -1,5 +1,7 @@
 //! Decides where a restore goes, how its dumps are loaded and what it puts at risk. It does no I/O.
 
+use std::collections::BTreeMap;
+
 use host_proto::id::DataSetId;
 use hosting_api::services::Plan;
 use hosting_api::volumes::{BackupMode, NewRestore};
@@ -15,7 +17,7 @@ use scheduler::{HostView, Presence};
 use server_base::clock;
 
 use super::loader;
-use crate::volumes::records::{BackupRecord, DumpLoad, RestoreRecord, RestoreVolume};
+use crate::volumes::records::{BackupRecord, DumpLoad, PreviousData, RestoreRecord, RestoreVolume};
 use crate::volumes::refusal::{IneligibleHost, RestoreRefusal};
 use crate::volumes::scan;
 
@@ -51,6 +53,27 @@ pub(super) fn continued_data_set(
         return None;
     }
     backup.data_set.clone().or_else(|| Some(primary_copy(&with_directories(snapshot), volume)?.data_set()))
+}
+
+/// The data that a volume has now.
+pub(super) fn replaced(snapshot: &ProjectSnapshot, volume: &str) -> Option<PreviousData> {
+    if crate::volumes::backup::is_lost(snapshot, volume) {
+        return None;
+    }
+    let placed = with_directories(snapshot);
+    let current = primary_copy(&placed, volume)?;
+    Some(PreviousData { host: current.host_id.clone(), data_set: current.data_set() })
+}
+
+/// Groups items by the host that has their data, because the restore of a project does not gather its services on one.
+pub(super) fn by_host(snapshot: &ProjectSnapshot, items: Vec<RestoreVolume>) -> Vec<Vec<RestoreVolume>> {
+    let placed = with_directories(snapshot);
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for item in items {
+        let host = primary_copy(&placed, &item.volume).map(|volume| volume.host_id.clone());
+        groups.entry(host).or_default().push(item);
+    }
+    groups.into_values().collect()
 }
 
 /// Whether nobody has given a command, so that Muster's own loads the dump.
@@ -175,6 +198,14 @@ pub(super) fn is_restored(items: &[RestoreVolume], volume: &str) -> bool {
 /// The risk that every restore has: the writes after its backup are no longer in use.
 pub(super) fn earlier_data(item: &RestoreVolume, record: &BackupRecord) -> Risk {
     let RestoreVolume { volume, backup, replay, .. } = item;
+    if record.is_import {
+        let service = record.service.as_ref().unwrap_or(volume);
+        let text = format!(
+            "the dump replaces all databases of {service}; they stay on the old volume, and muster backups undo {} returns to them",
+            record.project
+        );
+        return RiskKind::EarlierData.to(&[volume, backup], text);
+    }
     let time = clock::rfc3339(replay.as_ref().map_or(record.created_at, |replay| replay.at));
     let state = if record.is_of_replaced_volume {
         "what it had when it was replaced".to_owned()
@@ -183,6 +214,15 @@ pub(super) fn earlier_data(item: &RestoreVolume, record: &BackupRecord) -> Risk 
     };
     let text = format!("volume {volume} returns to {state} ({backup}), without later writes");
     RiskKind::EarlierData.to(&[volume, backup], text)
+}
+
+/// What an outside dump takes from its service, as found when it was uploaded.
+pub(super) fn lost_by_import(item: &RestoreVolume, record: &BackupRecord) -> Vec<Risk> {
+    if !record.is_import {
+        return Vec::new();
+    }
+    let risk = |loss: &String| RiskKind::EarlierData.to(&[&item.volume, &item.backup, loss], loss.clone());
+    record.warnings.iter().map(risk).collect()
 }
 
 /// The time that an earlier restore from the same log has returned to, if this item goes beyond it.

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use host_proto::desired::Section;
+use host_proto::id::{HostId, TaskId};
+use host_proto::report::ItemState;
 use host_proto::task::{QuotingFailure, Status};
 use hosting_model::hosting::{
     DataStage, DataSteps, Deployment, DeploymentState, ProjectSnapshot, ReplacedData, VolumePlacement,
 };
 use hosting_store::ProjectWrite;
+use hosting_store::backups::Record;
 use hosting_store::tasks::TaskWrite;
 use hosting_store::trash::Deletion;
 use scheduler::restore::{VolumeSwitch, services_of, users};
@@ -18,10 +22,11 @@ use server_base::http::problem::ApiError;
 use store::{AuditEntry, StoreError};
 
 use super::failure::RestoreFailure;
+use super::progress::STALL_TIMEOUT;
 use crate::Context;
 use crate::replacement::{
-    self, Began, Config, Disposal, Edit, Ending, Facts, History, InUse, Interruption, Judge, Method,
-    Progress, Replacement, Side, Stage, StepError, Volumes,
+    self, Began, Cancellation, Config, Disposal, Edit, Ending, Facts, History, InUse, Interruption, Judge,
+    Method, Progress, Replacement, Side, Stage, StepError, Volumes,
 };
 use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState};
 use crate::volumes::{failure, notify_changed, outcome};
@@ -30,6 +35,8 @@ use crate::volumes::{failure, notify_changed, outcome};
 const START_TIMEOUT: Duration = Duration::from_mins(15);
 /// Services restart together, so one may exit until another has started.
 const SETTLING_TIME: Duration = Duration::from_mins(1);
+/// A host may refuse a volume for a moment, because of another that it is still removing.
+const REFUSAL_TIME: Duration = Duration::from_secs(30);
 
 /// One step of a restore.
 pub(super) struct Transition<'a> {
@@ -42,6 +49,8 @@ pub(super) struct Transition<'a> {
     pub(super) hosts: Vec<HostView>,
     /// Whether this step puts the previous data back, after clients have reached the new.
     is_taken_back: bool,
+    /// The task before the step.
+    task: Option<TaskId>,
 }
 
 /// Takes the next step of a restore, if it is due.
@@ -50,6 +59,7 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
         let cancel = Vec::from_iter(restore.task.clone().map(TaskWrite::Cancel));
         let entry = fail(&mut restore, RestoreFailure::ProjectRemoved.to_string());
         context.store.put_record(restore.clone(), cancel, Some(entry), clock::now()).await?;
+        context.backups.restores.reset(&restore.id);
         notify_changed(context, &restore.project);
         return Ok(());
     };
@@ -66,8 +76,16 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     let history = replacement::history(context, began).await?;
     let (state, was_loaded) = (restore.state, restore.is_loaded);
     let edit = Edit::new(snapshot.clone());
-    let mut step =
-        Transition { context, snapshot: &snapshot, restore, edit, hosts: Vec::new(), is_taken_back: false };
+    let task = restore.task.clone();
+    let mut step = Transition {
+        context,
+        snapshot: &snapshot,
+        restore,
+        edit,
+        hosts: Vec::new(),
+        is_taken_back: false,
+        task,
+    };
     replacement::step(&mut step, history).await?;
     if step.edit.is_empty() && step.restore.state == state && step.restore.is_loaded == was_loaded {
         return Ok(());
@@ -78,6 +96,12 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
         // The next step decides again.
         Err(StoreError::Changed(_)) => return Ok(()),
         Err(error) => return Err(error.into()),
+    }
+    if step.restore.state != state {
+        context.backups.restores.reset(&step.restore.id);
+    }
+    if step.restore.is_loaded && !step.restore.is_active() && !step.is_taken_back {
+        super::undo::settle(context, &step.restore).await?;
     }
     if step.restore.is_loaded && !was_loaded {
         mark_restored(context, &step.restore).await?;
@@ -142,7 +166,9 @@ impl Replacement for Transition<'_> {
 
     fn config(&self) -> Config {
         let restore = &self.restore;
-        let method = if restore.has_dumps_to_load() || restore.has_directories() {
+        let method = if restore.undoes.is_some() {
+            Method::SwitchBack { has_swap: restore.has_directories() }
+        } else if restore.has_dumps_to_load() || restore.has_directories() {
             Method::LoadInPlace
         } else if restore.items.iter().any(|item| item.load.is_some()) {
             Method::LoadBeside
@@ -172,7 +198,10 @@ impl Replacement for Transition<'_> {
         if self.restore.state == RestoreState::Copying {
             return Stage::Loading;
         }
-        if method == Method::LoadInPlace { Stage::Isolated } else { Stage::Open }
+        match method {
+            Method::LoadInPlace | Method::SwitchBack { has_swap: true } => Stage::Isolated,
+            _ => Stage::Open,
+        }
     }
 
     fn volumes(&self) -> Volumes {
@@ -193,8 +222,19 @@ impl Replacement for Transition<'_> {
             Stage::Open => self.verdict().await?,
             _ => Facts::of(self.progress().await?),
         };
-        let in_use = if self.is_in_use() { InUse::New } else { InUse::Old };
-        Ok(Facts { obstacle: obstacle.or(facts.obstacle), in_use, ..facts })
+        let in_use = if self.is_in_use() {
+            InUse::New
+        } else if history == History::Intact || self.stage() == Stage::Open {
+            InUse::Old
+        } else {
+            self.in_use_on_hosts().await?
+        };
+        if in_use == InUse::New && self.stage() == Stage::Loading {
+            self.hosts = super::all_hosts(self.context, self.snapshot).await?;
+        }
+        // The plan of a cancellation names the writes that a silent host may have, and no volume with writes is deleted.
+        let cancellation = self.restore.is_cancelled.then_some(Cancellation::Forced);
+        Ok(Facts { obstacle: obstacle.or(facts.obstacle), in_use, cancellation, ..facts })
     }
 
     async fn load(&mut self) -> Result<(), StepError<RestoreFailure>> {
@@ -234,6 +274,7 @@ impl Replacement for Transition<'_> {
             Ending::Reverted(failure, _) => (failure, true),
         };
         self.is_taken_back = is_reverted && self.restore.is_loaded;
+        self.restore.is_undone = self.is_taken_back;
         if self.is_taken_back {
             for volume in &self.new_volumes() {
                 self.edit.writes.extend(replacement::replace(users(self.snapshot, volume)));
@@ -245,7 +286,7 @@ impl Replacement for Transition<'_> {
         {
             self.edit.writes.extend(super::abandon(self.snapshot, deployment, &reason));
         }
-        if let Some(task) = self.restore.task.clone() {
+        if let Some(task) = self.task.clone() {
             self.edit.writes.push(ProjectWrite::Task(TaskWrite::Cancel(task)));
         }
         self.restore.was_interrupted = failure.is_interruption();
@@ -265,8 +306,13 @@ impl<'a> Transition<'a> {
     }
 
     /// Whether clients can reach one of the new volumes.
-    fn is_in_use(&self) -> bool {
+    pub(super) fn is_in_use(&self) -> bool {
         self.new_volumes().iter().any(|volume| volume.spec.name.is_live() && !volume.state.isolated)
+    }
+
+    /// Whether a host has one of the new volumes.
+    fn restores_on(&self, host: &HostId) -> bool {
+        *host == self.restore.host_id || self.new_volumes().iter().any(|volume| volume.host_id == *host)
     }
 
     /// The deployment that waits for the restore, while it is in progress.
@@ -281,7 +327,7 @@ impl<'a> Transition<'a> {
     fn has_way_back(&self) -> bool {
         let restore = &self.restore;
         let is_in_place = |volume: &VolumePlacement| {
-            !volume.state.lost && volume.host_id == restore.host_id && self.edit.volume(&volume.id).is_some()
+            !volume.state.lost && self.restores_on(&volume.host_id) && self.edit.volume(&volume.id).is_some()
         };
         // Only another task could swap the files of a directory back.
         if restore.has_directories() || restore.previous.len() < restore.items.len() {
@@ -320,18 +366,27 @@ impl<'a> Transition<'a> {
                 return Ok(Some(RestoreFailure::HostOffline { host: host.name }));
             }
         }
-        // The volume of a directory becomes a replaced one by this restore's own switch.
-        if volumes.iter().any(|volume| volume.spec.name.is_replaced() && !volume.storage().is_bind_mount()) {
+        // The volume of a directory becomes a replaced one by this restore's own switch, and an undo begins with such.
+        let is_retired =
+            |volume: &VolumePlacement| volume.spec.name.is_replaced() && !volume.storage().is_bind_mount();
+        let is_undo_before_switch = restore.undoes.is_some() && restore.state == RestoreState::Copying;
+        if !is_undo_before_switch && volumes.iter().any(is_retired) {
             return Ok(Some(RestoreFailure::Superseded));
         }
-        let has_begun = restore.task.is_some() || restore.state != RestoreState::Copying;
+        let has_begun =
+            restore.task.is_some() || restore.undoes.is_some() || restore.state != RestoreState::Copying;
         Ok((has_begun && volumes.len() < restore.items.len()).then(|| Interruption::VolumeDeleted.into()))
     }
 
     async fn progress(&mut self) -> Result<Progress<RestoreFailure>, StoreError> {
         let is_copying = self.restore.state == RestoreState::Copying;
         if let Some(task) = &self.restore.task {
-            let Some(outcome) = outcome(self.context, task).await? else { return Ok(Progress::Pending) };
+            let Some(outcome) = outcome(self.context, task).await? else {
+                if self.context.backups.restores.stalled_for(&self.restore.id) >= STALL_TIMEOUT {
+                    return Ok(Progress::Failed(RestoreFailure::TargetStalled));
+                }
+                return Ok(self.refusal().map_or(Progress::Pending, Progress::Failed));
+            };
             let is_lost = outcome.status == Status::Lost;
             match failure(outcome) {
                 None => {}
@@ -350,6 +405,21 @@ impl<'a> Transition<'a> {
         }
         self.hosts = super::all_hosts(self.context, self.snapshot).await?;
         Ok(self.readiness_to_switch())
+    }
+
+    /// Why the host does not create a volume that its task waits for. The task itself would only time out.
+    fn refusal(&self) -> Option<RestoreFailure> {
+        let restore = &self.restore;
+        if restore.state != RestoreState::Copying || clock::now().since(restore.since) < REFUSAL_TIME {
+            return None;
+        }
+        let mut reported = self.context.services.live.status(&restore.host_id).items;
+        reported.retain(|result| result.section == Section::Volumes && result.state == ItemState::Refused);
+        let refused = reported
+            .into_iter()
+            .find(|result| restore.items.iter().any(|item| item.volume_id.as_str() == result.id))?;
+        let reason = refused.error.unwrap_or_else(|| "see muster hosts show".to_owned());
+        Some(RestoreFailure::VolumeRefused { host: restore.host.clone(), reason })
     }
 
     /// Whether a service does not mount a volume, and no deployment is under way that could change that.
@@ -398,7 +468,7 @@ impl<'a> Transition<'a> {
         let runs_anywhere = self.restore.items.iter().all(|item| self.has_left(name, &item.volume));
         let mut best = None;
         for replica in snapshot.replicas_of(&service.id).filter(|replica| replica.is_active()) {
-            if !runs_anywhere && replica.host_id != self.restore.host_id {
+            if !runs_anywhere && !self.restores_on(&replica.host_id) {
                 continue;
             }
             match replacement::verdict(snapshot, replica) {
@@ -420,6 +490,15 @@ impl<'a> Transition<'a> {
         if !is_reverted && matches!(failure, RestoreFailure::HostOffline { .. }) {
             return format!(
                 "{failure} after the switch; its services start on the restored data when it returns"
+            );
+        }
+        if !is_reverted && matches!(failure, RestoreFailure::ProgressLost) {
+            return "the server has lost its progress; its services had switched, and stay on the restored data".to_owned();
+        }
+        if !is_reverted && matches!(failure, RestoreFailure::Interrupted(Interruption::Cancelled)) {
+            let id = &self.restore.id;
+            return format!(
+                "{failure} after the switch; muster backups undo {id} returns to the previous data"
             );
         }
         if self.is_taken_back {

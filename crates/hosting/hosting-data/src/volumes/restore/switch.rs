@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use host_proto::id::VolumeId;
 use hosting_model::hosting::{
-    DataStage, Deployment, DeploymentState, ProjectSnapshot, Replica, VolumePlacement,
+    DataStage, Deployment, DeploymentFailure, DeploymentState, ProjectSnapshot, Replica, VolumePlacement,
 };
 use hosting_model::service::StorageKind;
 use hosting_store::ProjectWrite;
@@ -37,7 +37,7 @@ pub(crate) fn abandon(
         writes.push(ProjectWrite::Deployment(
             deployment.id,
             DeploymentState::RollingBack,
-            Some(reason.to_owned()),
+            Some(DeploymentFailure::of_project(reason)),
         ));
     }
     writes
@@ -87,6 +87,9 @@ impl Transition<'_> {
     pub(super) fn switch_on_all_hosts(&self) -> Result<VolumeSwitch, SwitchRefusal> {
         let mut plan = VolumeSwitch::default();
         let staged = self.new_volumes();
+        if self.restore.undoes.is_some() && !self.is_in_use() {
+            return super::undo::switch_back(self.snapshot, &self.hosts, &staged);
+        }
         if !staged.iter().any(|volume| volume.spec.name.is_restoring()) {
             return Ok(plan);
         }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use host_proto::id::DataSetId;
 use hosting::context::plans::{DryRun, preview};
-use hosting::context::scope::{may_place, require_no_host_access};
+use hosting::context::scope::{may_place, require_no_host_access, require_project};
 use hosting_api::volumes::{
     Backup, BackupList, BackupSchedule, NewBackup, NewRestore, Restore, RestoreList, SetBackupSchedule,
     StartedRestore,
@@ -43,6 +43,7 @@ pub(super) async fn list(
     let mut backups: Vec<BackupRecord> = context.store.records(project_filter(&query)).await?;
     backups.retain(|backup| {
         caller.can_access_project(&backup.project)
+            && !backup.is_import
             && !hosting_model::hosting::copy::is_copy(&backup.project)
             && query.get("volume").is_none_or(|name| backup.volume == name)
     });
@@ -200,7 +201,8 @@ pub(super) async fn restores(
     let mut restores: Vec<RestoreRecord> =
         context.store.records(project_filter(&query.only(&["project"])?)).await?;
     restores.retain(|restore| caller.can_access_project(&restore.project));
-    Ok(Json(RestoreList { items: restores.iter().map(|restore| restore_view(&caller, restore)).collect() }))
+    let items = restores.iter().map(|restore| restore_view(&context, &caller, restore)).collect();
+    Ok(Json(RestoreList { items }))
 }
 
 /// Restores backups into new volumes and switches their services to them. Requires the operator role.
@@ -232,6 +234,10 @@ pub(super) async fn restore(
 
 /// Refuses a restore that reads or writes outside the caller's scope.
 async fn check_restore(context: &Context, caller: &Caller, request: &NewRestore) -> Result<(), ApiError> {
+    if let Some(origin) = &request.all_of {
+        require_project(caller, origin)?;
+        require_no_host_access(&context.store, caller, request.project.as_ref().unwrap_or(origin)).await?;
+    }
     for id in &request.backups {
         let backup: BackupRecord = find_for(context, caller, "backup", id).await?;
         require_no_host_access(&context.store, caller, request.project.as_ref().unwrap_or(&backup.project))
@@ -254,5 +260,5 @@ pub(super) async fn show_restore(
     caller: Caller,
     PathParam(id): PathParam,
 ) -> Result<Json<Restore>, ApiError> {
-    Ok(Json(restore_view(&caller, &find_for(&context, &caller, "restore", &id).await?)))
+    Ok(Json(restore_view(&context, &caller, &find_for(&context, &caller, "restore", &id).await?)))
 }

@@ -127,6 +127,7 @@ fn changed_schedule(
         declared_by: None,
         is_default: false,
         retry_at: None,
+        new_data_at: None,
         keeps_declared_mode,
         keeps_default_target,
         starts_early: false,

@@ -12,8 +12,8 @@ use server_base::http::problem::ApiError;
 use crate::Context;
 use crate::volumes::continuous::folder::{self, Folder};
 use crate::volumes::records::{BackupRecord, BackupState};
-use crate::volumes::scan;
 use crate::volumes::target::{TargetRecord, bucket_of, object};
+use crate::volumes::{UNLISTED, repository, scan};
 
 const TIMEOUT: Duration = Duration::from_secs(25);
 
@@ -23,6 +23,10 @@ pub(super) enum ChangeRefusal {
         "the new endpoint lacks files of backup {backup}; copy the target's files there first, or add it as a target with another name"
     )]
     Hides { backup: String },
+    #[error(
+        "the new endpoint lacks files in {repository}; copy the target's files there first, or add it as a target with another name"
+    )]
+    HidesRepository { repository: String },
     #[error("at the new endpoint, the target's backups are in {location}; set that location to keep them")]
     Nested { location: String },
     #[error("cannot look for the target's backups at the new endpoint: {0}")]
@@ -63,8 +67,25 @@ pub(crate) async fn require_same_backups(
         return Ok(());
     }
     let settings = new.settings(context).map_err(ApiError::conflict)?;
-    let checked = tokio::time::timeout(TIMEOUT, check(settings, &expected)).await;
+    let checks = async {
+        check(settings.clone(), &expected).await?;
+        check_repositories(context, &old.name, &settings).await
+    };
+    let checked = tokio::time::timeout(TIMEOUT, checks).await;
     checked.unwrap_or(Err(ChangeRefusal::TimedOut)).map_err(|refusal| ApiError::conflict(refusal.to_string()))
+}
+
+async fn check_repositories(
+    context: &Context,
+    name: &str,
+    new: &SetBackupTarget,
+) -> Result<(), ChangeRefusal> {
+    let root = object(new, "").map_err(ChangeRefusal::Listing)?;
+    match repository::first_incomplete(context, name, &root).await {
+        Ok(None) => Ok(()),
+        Ok(Some(repository)) => Err(ChangeRefusal::HidesRepository { repository }),
+        Err(error) => Err(ChangeRefusal::Listing(error.detail().to_owned())),
+    }
 }
 
 async fn expected_at(context: &Context, target: &str) -> Result<Vec<Expected>, ApiError> {
@@ -100,7 +121,7 @@ pub(super) async fn check(mut target: SetBackupTarget, expected: &[Expected]) ->
 
 async fn first_missing(target: &SetBackupTarget, expected: &[Expected]) -> Result<Option<String>, String> {
     let root = object(target, "")?;
-    let files = root.list_except(folder::ROOT).await.map_err(describe)?;
+    let files = root.list_except(UNLISTED).await.map_err(describe)?;
     let found: BTreeSet<String> = files.iter().filter_map(|(key, _)| Some(scan::from_key(key)?.id)).collect();
     for Expected { backup, has_file, log_bytes } in expected {
         if *has_file && !found.contains(backup) {

@@ -5,10 +5,10 @@ use std::fmt;
 
 use jiff::Timestamp;
 use model::WallTime;
+use model::shell::quote;
 use serde::{Deserialize, Serialize};
 
 use crate::database::Engine;
-use crate::dump::quote;
 
 /// The exit code of [`read_command`] if PostgreSQL has deleted that part of its log.
 pub const GONE: i32 = 80;

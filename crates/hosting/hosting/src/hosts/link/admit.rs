@@ -12,7 +12,7 @@ use host_proto::server::{
 };
 use hosting_core::live::LinkCommand;
 use hosting_core::services::allocate::{random, unsigned_millis};
-use hosting_model::hosting::Host;
+use hosting_model::hosting::{Host, agent_version};
 use hosting_store::HostSession;
 use server_base::clock;
 use store::StoreError;
@@ -134,7 +134,7 @@ impl Connection {
             boot_id: hello.identity.boot_id.clone(),
             ratchet: ratchet.clone(),
             facts: hello.facts.clone(),
-            agent_version: hello.agent.version.clone(),
+            agent_version: agent_version::of(hello),
             at,
         };
         services.store.host_connected(session).await?;

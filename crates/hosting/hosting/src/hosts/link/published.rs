@@ -2,7 +2,6 @@
 
 use host_proto::Secret;
 use host_proto::desired::RegistryAuth;
-use host_proto::mesh::MESH_INGRESS;
 use hosting_model::hosting::{Host, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use model::WallTime;
@@ -25,7 +24,7 @@ pub(crate) fn settings(context: &Context, host: &Host, token: &str) -> Settings 
         version: context.info.version.clone(),
         public_url: context.info.public_url.trim_end_matches('/').to_owned(),
         registry: RegistryAuth {
-            registry: crate::registry::address(context).to_owned(),
+            registry: context.public_authority(),
             username: host.id.to_string(),
             password: Secret::new(token),
         },
@@ -64,13 +63,7 @@ impl Connection {
         let snapshot = self.services.ingress.snapshot().await?;
         let primary =
             snapshot.hosts.iter().find(|it| Some(&it.id) == snapshot.primary.as_ref() && it.id != self.id);
-        let address = |it: &Host| {
-            if it.facts.published_format || self.services.live.supports(&it.id, MESH_INGRESS) {
-                return Some(it.mesh_ip.into());
-            }
-            it.facts.public_ips.iter().chain(&it.facts.private_ips).next().copied()
-        };
-        edge.settings.acme_primary = primary.and_then(address);
+        edge.settings.acme_primary = primary.map(|host| host.mesh_ip.into());
         Ok(())
     }
 }

@@ -32,6 +32,10 @@ use crate::hosts::link::{self, HostPeer};
 
 /// Maximum length of a host name.
 const MAX_NAME: usize = 63;
+/// Begins a token that lets a machine bring projects. The stored hash covers it, so no other token can be given it.
+pub(super) const TAKEOVER_TOKEN_PREFIX: &str = "mst_join_takeover_";
+const NEEDS_TAKEOVER_TOKEN: &str = "this machine runs the containers of another server; to keep them, join it with the \
+                                    command from `muster hosts add --take-over`, or else remove them first";
 
 /// Joins a machine as a host (JOIN-2 to JOIN-4).
 pub(super) async fn join(
@@ -85,7 +89,7 @@ pub(super) async fn join(
                     mtu_max: 1420,
                 },
                 registry: registry(&context),
-                connect_url: connect_url(&context.info.public_url),
+                connect_url: connect_url(&context),
                 trust_anchors: anchors(&context),
             };
             Ok(join_response(&context, &host, response))
@@ -105,6 +109,7 @@ pub(super) async fn join(
                  existing host");
             Ok(join_error(JoinError::DuplicateHost, text, Some(&id), None))
         }
+        JoinOutcome::NeedsTakeoverToken => Err(ApiError::conflict(NEEDS_TAKEOVER_TOKEN)),
         JoinOutcome::Full => {
             let text = format!("no free address in {}", context.services.mesh);
             Ok(join_error(JoinError::SubnetExhausted, &text, None, None))
@@ -135,7 +140,7 @@ fn join_response(context: &Context, host: &Host, response: JoinResponse) -> Resp
 }
 
 fn registry(context: &Context) -> RegistryAddress {
-    let address = Some(crate::registry::address(context).to_owned());
+    let address = Some(context.public_authority());
     RegistryAddress { address, ca_pem: context.info.ca_pem.clone() }
 }
 
@@ -151,6 +156,11 @@ fn join_attempt(context: &Context, request: &JoinRequest, host_token: &str) -> R
         agent_version: String::new(),
         requested_name: host_name(requested),
         new_id: HostId::generate(unsigned_millis(now), random()?),
+        previous: request.previous.clone().filter(|previous| {
+            previous.left_epoch.as_deref() != Some(context.services.epoch())
+                && !request.facts.published_format
+        }),
+        may_take_over: request.join_token.expose().starts_with(TAKEOVER_TOKEN_PREFIX),
         host_token: TokenHash::of(host_token),
         mesh: context.services.mesh,
         now,
@@ -238,12 +248,9 @@ fn unauthorized() -> ApiError {
 }
 
 /// Converts `https://muster.example` to `wss://muster.example/api/agent/v1/connect`.
-fn connect_url(public_url: &str) -> String {
-    let rest = public_url.strip_prefix("https://").map(|rest| ("wss", rest));
-    let (scheme, rest) = rest
-        .or_else(|| public_url.strip_prefix("http://").map(|rest| ("ws", rest)))
-        .unwrap_or(("wss", public_url));
-    format!("{scheme}://{rest}{}", host_proto::join::CONNECT_PATH)
+fn connect_url(context: &Context) -> String {
+    let scheme = if context.info.public_url.starts_with("http://") { "ws" } else { "wss" };
+    format!("{scheme}://{}{}", context.public_authority(), host_proto::join::CONNECT_PATH)
 }
 
 fn anchors(context: &Context) -> Vec<TrustAnchor> {

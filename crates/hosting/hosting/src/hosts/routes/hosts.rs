@@ -238,7 +238,11 @@ pub(super) async fn create_token(
     Body(new): Body<NewJoinToken>,
 ) -> Result<(StatusCode, Json<CreatedJoinToken>), ApiError> {
     caller.require(Role::Operator)?;
-    let NewJoinToken { host_name, expires_in_seconds, for_host } = new;
+    let NewJoinToken { host_name, expires_in_seconds, for_host, take_over } = new;
+    if take_over {
+        caller.require(Role::Admin)?;
+        caller.require_unscoped("taking over a host")?;
+    }
     let field = |name: &str, text: String| ApiError::unprocessable(Some(name.to_owned()), text);
     if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_TOKEN_TTL_SECS).contains(&seconds)) {
         let text = format!(
@@ -262,7 +266,8 @@ pub(super) async fn create_token(
         None => None,
     };
     let random = server_base::random::bytes::<32>().map_err(|error| ApiError::internal(&error))?;
-    let text = format!("mst_join_{}", hex::encode(random));
+    let prefix = if take_over { super::endpoint::TAKEOVER_TOKEN_PREFIX } else { "mst_join_" };
+    let text = format!("{prefix}{}", hex::encode(random));
     let created_at = clock::now();
     let ttl = expires_in_seconds.map_or(DEFAULT_TOKEN_TTL, Duration::from_secs);
     let new = hosting_store::NewJoinToken {
@@ -279,7 +284,10 @@ pub(super) async fn create_token(
     let command = server_base::tasks::blocking(move || {
         agents.command(&info.public_url, info.ca_pem.as_deref(), &command_token)
     });
-    let command = command.await.map_err(|error| ApiError::internal(&error))?;
+    let mut command = command.await.map_err(|error| ApiError::internal(&error))?;
+    if take_over {
+        command.push_str(" --take-over");
+    }
     let item = token_json(&context, token, created_at).await?;
     Ok((StatusCode::CREATED, Json(CreatedJoinToken { item, token: text, command })))
 }
@@ -344,6 +352,7 @@ async fn describe_host(
     projects: &ProjectsByHost<'_>,
     upgrade: Option<&Upgrade>,
 ) -> Result<HostJson, ApiError> {
+    let may_change = crate::context::scope::may_change_host(&context.store, caller, &host).await?;
     let status = context.services.live.status(&host.id);
     let facts = crate::conditions::host_facts(context, &host, projects, upgrade).await?;
     let conditions = context.status.json(&host.name, conditions(&facts));
@@ -385,6 +394,7 @@ async fn describe_host(
         clock_skew_ms: status.skew_ms,
         joined_at: rfc3339(host.joined_at),
         last_seen: status.last_seen.or(host.last_seen).map(rfc3339),
+        may_change,
         version: host.version,
         id: host.id.to_string(),
         name: host.name,

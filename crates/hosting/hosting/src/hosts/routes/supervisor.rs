@@ -21,8 +21,8 @@ pub(super) async fn install(
         let info = &context.info;
         let script = context.agents.command(&info.public_url, info.ca_pem.as_deref(), "--supervisor");
         // Over a WebSocket, changes reach the agent immediately instead of at its next poll.
-        let endpoint = info.opamp_endpoint.replacen("http", "ws", 1).replace('\'', "%27");
-        format!("{script} --server '{endpoint}' --accept-remote-config")
+        let endpoint = model::shell::quote(&info.opamp_endpoint.replacen("http", "ws", 1));
+        format!("{script} --server {endpoint} --accept-remote-config")
     });
     Ok(Json(SupervisorInstall { command: command.await.map_err(|error| ApiError::internal(&error))? }))
 }

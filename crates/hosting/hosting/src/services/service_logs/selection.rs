@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ReleaseId, ReplicaId};
-use host_proto::message::{LOG_ARCHIVE, LOG_ARCHIVE_PERIOD, LOG_IGNORE_CASE};
+use host_proto::message::{LOG_ARCHIVE, LOG_ARCHIVE_PERIOD};
 use hosting_core::services::logs::{LogSelection, ReplicaNames};
 use hosting_core::services::secret_values::SecretValues;
 use hosting_model::hosting::{DeploymentId, ProjectSnapshot, Replica};
@@ -94,13 +94,6 @@ pub(super) async fn select(
                 ));
                 continue;
             }
-        }
-        let matches_case =
-            context.services.live.has_feature(&replica.host_id, LOG_IGNORE_CASE) == Some(false);
-        if matches_case && all.contains.is_some() {
-            missing.insert(format!(
-                "the agent on {host} finds only text in the same case; see muster hosts upgrade"
-            ));
         }
         let (label, release) = (format!("{name}-{}", replica.number), Some(replica.release_number));
         all.names.insert(id.to_string(), ReplicaNames { replica: label, host, release });

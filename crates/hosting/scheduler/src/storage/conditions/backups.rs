@@ -13,6 +13,7 @@ use model::condition::{Condition, Health};
 use crate::restore::services_of;
 use crate::storage::continuous::LogStatus;
 use crate::storage::copies_of;
+use crate::storage::declared::further_mount;
 use crate::storage::defaults::{Obstacle, undeclared};
 use crate::storage::schedules::{DataMount, Gap, MountPoints, database_service, gap, primary_copy};
 
@@ -101,9 +102,13 @@ fn unprotected(snapshot: &ProjectSnapshot, mount: &DataMount<'_>, obstacle: Obst
     if obstacle != Obstacle::NeedsStop {
         return condition.detail("If it needs none, add `x-muster: {backup: false}` to its service.");
     }
-    condition
-        .detail("Add `x-muster: {backup: daily}` to the service, or `backup: false` if it needs none.")
-        .next_step(format!("muster backups schedule {name} daily"))
+    // The `x-muster.backup` of a database covers only its data volume.
+    let detail = if further_mount(snapshot, mount).is_some() {
+        "It may have live files of the database. If it needs no backup, list it in `x-muster.backup.exclude`."
+    } else {
+        "Add `x-muster: {backup: daily}` to the service, or `backup: false` if it needs none."
+    };
+    condition.detail(detail).next_step(format!("muster backups schedule {name} daily"))
 }
 
 fn backed_up(

@@ -14,7 +14,7 @@ use super::{VolumeHost, title};
 use crate::desired::engine_volume_name;
 use crate::restore::{replaced_copies, services_using, users};
 use crate::storage::copies_of;
-use crate::storage::data_sets::{self, LatestBackup, rounded_up};
+use crate::storage::data_sets::{self, LatestBackup};
 
 /// How long a host may take to create a volume and report it.
 const CREATION_TIME: Duration = Duration::from_mins(5);
@@ -41,7 +41,7 @@ pub(super) fn condition(
         return Condition::unmet(RULE, "lost", message).next_step(list);
     }
     if volume.state.lost {
-        let message = format!("The data of {data} was lost on {host_name}, and is not restored yet.");
+        let message = format!("The data of {data} was lost on {host_name}, and its services wait for it.");
         // The mark of a directory is on a placeholder.
         let live = copies_of(snapshot, &volume.spec.name.base).find(|copy| copy.host_id == volume.host_id);
         let backup = live.and_then(latest_backup);
@@ -88,7 +88,10 @@ pub(super) fn condition(
     };
     // Its services have moved on, often because it was gone.
     if volume.spec.name.is_replaced() {
-        return unmet.next_step(remove).notice();
+        return unmet
+            .detail("To remove all replaced volumes: muster volumes rm --replaced")
+            .next_step(remove)
+            .notice();
     }
     let Some(user) = services_using(snapshot, &volume.spec.name).pop() else {
         return unmet.next_step(remove);
@@ -148,7 +151,9 @@ fn with_remedy(
     let mut unmet = unmet.detail(format!("To start without it: {start_empty}"));
     if let Some(LatestBackup { id, restores_to }) = backup {
         // Whole minutes, so that the message does not change with every evaluation.
-        let age = rounded_up(Duration::from_mins(now.since(restores_to).as_secs() / 60 + 1));
+        let age = model::duration::describe_rounded_up(Duration::from_mins(
+            now.since(restores_to).as_secs() / 60 + 1,
+        ));
         unmet.message = format!("{} Its latest backup, {id}, is less than {age} old.", unmet.message);
         return unmet.next_step(format!("muster backups restore {id}"));
     }

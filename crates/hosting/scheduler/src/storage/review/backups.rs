@@ -2,21 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use host_proto::id::HostId;
 use hosting_model::database::{Database, embeds_database, is_database};
 use hosting_model::hosting::{ProjectSnapshot, Replica, Risk, RiskKind};
+use hosting_model::service::ServiceSpec;
 use hosting_model::service::backup::{BackupSpec, Mode};
-use hosting_model::service::{ServiceSpec, StorageKind};
 
 use super::{Proposed, deployed};
 use crate::restore::users;
-use crate::storage::declared::{Declared, data_volumes, declared};
+use crate::storage::declared::{Declared, declared};
 use crate::storage::defaults::{schedules, without_backup};
 use crate::storage::directories::with_directories;
 use crate::storage::schedules::{Gap, all_mounts, data_mounts, gap, mount_points, primary_copy};
-use crate::storage::{
-    Findings, StopCause, StorageRefusal, StorageWarning, continuous, copies_of, current_release,
-};
+use crate::storage::{Findings, StopCause, StorageRefusal, StorageWarning, continuous, current_release};
 
 /// The plan's destructive lines for a deployment after which a schedule would miss data.
 pub fn review_schedules(
@@ -126,10 +123,10 @@ pub fn review_declarations(
         findings.warnings.extend(change.nothing_to_back_up(snapshot, &after));
     }
     let unprotected = without_backup(&after, scheduled);
-    for change in proposed.iter().filter(|change| change.release.is_some()) {
-        findings
-            .without_backup
-            .extend(data_volumes(&after, &change.service.name).intersection(&unprotected).cloned());
+    for mount in all_mounts(&after).iter().filter(|mount| unprotected.contains(mount.name())) {
+        if proposed.iter().any(|change| change.service.name == mount.service) {
+            findings.without_backup.insert(mount.name().to_owned());
+        }
     }
 }
 
@@ -206,13 +203,11 @@ fn leaves_data_unprotected(after: &ProjectSnapshot, volume: &str, service: &str)
     mounts.iter().any(|mount| mount.service == service && mount.release.spec.backup_schedule().is_none())
 }
 
-/// The plan's warnings for file backups that are known to stop their service. `is_outdated` tells whether a host's agent
-/// cannot copy files while they change.
+/// The plan's warnings for file backups that are known to stop their service.
 pub fn review_stops(
     snapshot: &ProjectSnapshot,
     proposed: &[Proposed<'_>],
     scheduled: &BTreeSet<String>,
-    is_outdated: impl Fn(&HostId) -> bool,
 ) -> Vec<StorageWarning> {
     if proposed.iter().all(|change| change.backup_schedule().is_none()) {
         return Vec::new();
@@ -227,24 +222,13 @@ pub fn review_stops(
             continue;
         };
         let Some(release) = change.release else { continue };
-        let has_old_agent = copies_of(&after, &volume).any(|copy| is_outdated(&copy.host_id))
-            || change.hosts.iter().any(|view| is_outdated(&view.host.id));
-        // An older agent copies relative bind mounts only with a stop, whatever the mode.
-        let is_live_relative =
-            StorageKind::of(&volume) == StorageKind::Directory && schedule.mode() == Mode::Live;
-        let needs_new_agent = schedule.stops_if_needed() || is_live_relative;
-        let cause = if schedule.stops_if_needed() && embeds_database(&release.spec.container) {
-            StopCause::EmbeddedDatabase
-        } else if needs_new_agent && has_old_agent {
-            StopCause::AgentOutdated
-        } else {
-            continue;
-        };
-        warnings.push(StorageWarning::BackupStopsServices {
-            service: schedule.service.to_owned(),
-            volume,
-            cause,
-        });
+        if schedule.stops_if_needed() && embeds_database(&release.spec.container) {
+            warnings.push(StorageWarning::BackupStopsServices {
+                service: schedule.service.to_owned(),
+                volume,
+                cause: StopCause::EmbeddedDatabase,
+            });
+        }
     }
     warnings
 }

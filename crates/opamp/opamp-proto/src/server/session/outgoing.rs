@@ -15,7 +15,7 @@ use crate::server::offer::{OfferSlot, OfferState};
 use crate::server::{Answer, ConnectionOffer, PackagesOffer, Reply, SessionSettings, Transport};
 use crate::wire::{self, AgentCapabilities as Bit, ServerCapabilities as ServerBit};
 
-/// Maximum number of queued custom messages per agent.
+/// Maximum number of queued custom messages per agent, and of queued restarts.
 const MAX_QUEUED: usize = 64;
 /// Maximum total size of queued custom messages per agent, in bytes.
 const MAX_QUEUED_BYTES: usize = 4 * 1024 * 1024;
@@ -42,14 +42,15 @@ pub(super) struct Outgoing {
     messages: VecDeque<Bytes>,
     custom_capabilities: Option<Bytes>,
     pub(super) announced: bool,
-    error: Option<Bytes>,
-    restart: bool,
+    error: Option<Box<[u8]>>,
+    /// The `command_id` of each queued restart.
+    restarts: Vec<Bytes>,
     components: bool,
 }
 
 impl Outgoing {
     const fn has_exclusive(&self) -> bool {
-        self.restart || self.error.is_some()
+        !self.restarts.is_empty() || self.error.is_some()
     }
 }
 
@@ -86,16 +87,24 @@ impl ServerSession {
         self.outgoing.as_ref()?.packages.offered()
     }
 
-    /// Queues the restart command. It is sent once, in a message of its own.
+    /// Queues the restart command, without an ID. It is sent once, in a message of its own.
     pub fn restart(&mut self) -> Result<(), SendError> {
-        self.require(self.capabilities.has(Bit::AcceptsRestartCommand))?;
-        self.outgoing().restart = true;
-        Ok(())
+        self.restart_with_id(&[])
     }
 
-    /// Whether the restart command is still queued.
-    pub fn restart_pending(&self) -> bool {
-        self.outgoing.as_ref().is_some_and(|outgoing| outgoing.restart)
+    /// Like [`Self::restart`], with an ID for the agent's command status. Use an ID again only to retransmit its
+    /// command.
+    pub fn restart_with_id(&mut self, id: &[u8]) -> Result<(), SendError> {
+        self.require(self.capabilities.has(Bit::AcceptsRestartCommand))?;
+        let restarts = &mut self.outgoing().restarts;
+        if restarts.iter().any(|queued| queued[..] == *id) {
+            return Ok(());
+        }
+        if restarts.len() >= MAX_QUEUED {
+            return Err(SendError::QueueFull);
+        }
+        restarts.push(Bytes::copy_from_slice(id));
+        Ok(())
     }
 
     /// Queues a BAD_REQUEST in a message of its own, to refuse an earlier request such as a CSR.
@@ -137,13 +146,14 @@ impl ServerSession {
         Ok(())
     }
 
-    /// Like [`Self::poll_answer`], but includes everything else that is due. Call it until it returns `None`.
+    /// Returns the next message to send: a pending reply or, on a WebSocket, anything that is due. Call it until it
+    /// returns `None`.
     pub fn poll_reply(&mut self, now: Moment, settings: &SessionSettings) -> Option<Reply> {
         let can_send = self.reply_pending || self.can_push();
         // It is not known which of two agents with one instance_uid would get the reply.
         let ambiguous = self.duplicate_pending || self.sequence.is_interleaved();
         if self.outgoing.is_none() || self.disconnecting || ambiguous || !can_send {
-            return self.poll_answer(now, settings).map(Reply::from);
+            return self.due_answer(now, settings).map(Reply::from);
         }
         let mut reply = Reply::from(Answer {
             uid: self.uid,
@@ -165,7 +175,7 @@ impl ServerSession {
             reply.custom_capabilities.clone_from(&outgoing.custom_capabilities);
         }
         self.reply_pending |= !reply.is_plain();
-        match self.poll_answer(now, settings) {
+        match self.due_answer(now, settings) {
             Some(answer) => Some(Reply { answer, ..reply }),
             None => self.poll_exclusive(reply, settings),
         }
@@ -175,10 +185,14 @@ impl ServerSession {
     fn poll_exclusive(&mut self, mut empty: Reply, settings: &SessionSettings) -> Option<Reply> {
         self.reply_pending = false;
         if let Some(error) = self.outgoing().error.take() {
-            return Some(Reply { error: Some(error), ..empty });
+            return Some(Reply { error: Some(error.into()), ..empty });
         }
         empty.answer.capabilities = settings.announced();
-        std::mem::take(&mut self.outgoing().restart).then_some(Reply { restart: true, ..empty })
+        let restarts = &mut self.outgoing().restarts;
+        if restarts.is_empty() {
+            return None;
+        }
+        Some(Reply { restart: true, command_id: restarts.remove(0), ..empty })
     }
 
     fn due_connection_settings(&mut self, now: Moment, settings: &SessionSettings) -> Option<Bytes> {

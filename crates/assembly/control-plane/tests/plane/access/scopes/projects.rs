@@ -93,6 +93,7 @@ async fn hosts_stay_in_their_scope_and_a_shared_one_is_read_only() {
     let (ant, admin, host) = (&teams.ant.user, &teams.admin, ("PATCH", "/hosts/ant-host"));
     assert_refused(ant, host, json!({ "labels": { "team": "zebra" } }), (403, "out of a scope")).await;
     ant.call_ok("PATCH", host.1, json!({ "labels": { "team": "ant", "disk": "ssd" } })).await;
+    assert_eq!(ant.call_ok("GET", host.1, Value::Null).await["may_change"], true);
     for (project, host) in [("zebra-shop", "ant-host"), ("ant-shop", "zebra-host")] {
         let body = compose(&web(&format!("x-muster: {{placement: {{host: {host}}}}}"), ""));
         let started = admin.call_ok("POST", &format!("/projects/{project}/deployments"), body).await;
@@ -103,6 +104,8 @@ async fn hosts_stay_in_their_scope_and_a_shared_one_is_read_only() {
             .await;
     }
     assert_eq!(ant.call_ok("GET", host.1, Value::Null).await["replicas"], 0);
+    assert_eq!(ant.call_ok("GET", "/hosts", Value::Null).await["items"][0]["may_change"], false);
+    assert_eq!(admin.call_ok("GET", host.1, Value::Null).await["may_change"], true);
     assert_refused(ant, ("POST", "/hosts/ant-host/drain"), json!({}), (403, "outside your scope")).await;
     assert_refused(ant, ("GET", "/hosts/ant-host/log"), Value::Null, (403, "outside your scope")).await;
     assert_refused(

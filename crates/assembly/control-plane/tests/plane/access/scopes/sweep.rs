@@ -98,6 +98,9 @@ fn body(operation: &str, uid: &str, backup: &str) -> Option<Value> {
         "set_backup_schedule" => {
             json!({ "project": "zebra-shop", "volume": "zebra-data", "cron": "0 0 1 1 *" })
         }
+        "start_project_backup" | "plan_start_project_backup" => json!({ "project": "zebra-shop" }),
+        "start_file_restore" | "plan_start_file_restore" => json!({ "backup": backup, "path": "a" }),
+        "start_import" => json!({ "project": "zebra-shop", "volume": "zebra-data" }),
         "start_restore" | "plan_start_restore" => json!({ "backups": [backup] }),
         _ => return None,
     })

@@ -150,8 +150,7 @@ async fn components_8_components_9_an_unknown_hash_is_requested_and_cached_and_t
     server.agent(4).exchange(&server).await;
     for (priority, expected) in [(1, (2, 1)), (-1, (0, 0))] {
         let request = json!({ "config": "all", "selector": "service.name!=agent-2", "priority": priority });
-        let missing =
-            server.admin.checked_preview(&from_value(request).unwrap()).await.unwrap().missing_components;
+        let missing = server.admin.preview(&from_value(request).unwrap()).await.unwrap().missing_components;
         assert_eq!((missing.total, missing.unchecked), expected);
         assert!(missing.agents.iter().all(|agent| agent.components == ["receivers/kafka"]));
     }

@@ -4,7 +4,7 @@ use opamp_proto::wire::{ConnectionSettingsStatus, ConnectionSettingsStatuses};
 use serde_json::json;
 
 use super::{Agent, Server};
-use crate::fixture::{full_report, uid};
+use crate::fixture::{forget_agent, full_report, uid};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rofu_2_rofu_4_rofu_5_agents_trade_a_shared_token_for_their_own_and_are_revoked_singly() {
@@ -23,8 +23,8 @@ async fn rofu_2_rofu_4_rofu_5_agents_trade_a_shared_token_for_their_own_and_are_
         assert_eq!(idle.next().await.unwrap().close_code(), Some(1008), "opened before the revocation");
         drop((socket, idle));
         let server = server.restart().await;
-        server.admin.forget_agent(&uid(1).to_string()).await.unwrap();
-        server.admin.forget_agent(&uid(2).to_string()).await.unwrap();
+        forget_agent(&server.admin, 1).await.unwrap();
+        forget_agent(&server.admin, 2).await.unwrap();
         assert_eq!(first.poll(&server).await.status, 401);
         assert_eq!(server.agent(1).poll(&server).await.status, 401);
         server.admin.revoke_token("1").await.unwrap();

@@ -1,12 +1,11 @@
 //! A deployment waits for the ports that domains send traffic to.
 
-use host_proto::message::Facts;
 use serde_json::{Value, json};
-use testkit::{HelloOptions, ImageBehavior, Machine};
+use testkit::ImageBehavior;
 
 use super::{IngressHost, IngressStatus, NAME, ToServer, web};
 use crate::fixture::{TestServer, simulate};
-use crate::hosting::hosts::{Api, deploy_ok, start_host_with};
+use crate::hosting::hosts::{Api, deploy_ok};
 
 /// Joins a host on which `web:1` and `web:2` listen on port 3000, and `web:3` on port 4000.
 async fn join(server: &TestServer, api: &Api<'_>) -> IngressHost {
@@ -85,29 +84,5 @@ async fn a_domain_that_was_added_by_hand_holds_an_update_unless_it_only_redirect
 
     call_ok(&api, "PATCH", "/domain-rules/www.shop.test", json!({"redirect": NAME})).await;
     deploy_ok(&api, &with_health_check(&stop_first(2))).await;
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn a_host_that_cannot_check_ports_deploys_with_a_warning() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let machine = Machine::named("h1");
-    let facts = Some(Facts { ingress: true, ..machine.facts() });
-    let old_agent = HelloOptions { facts, whole_states: true, ..HelloOptions::default() };
-    let _host = start_host_with(&server, &api.join(&machine).await, &machine, old_agent).await;
-    let compose = web(1, "{name: shop.test, https: false}");
-    let files = json!({"files": [{"name": "compose.yaml", "text": compose}]});
-    let plan = call_ok(&api, "POST", "/projects/shop/plan", files).await;
-    assert!(plan["warnings"].to_string().contains("h1 does not check that new replicas accept"), "{plan}");
-    assert!(!plan["warnings"].to_string().contains("after a reboot"), "{plan}");
-    let ordered = "services: {db: {image: 'db:1', healthcheck: {test: 'true'}}, \
-        web: {image: 'web:1', depends_on: {db: {condition: service_healthy}}}}";
-    let files = json!({"files": [{"name": "compose.yaml", "text": ordered}]});
-    let plan = call_ok(&api, "POST", "/projects/shop/plan", files).await;
-    assert!(plan["warnings"].to_string().contains("after a reboot, h1 starts"), "{plan}");
-    deploy_ok(&api, &compose).await;
     server.stop().await;
 }

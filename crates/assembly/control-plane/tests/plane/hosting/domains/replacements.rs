@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host_proto::desired::{DesiredState, MountSource};
 use host_proto::message::Facts;
-use host_proto::task::backup::BACKUPS_PATH;
+use host_proto::task::backup::{BACKUPS_PATH, LAST_HEADER};
 use host_proto::task::{EXEC_JOBS, JOBS, JobKind, Outcome, TaskResult, sync};
 use host_proto::volume_check::VolumeChecked;
 use host_proto::{ToAgent, ToServer, fake, probe};
@@ -41,9 +41,12 @@ fn mounted_volume(state: &DesiredState) -> Option<String> {
 
 async fn run(work: JobKind, server: SocketAddr, token: &str) -> Outcome {
     if let JobKind::Backup(backup) = work {
-        let line = format!("PUT {BACKUPS_PATH}/{}", backup.backup_id);
+        let line = format!("PATCH {BACKUPS_PATH}/{}", backup.backup_id);
         let bearer = format!("Bearer {token}");
-        Connection::to(server).await.request(&line, &[("authorization", &bearer)], STREAM).await;
+        Connection::to(server)
+            .await
+            .request(&line, &[("authorization", &bearer), (LAST_HEADER, "true")], STREAM)
+            .await;
     }
     Outcome { digest: Some(format!("sha256:{}", hex::encode(Sha256::digest(STREAM)))), ..Outcome::default() }
 }

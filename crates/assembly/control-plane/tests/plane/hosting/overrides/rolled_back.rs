@@ -36,7 +36,8 @@ impl Shop<'_> {
     }
 
     async fn runs_newest_secret(&self) -> bool {
-        self.get("/projects/shop/secrets").await["items"][0]["used_by"] == json!(["web"])
+        let secret = self.get("/projects/shop/secrets").await["items"][0].take();
+        secret["used_by"] == json!(["web"]) && secret["outdated_in"] == json!([])
     }
 
     async fn mounts(&self) -> Vec<String> {

@@ -1,6 +1,6 @@
 //! CI jobs exchange their OIDC token for an API token.
 
-use api::session::sign_in::{CiLogin, CiRule};
+use api_base::session::sign_in::{CiLogin, CiRule};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, from_value, json};

@@ -88,12 +88,6 @@ impl Run {
             let reported = reading.notes.as_ref().and_then(|notes| notes.comparison.as_ref());
             self.comparison =
                 reported.filter(|comparison| Some(comparison.id) == baseline.comparison).cloned();
-            // It has compared with the stopped revision, so it would take the fix for a change.
-            if let Some(comparison) = self.comparison.as_mut().filter(|_| baseline.has_earlier_base)
-                && comparison.is_outdated()
-            {
-                comparison.findings.clear();
-            }
         }
         let timeout =
             baseline.quiet_seconds.map_or(COMPARISON_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
@@ -237,9 +231,6 @@ impl Trial {
         }
         if let Some(comparison) = &run.comparison {
             gaps.extend(comparison.not_compared.iter().cloned());
-            gaps.extend(
-                comparison.is_outdated().then(|| "most values on agents with an old supervisor".to_owned()),
-            );
             notes.extend(comparison.reports.iter().map(|report| format!("The revision {report}.")));
         } else if owes_result && !run.awaits_comparison {
             gaps.push("the content, because a supervisor sent no result".to_owned());

@@ -1,4 +1,9 @@
 //! Finds the symptoms in an updated agent's report: failing exporters, lost volume and streams that have gone quiet.
+//!
+//! A stream that had traffic is awaited. If that traffic was regular for long enough, the wait is two of its periods, the
+//! slowest scrape or the confirmation time, whichever is longest, plus two reports. Any other gets the gate's full wait.
+//! Silence after the wait is a symptom unless the traffic was irregular. An exporter that the revision adds is awaited
+//! too, but is only left unjudged. Processors that hold data back on purpose lengthen every wait.
 
 use std::time::Duration;
 

@@ -1,4 +1,11 @@
 //! Decides a rollout's next step: stop, wait, ask for approval, release a stage or finish.
+//!
+//! An agent that says goodbye has not failed, but a revision can shut agents down in an orderly way too. So until one
+//! agent has run it for the first soak, departures count against it: the rollout stops if at least three have left and
+//! their share exceeds a quarter plus twice that of the other agents. If all have left, the next stage is one agent.
+//!
+//! A settled revision goes to arriving agents without stages, so it must be proven: an agent has passed, and those that
+//! are still missing are a small remainder that would fit in one stage.
 
 use model::time::RunningTime;
 use opamp_proto::InstanceUid;

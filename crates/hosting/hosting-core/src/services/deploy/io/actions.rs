@@ -6,6 +6,7 @@ use hosting_model::hosting::{DeploymentItem, Phase};
 use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::image_update::TrackedImage;
 use hosting_store::trash::{Entry, TrashedProject};
+use scheduler::data_steps::revertible_items;
 use scheduler::migration::may_be_upgrading;
 use store::StoreError;
 
@@ -49,8 +50,9 @@ impl Services {
             .filter(|it| it.phase != Phase::Preparing && may_be_upgrading(&snapshot, it));
         let service =
             upgrading.filter_map(|replica| snapshot.service_of(replica)).map(|it| it.name.clone()).next();
+        let items = snapshot.deployment.iter().flat_map(revertible_items).collect();
         // An abort is never refused.
-        let mut plan = DeploymentPlan { refusals: Vec::new(), ..self.plan_revert(snapshot).await? };
+        let mut plan = DeploymentPlan { refusals: Vec::new(), ..self.plan_revert(snapshot, items).await? };
         plan.warnings.extend(service.map(|service| PlanWarning::AbortsUpgrade { service }));
         Ok(plan)
     }
@@ -66,14 +68,15 @@ impl Services {
         Ok(Changes { lines: Diff::between(from.as_ref(), to.as_ref()).lines, has_other_variables })
     }
 
-    /// Plans the return of the services in the snapshot's deployment to their previous releases.
+    /// Plans the return of a deployment's items to their previous releases.
     pub(crate) async fn plan_revert(
         &self,
         mut snapshot: ProjectSnapshot,
+        items: Vec<DeploymentItem>,
     ) -> Result<DeploymentPlan, StoreError> {
         let removed = self.store.removed_services(snapshot.project.id.clone()).await?;
         snapshot.services.extend(removed.into_iter().map(|removed| removed.service));
-        self.place_and_review(rollback::revert(snapshot), PlanKind::Internal).await
+        self.place_and_review(rollback::revert(snapshot, items), PlanKind::Internal).await
     }
 
     /// Replaces every replica, in the service's update order.

@@ -1,6 +1,7 @@
 //! Stores a plan as a deployment, and wakes those that carry it out.
 
-use hosting_model::hosting::{Deployment, Effect, Release};
+use hosting_model::hosting::{Deployment, Effect, ProjectSnapshot, Release, Service};
+use hosting_model::service::bind;
 use hosting_store::project_sources::NewSource;
 use hosting_store::{NewDeployment, ProjectWrite};
 use server_base::clock;
@@ -77,6 +78,20 @@ impl Services {
         }
     }
 
+    /// Refuses to start containers of a release whose uploads no host could download.
+    pub async fn require_stored_uploads(&self, service: &str, release: &Release) -> Result<(), DeployError> {
+        if release.spec.scale.count() == 0 {
+            return Ok(());
+        }
+        for (subpath, archive) in &release.spec.container.uploads {
+            if !self.store.missing_content(archive.chunks.clone()).await?.is_empty() {
+                let path = bind::relative_path(subpath);
+                return Err(PlanRefusal::UploadMissing { service: service.to_owned(), path }.into());
+            }
+        }
+        Ok(())
+    }
+
     /// The next version of a project's intent, if the plan is an operator's decision.
     async fn next_intent(&self, plan: &DeploymentPlan) -> Result<Option<NewSource>, StoreError> {
         let Some(decision) = plan.decision else { return Ok(None) };
@@ -99,6 +114,12 @@ impl Services {
     ) -> Result<Deployment, DeployError> {
         self.require_no_move(&plan.project.name).await?;
         let before = self.store.project(plan.project.id.as_str()).await?;
+        for planned in plan.changed() {
+            let Some(release) = &planned.release else { continue };
+            if !before.as_ref().is_some_and(|before| has_containers_for(before, &planned.service, release)) {
+                self.require_stored_uploads(&planned.service.name, release).await?;
+            }
+        }
         let new = new_deployment(plan, intent, author, message);
         let deployment = self.store.begin_deployment(new, host_access::audit_entry(entry, plan)).await?;
         let restores_domain =
@@ -122,6 +143,13 @@ impl Services {
         }
         Ok(deployment)
     }
+}
+
+/// Whether a service can change to a release without a new container.
+fn has_containers_for(snapshot: &ProjectSnapshot, service: &Service, next: &Release) -> bool {
+    snapshot.desired(service).release.is_some_and(|running| {
+        running.container_hash == next.container_hash && running.spec.scale.count() >= next.spec.scale.count()
+    })
 }
 
 fn new_deployment(
@@ -160,6 +188,7 @@ fn new_deployment(
         releases,
         items: plan.items(),
         data: plan.data.clone(),
+        plan: Some(plan.to_record()),
         writes,
         created_by: author.to_owned(),
         message: message.to_owned(),

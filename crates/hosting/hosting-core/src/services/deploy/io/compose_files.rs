@@ -60,6 +60,11 @@ impl Services {
         let mut plan = self.plan(project, request).await?;
         plan.require_no_refusals()?;
         self.require_uploads(request).await?;
+        let has_uploads =
+            request.compose.services.iter().any(|service| !service.spec.container.uploads.is_empty());
+        if has_uploads && plan.project.version > 0 {
+            self.store.link_uploads(plan.project.id.clone()).await?;
+        }
         // The preview has made up the IDs of a new project and of new files. Without those, it is the final plan.
         if plan.project.version == 0 || !request.contents.is_empty() {
             let files = self.store_files(project, request, author, entry).await?;
@@ -156,13 +161,18 @@ impl Services {
         known: &[FileVersion],
     ) -> Result<Files, DeployError> {
         let mut files = Files::new();
-        for supplied @ SuppliedFile { kind, name, bytes } in &request.contents {
+        for supplied @ SuppliedFile { kind, bytes, .. } in &request.contents {
+            let name = supplied.stored_name();
             let fingerprint = self.fingerprint(*kind, name, bytes);
-            let mut versions = known.iter().filter(|version| version.kind == *kind && version.name == *name);
-            let id = match versions.find(|version| version.sha256 == fingerprint) {
-                Some(version) => version.id.clone(),
+            let id = match known.iter().find(|version| version.kind == *kind && version.name == name) {
+                Some(version) if version.sha256 == fingerprint => version.id.clone(),
+                Some(_) if supplied.external.is_some() => {
+                    let text =
+                        format!("the secret {name} has another value already; leave it out to use that");
+                    return Err(DeployError::Input(text));
+                }
                 // Any new ID works for a preview: it only has to differ from the stored ones.
-                None => id_generator().file_id()?,
+                _ => id_generator().file_id()?,
             };
             files.insert(supplied.key(), id);
         }
@@ -181,7 +191,8 @@ impl Services {
         let mut ids = id_generator();
         let id = self.store.reserve_project(ids.project_id()?, project.to_owned(), ids.now).await?;
         let mut files = Files::new();
-        for supplied @ SuppliedFile { kind, name, bytes } in &request.contents {
+        for supplied @ SuppliedFile { kind, bytes, .. } in &request.contents {
+            let name = supplied.stored_name();
             let content = Content { project: &id, kind: *kind, name, bytes, author };
             let entry = entry.with_object(format!("{}/{project}/{name}", kind.as_str()));
             let (version, _) = self.store_file(content, AuditEntry { action: "file.set", ..entry }).await?;

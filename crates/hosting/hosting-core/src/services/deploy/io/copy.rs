@@ -34,8 +34,15 @@ impl Services {
         }
         let snapshot = self.project_or_empty(name).await?;
         let NewCopy { plan, services, releases, layout } = copy::create(snapshot, blueprint, &mut ids)?;
+        for release in &releases {
+            let Some(service) = services.iter().find(|service| service.id == release.service_id) else {
+                continue;
+            };
+            self.require_stored_uploads(&service.name, release).await?;
+        }
         let new = NewDeployment {
             items: plan.items(),
+            plan: None,
             project: plan.project,
             source: None,
             expected: Expected::Any,
@@ -69,7 +76,7 @@ impl Services {
                 if stored.iter().any(|(known, ..)| *known == *id) {
                     continue;
                 }
-                let SuppliedFile { kind, name, bytes } =
+                let SuppliedFile { kind, name, bytes, .. } =
                     request.supplied(key).ok_or(StoreError::Missing("file"))?;
                 let content = Content { project, kind: *kind, name, bytes, author: &entry.actor.name };
                 let (version, _) =

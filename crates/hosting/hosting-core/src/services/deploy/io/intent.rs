@@ -12,9 +12,11 @@ use store::StoreError;
 
 use super::rolled_back::values;
 use crate::services::Services;
+use crate::services::allocate::random;
 use crate::services::deploy::intent::{self, MAX_HISTORY, Variables, is_edit};
 use crate::services::deploy::overrides::legacy::{self, LegacyHistory};
 use crate::services::deploy::overrides::{self, DecisionInputs};
+use crate::services::deploy::passwords::with_passwords;
 use crate::services::deploy::validate::{self, RequestInputs};
 use crate::services::deploy::{DeployError, DeploymentPlan, ProjectIntent, ValidatedDeployment, is_removed};
 
@@ -99,6 +101,11 @@ impl Services {
         {
             inputs.rejected_variables = self.rejected_variables(snapshot, current, &saved).await?;
         }
+        let completed = match &current {
+            Some(current) => with_passwords(body, &current.request, &inputs.variables, random::<24>)?,
+            None => None,
+        };
+        let body = completed.as_ref().unwrap_or(body);
         let inputs = RequestInputs { snapshot: snapshot.as_ref(), current, ..inputs };
         let mut request = validate::validate_deployment(project, body, inputs)?;
         if let Some(snapshot) = &snapshot {

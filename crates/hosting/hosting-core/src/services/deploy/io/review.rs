@@ -5,12 +5,9 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use host_proto::desired::{BOOT_ORDER, READY_PORTS, SERVICE_ADDRESSES};
 use host_proto::id::HostId;
-use host_proto::task::backup::DIRECTORIES;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::service::bind::Archive;
-use scheduler::HostView;
 use server_base::blobs::chunks;
 use server_base::clock;
 use store::StoreError;
@@ -23,7 +20,6 @@ use crate::services::deploy::plan::Draft;
 use crate::services::deploy::review::data_steps::DataHistory;
 use crate::services::deploy::review::deletions::{self, Listing};
 use crate::services::deploy::review::domains::{self, IngressInputs};
-use crate::services::deploy::review::old_agents::OldAgents;
 use crate::services::deploy::review::storage::{self, StorageInputs};
 use crate::services::deploy::review::trashed_names::{self, TrashHost};
 use crate::services::deploy::review::{
@@ -55,7 +51,6 @@ impl Services {
         let inputs = ReviewInputs {
             before: &before,
             deploying: &deploying,
-            old_agents: self.old_agents(&placed),
             storage: self.storage_inputs(&placed, &deploying).await?,
             ingress: self.ingress_inputs(&placed.plan, &ingress).await?,
             state_bytes: self.state_bytes(placed.growths.hosts_to_check()).await?,
@@ -68,25 +63,6 @@ impl Services {
         let mut plan = review(placed, appendix, kind, &inputs);
         self.review_kind(&mut plan, &before, kind).await?;
         Ok(plan)
-    }
-
-    fn old_agents(&self, placed: &Placed) -> OldAgents {
-        let names: BTreeSet<&String> =
-            placed.plan.planned.iter().flat_map(|planned| &planned.hosts).collect();
-        let considered: Vec<&HostView> = placed.hosts.iter().collect();
-        let chosen: Vec<&HostView> =
-            placed.hosts.iter().filter(|view| names.contains(&view.host.name)).collect();
-        let without = |feature: &str, hosts: &[&HostView]| {
-            let ids = hosts.iter().map(|view| &view.host.id);
-            ids.filter(|id| self.live.has_feature(id, feature) == Some(false)).cloned().collect()
-        };
-        OldAgents {
-            without_stable_addresses: without(SERVICE_ADDRESSES, &chosen),
-            without_port_checks: without(READY_PORTS, &chosen),
-            without_boot_order: without(BOOT_ORDER, &chosen),
-            // A volume can be on a host without a replica.
-            without_directory_backups: without(DIRECTORIES, &considered),
-        }
     }
 
     async fn storage_inputs(

@@ -104,6 +104,7 @@ fn service_fields(field: Field<'_, ServiceSpec>) -> Outcome {
             backup: |section| optional(section, backup_policy),
             rehearse: replace,
             preview_password: replace,
+            inherited_hashes: replace,
         }
     )
 }

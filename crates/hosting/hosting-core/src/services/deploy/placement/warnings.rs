@@ -99,15 +99,8 @@ impl PlacedService<'_> {
     fn warn_about_host(&self, view: &HostView, warnings: &mut Vec<HostWarning>) {
         let Self { snapshot, release, .. } = *self;
         let host = &view.host.name;
-        let is_outdated = view.host.facts.docker.as_ref().is_some_and(|docker| docker.host_access.is_none());
         let has_replica =
             snapshot.replicas_of(&self.planned.service.id).any(|replica| replica.host_id == view.host.id);
-        if is_outdated && !release.spec.container.engine.is_empty() {
-            warnings.push(HostWarning::IgnoresOptions { host: host.clone() });
-        }
-        if is_outdated && has_replica {
-            warnings.push(HostWarning::DeletesAnonymousVolumes { host: host.clone() });
-        }
         if view.host.facts.published_format && has_replica {
             warnings.push(HostWarning::KeepsOnlyNamedVolumes { host: host.clone() });
         }

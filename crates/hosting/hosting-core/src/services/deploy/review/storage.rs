@@ -11,7 +11,6 @@ use scheduler::storage::{
     Findings, Proposed, desired_order, review, review_declarations, review_schedules, review_stops,
 };
 
-use super::old_agents::OldAgents;
 use super::trashed_names::{self, TrashHost};
 use crate::services::deploy::releases::{ReleaseHistory, current_release, is_stopped};
 use crate::services::deploy::{Change, DeploymentPlan, PlanRefusal, PlanWarning};
@@ -77,7 +76,6 @@ pub(super) fn check(
     snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     inputs: &StorageInputs,
-    old_agents: &OldAgents,
 ) {
     let proposed = proposed(plan, hosts);
     let mut findings = inputs.findings.clone();
@@ -88,8 +86,7 @@ pub(super) fn check(
     }
     findings.destructive.extend(review_schedules(snapshot, &proposed, &inputs.scheduled));
     review_declarations(snapshot, &proposed, &inputs.scheduled, &inputs.backup_targets, &mut findings);
-    let is_outdated = |host: &HostId| old_agents.without_directory_backups.contains(host);
-    findings.warnings.extend(review_stops(snapshot, &proposed, &inputs.scheduled, is_outdated));
+    findings.warnings.extend(review_stops(snapshot, &proposed, &inputs.scheduled));
     // A new volume is a risk if the data that it had may be waiting in the trash.
     if inputs.trash.iter().any(|entry| entry.project == snapshot.project.name && entry.backup().is_none()) {
         findings.destructive.append(&mut findings.new_volumes);

@@ -1,0 +1,75 @@
+//! Adds a database or a volume to a project. Its Git source, if it has one, keeps them among its settings.
+
+use axum::Json;
+use axum::extract::State;
+use hosting::services::apps;
+use hosting_api::services::apps::{Added, Additions};
+use model::Role;
+use serde_json::json;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathParam};
+
+use super::settings::require;
+use super::{Sources, set};
+
+/// Adds databases and volumes to a project. A Git source deploys them with every commit. Any other project stays as it
+/// is: its files are returned, and their redeployment generates the passwords. Requires the operator role.
+#[utoipa::path(post, path = "/projects/{project}/additions", operation_id = "add_to_project", tag = "services",
+    request_body = Additions, params(("project" = String, Path, description = "The project's name.")),
+    responses((status = OK, description = "The source, or the files to deploy.", body = Added)))]
+pub(super) async fn add(
+    State(sources): State<Sources>,
+    caller: Caller,
+    PathParam(project): PathParam,
+    Body(additions): Body<Additions>,
+) -> Result<Json<Added>, ApiError> {
+    caller.require(Role::Operator)?;
+    let is_empty = additions.databases.is_empty() && additions.volumes.is_empty();
+    require(!is_empty, "databases", "name a database or a volume")?;
+    apps::require_not_rolled_back(&sources.store, &project, &additions).await?;
+    let _settings_guard = sources.shared.settings_lock.lock().await;
+    let mut warnings = Vec::from_iter(additions.volumes.iter().map(|path| {
+        format!(
+            "the files that a container has in {path} are not copied into the volume; to keep them, save them before you \
+             confirm: muster exec {project}/SERVICE -- tar -cC {path} . > files.tar"
+        )
+    }));
+    let Some(name) = sources.store.git_source_of(&project).await? else {
+        let mut added = apps::files_with(&sources.store, &project, additions).await?;
+        added.warnings.append(&mut warnings);
+        return Ok(Json(added));
+    };
+    let mut source = super::routes::find(&sources, &name).await?;
+    if source.is_preview() {
+        return Err(ApiError::conflict("a preview gets the databases and volumes of its parent"));
+    }
+    let extensions = &mut source.extensions;
+    let app = &mut extensions.app;
+    let has_additions = app.domain.is_some() || !app.databases.is_empty() || !extensions.volumes.is_empty();
+    // Naming a service would move the earlier additions to it.
+    if let Some(asked) = &additions.service
+        && (has_additions || app.service.is_some())
+        && app.service.as_deref().unwrap_or("web") != asked
+    {
+        let text = format!(
+            "the source adds to one service only; name none, or give {asked} its own in the Compose file"
+        );
+        return Err(ApiError::conflict(text));
+    }
+    // With several services, it must be clear which one gets them. Otherwise every commit would fail.
+    if source.running.has_services && !has_additions && app.service.is_none() {
+        apps::files_with(&sources.store, &project, additions.clone()).await?;
+    }
+    app.service = app.service.take().or(additions.service.clone());
+    for (list, new) in
+        [(&mut app.databases, &additions.databases), (&mut extensions.volumes, &additions.volumes)]
+    {
+        list.extend(new.iter().filter(|item| !list.contains(item)).cloned().collect::<Vec<_>>());
+    }
+    set::prepare_app(&sources, &caller, &source.settings, &source.extensions).await?;
+    source.attempts.restart();
+    let entry = caller.entry("source.add", format!("source/{name}")).with(None, Some(json!(additions)));
+    sources.put(source, entry).await?;
+    Ok(Json(Added { source: Some(name), warnings, ..Added::default() }))
+}
