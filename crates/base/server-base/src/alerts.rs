@@ -15,7 +15,7 @@ use store::StoreError;
 use tokio::time::Instant;
 
 use crate::http::context::Context;
-use crate::status::ConditionSource;
+use crate::status::{ConditionSource, Freshness};
 use crate::tasks::tick;
 use crate::{clock, error_chain};
 
@@ -56,7 +56,10 @@ pub(crate) fn watch(context: &Context, source: Arc<ConditionSource>) {
             let started_at = Instant::now();
             let is_enabled = source_rules.iter().any(|rule| rules.is_enabled(*rule));
             let conditions: Result<Vec<_>, _> = if is_enabled {
-                source.subjects().await.map(|subjects| subjects.iter().flat_map(Subject::problems).collect())
+                source
+                    .subjects(Freshness::Recent)
+                    .await
+                    .map(|subjects| subjects.iter().flat_map(Subject::problems).collect())
             } else {
                 Ok(Vec::new())
             };

@@ -23,13 +23,28 @@ use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::{alerts, error_chain, lock};
 
-/// A result is reused for this many times as long as it took to compute, which bounds the load of a large installation.
+/// A recent result is reused for this many times as long as it took to compute, which bounds the load of a large installation.
 const REUSE_FACTOR: u32 = 10;
 const MAX_REUSE: Duration = Duration::from_secs(30);
 
 /// The subjects of a source that have a condition that is not true, or why it cannot list them.
 type Outcome = Result<Arc<[Subject]>, String>;
 type Evaluate = Box<dyn Fn() -> BoxFuture<'static, Result<Vec<Subject>, String>> + Send + Sync>;
+
+/// How old a result may be.
+#[derive(Debug, Clone, Copy)]
+pub enum Freshness {
+    /// It reflects every change that was stored before the call, as someone who checks their last step expects.
+    Current,
+    /// For readers that ask again soon, such as alerts and metrics.
+    Recent,
+}
+
+struct Evaluation {
+    outcome: Outcome,
+    started_at: Instant,
+    recent_until: Instant,
+}
 
 /// The sources of conditions.
 #[derive(Default)]
@@ -49,8 +64,8 @@ impl std::fmt::Debug for StatusBoard {
 pub(crate) struct ConditionSource {
     pub(crate) rules: Vec<Rule>,
     evaluate: Evaluate,
-    /// The last outcome, and until when it may be reused.
-    latest: tokio::sync::Mutex<Option<(Outcome, Instant)>>,
+    /// Locked during an evaluation, so that all who wait for the next one share it.
+    latest: tokio::sync::Mutex<Option<Evaluation>>,
     /// When each condition that is not true was first seen with its status.
     first_seen: Mutex<BTreeMap<(Rule, String), (Status, RunningTime)>>,
 }
@@ -104,10 +119,17 @@ impl ConditionSource {
         self.rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    pub(crate) async fn subjects(&self) -> Outcome {
+    pub(crate) async fn subjects(&self, freshness: Freshness) -> Outcome {
+        let asked_at = Instant::now();
         let mut latest = self.latest.lock().await;
-        if let Some((outcome, _)) = latest.as_ref().filter(|(_, until)| Instant::now() < *until) {
-            return outcome.clone();
+        if let Some(latest) = latest.as_ref() {
+            let is_fresh = match freshness {
+                Freshness::Current => latest.started_at > asked_at,
+                Freshness::Recent => Instant::now() < latest.recent_until,
+            };
+            if is_fresh {
+                return latest.outcome.clone();
+            }
         }
         let started_at = Instant::now();
         let outcome = (self.evaluate)().await.map(|mut subjects| {
@@ -116,8 +138,8 @@ impl ConditionSource {
             self.note(&subjects);
             subjects.into()
         });
-        *latest =
-            Some((outcome.clone(), Instant::now() + (started_at.elapsed() * REUSE_FACTOR).min(MAX_REUSE)));
+        let recent_until = Instant::now() + (started_at.elapsed() * REUSE_FACTOR).min(MAX_REUSE);
+        *latest = Some(Evaluation { outcome: outcome.clone(), started_at, recent_until });
         outcome
     }
 
@@ -168,17 +190,10 @@ impl StatusBoard {
         lock(&self.sources).values().find(|source| source.rules.contains(&rule)).cloned()
     }
 
-    /// Makes the next reader evaluate a rule again, so that it sees a change that was just stored.
-    pub async fn invalidate(&self, rule: Rule) {
-        if let Some(source) = self.source_of(rule) {
-            *source.latest.lock().await = None;
-        }
-    }
-
     /// Every object with a condition that is not true, and the sources that could not be evaluated, with the error.
-    pub async fn evaluate(&self) -> (Vec<Subject>, Vec<(Vec<Rule>, String)>) {
+    pub async fn evaluate(&self, freshness: Freshness) -> (Vec<Subject>, Vec<(Vec<Rule>, String)>) {
         let sources: Vec<_> = lock(&self.sources).values().cloned().collect();
-        let outcomes = join_all(sources.iter().map(|source| source.subjects())).await;
+        let outcomes = join_all(sources.iter().map(|source| source.subjects(freshness))).await;
         let (mut subjects, mut failures) = (Vec::new(), Vec::new());
         for (source, outcome) in sources.iter().zip(outcomes) {
             match outcome {
@@ -192,7 +207,10 @@ impl StatusBoard {
     /// The rules whose last evaluation failed.
     pub fn failing_rules(&self) -> Vec<Rule> {
         let has_failed = |source: &&Arc<ConditionSource>| {
-            source.latest.try_lock().is_ok_and(|latest| matches!(*latest, Some((Err(_), _))))
+            source
+                .latest
+                .try_lock()
+                .is_ok_and(|latest| matches!(*latest, Some(Evaluation { outcome: Err(_), .. })))
         };
         lock(&self.sources).values().filter(has_failed).flat_map(|source| &source.rules).copied().collect()
     }
@@ -261,7 +279,7 @@ pub(crate) async fn show(
     if !context.status.is_complete() {
         return Err(ApiError::unavailable("the server is starting its checks", Duration::from_secs(1)));
     }
-    let (mut subjects, failures) = context.status.evaluate().await;
+    let (mut subjects, failures) = context.status.evaluate(Freshness::Current).await;
     subjects.retain(|subject| subject.owner.is_in(caller.scope()));
     remove_restatements(&mut subjects);
     subjects.extend(failures.iter().map(|(rules, _)| unchecked(rules)));
@@ -273,4 +291,36 @@ pub(crate) async fn show(
         items.extract_if(.., |(health, _)| *health == Health::Inactive).map(|(_, item)| item).collect();
     let health = items.first().map_or(Health::Healthy, |(health, _)| *health).into();
     Ok(Json(json::Status { health, items: items.into_iter().map(|(_, item)| item).collect(), notices }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_status_never_predates_its_request_and_waiting_readers_share_an_evaluation() {
+        let runs = Arc::new(AtomicU32::new(0));
+        let counter = runs.clone();
+        let source = ConditionSource {
+            rules: Vec::new(),
+            evaluate: Box::new(move || {
+                counter.fetch_add(1, Ordering::Relaxed);
+                tokio::time::sleep(Duration::from_secs(1)).map(|()| Ok(Vec::new())).boxed()
+            }),
+            latest: tokio::sync::Mutex::default(),
+            first_seen: Mutex::default(),
+        };
+        let runs_after = async |readers: usize, freshness| {
+            join_all((0..readers).map(|_| source.subjects(freshness))).await;
+            runs.load(Ordering::Relaxed)
+        };
+
+        assert_eq!(runs_after(1, Freshness::Recent).await, 1);
+        assert_eq!(runs_after(1, Freshness::Recent).await, 1);
+        assert_eq!(runs_after(1, Freshness::Current).await, 2);
+        // The first starts an evaluation that may miss the changes of the other nine, who share the next.
+        assert_eq!(runs_after(10, Freshness::Current).await, 4);
+    }
 }

@@ -13,6 +13,7 @@ use model::condition::Subject;
 use model::hold::HoldKind;
 use server_base::Context;
 use server_base::cluster::Cluster;
+use server_base::status::Freshness;
 use store::StoreError;
 
 use super::process::Process;
@@ -66,7 +67,7 @@ impl Snapshot {
             std::fs::metadata(name).map_or(0, |file| file.len())
         };
         let firing = store.current_alerts().await?.into_iter().filter(|it| it.state() == State::Firing);
-        let (subjects, failures) = base.status.evaluate().await;
+        let (subjects, failures) = base.status.evaluate(Freshness::Recent).await;
         Ok(Self {
             subjects,
             unchecked: failures.into_iter().flat_map(|(rules, _)| rules).collect(),

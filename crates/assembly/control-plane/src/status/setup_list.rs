@@ -168,7 +168,6 @@ async fn change(
     let action = if dismissed { "setup.dismiss" } else { "setup.undismiss" };
     context.base.store.record_action(caller.entry(action, format!("setup/{name}"))).await?;
     context.base.store.put_setting(item.setting(), dismissed.to_string()).await?;
-    context.base.status.invalidate(Rule::SetupIncomplete).await;
     context.base.hub.alerts_changed();
     Ok(Json(load(&context).await?))
 }
