@@ -260,6 +260,9 @@ async fn schedules_and_requests_copy_the_files_only_after_the_dump_has_ended() {
 
     shop.hosts[0].is_gate_open.send_replace(false);
     let started = shop.post("/project-backups", json!({ "project": "shop" })).await;
+    let has_begun = async || (shop.items("/backups").await.len() > 3).then_some(());
+    within(Duration::from_mins(1), "the dump", poll_until_some(has_begun)).await;
+    // Time for a wrong step to show. A slow machine can only miss one.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(shop.items("/backups").await.len(), 4, "only the dump has begun");
     assert_eq!(shop.operator.call("POST", "/project-backups", json!({ "project": "shop" })).await.0, 409);
