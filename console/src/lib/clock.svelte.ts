@@ -4,6 +4,8 @@ import { api } from './api';
 class Clock {
   /** The server's time in ms, good to a second. */
   now = $state(Date.now());
+  /** The timer never ends, and so outlives the globals of a test run. */
+  readonly #page = document;
 
   constructor() {
     setInterval(() => this.tick(), 1000);
@@ -11,7 +13,7 @@ class Clock {
 
   tick(): void {
     // A hidden tab keeps still; the first tick after it is shown again puts every age right.
-    if (!document.hidden) this.now = Date.now() + api.skew;
+    if (!this.#page.hidden) this.now = Date.now() + api.skew;
   }
 }
 
