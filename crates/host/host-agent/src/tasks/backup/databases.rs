@@ -20,6 +20,7 @@ const READ_LOCKS: (i64, i64) = (123, 2);
 /// A lock that is held for longer is taken to be permanent, as with `locking_mode = EXCLUSIVE`.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 const ATTEMPTS: usize = 5;
+pub(super) const SQLITE_MIN_PAGE_BYTES: u64 = 512;
 /// Files of BadgerDB, Lucene and Prometheus.
 const MARKERS: [&str; 3] = ["KEYREGISTRY", "write.lock", "chunks_head"];
 /// Extensions of Bolt, H2, DuckDB, Firebird and LMDB.
@@ -88,29 +89,43 @@ pub(super) fn copy_sqlite(
     Err(io::Error::other("this SQLite database changed during each copy; use the stop mode"))
 }
 
-/// Finds a database that cannot be copied while it runs. It opens only files that may be one: those with a database's
-/// extension or a journal, and those that have changed `since`.
+/// Finds a database that cannot be copied while it runs.
 pub(super) fn needing_stop(root: &Path, except: &[PathBuf], since: Option<SystemTime>) -> Option<PathBuf> {
+    if let Some(database) = open_database(root, &root.symlink_metadata().ok()?, since) {
+        return Some(database);
+    }
     let except: Vec<PathBuf> = except.iter().map(|it| root.join(it)).collect();
-    let mut pending = vec![root.to_owned()];
-    while let Some(path) = pending.pop() {
-        let Some(stat) = path.symlink_metadata().ok().filter(|_| !except.contains(&path)) else { continue };
-        if markers().any(|it| path.ends_with(it)) {
-            return Some(path);
-        }
-        if stat.is_dir() {
-            pending.extend(path.read_dir().into_iter().flatten().flatten().map(|it| it.path()));
-            continue;
-        }
-        if let Some(database) = database_of_journal(&path).filter(|it| needs_stop(it)) {
-            return Some(database);
-        }
-        let may_be_in_use = has_database_extension(&path) || has_changed(&stat, since);
-        if may_be_in_use && needs_stop(&path) {
-            return Some(path);
+    let mut directories = vec![root.to_owned()];
+    while let Some(directory) = directories.pop() {
+        for entry in directory.read_dir().into_iter().flatten().flatten() {
+            let path = entry.path();
+            if except.contains(&path) {
+                continue;
+            }
+            let Ok(stat) = entry.metadata() else { continue };
+            if let Some(database) = open_database(&path, &stat, since) {
+                return Some(database);
+            }
+            if stat.is_dir() {
+                directories.push(path);
+            }
         }
     }
     None
+}
+
+/// The database that a file belongs to, if that needs a stop. It opens only files that may be one: those with a
+/// database's extension or a journal, and those of an SQLite file's size that have changed `since`.
+fn open_database(path: &Path, stat: &std::fs::Metadata, since: Option<SystemTime>) -> Option<PathBuf> {
+    if path.file_name().is_some_and(|name| markers().any(|it| name == it)) {
+        return Some(path.to_owned());
+    }
+    if let Some(database) = database_of_journal(path).filter(|it| needs_stop(it)) {
+        return Some(database);
+    }
+    let may_be_sqlite = stat.len().is_multiple_of(SQLITE_MIN_PAGE_BYTES) && has_changed(stat, since);
+    let may_be_in_use = stat.is_file() && (may_be_sqlite || has_database_extension(path));
+    (may_be_in_use && needs_stop(path)).then(|| path.to_owned())
 }
 
 fn markers() -> impl Iterator<Item = &'static str> {
@@ -164,6 +179,24 @@ mod tests {
             std::fs::write(root.join(name), content).unwrap();
         }
         assert_eq!(needing_stop(root, &[], None), None);
+        let mut page = b"SQLite format 3\0".to_vec();
+        page.resize(1024, 0);
+        let state = root.join("queue/state");
+        std::fs::write(&state, page).unwrap();
+        assert_eq!(needing_stop(root, &[], None), None);
+        let writer = File::options().write(true).open(&state).unwrap();
+        let (l_type, l_whence) = (libc::F_WRLCK.try_into().unwrap(), 0);
+        fcntl(
+            &writer,
+            FcntlArg::F_OFD_SETLK(&libc::flock { l_type, l_whence, l_start: 0, l_len: 0, l_pid: 0 }),
+        )
+        .unwrap();
+        assert_eq!(needing_stop(root, &[], None), Some(state.clone()));
+        let bolt = root.join("state.bolt");
+        std::fs::write(&bolt, "pages").unwrap();
+        assert_eq!(needing_stop(&bolt, &[], None), Some(bolt.clone()));
+        std::fs::remove_file(state).unwrap();
+        std::fs::remove_file(bolt).unwrap();
         std::fs::write(root.join("queue/CURRENT"), "MANIFEST-000001").unwrap();
         assert_eq!(needing_stop(root, &[], None), Some(root.join("queue/CURRENT")));
         assert_eq!(needing_stop(root, &["queue".into()], None), None);

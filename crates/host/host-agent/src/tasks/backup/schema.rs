@@ -13,7 +13,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use sha2::{Digest as _, Sha256};
 
-use super::databases::{copy_sqlite, has_database_extension, open_regular};
+use super::databases::{SQLITE_MIN_PAGE_BYTES, copy_sqlite, has_database_extension, open_regular};
 
 /// Apps keep these files near the top, above any number of uploads.
 const MAX_DEPTH: usize = 4;
@@ -25,7 +25,6 @@ const VERSION_WORDS: [&str; 3] = ["version", "upgrade", "migrations"];
 const BUSY_WORDS: [&str; 4] = ["log", "lock", "pid", "check"];
 /// A larger database takes too long to copy.
 const MAX_SQLITE_BYTES: u64 = 2 << 30;
-const SQLITE_MIN_PAGE_BYTES: u64 = 512;
 const MAX_MIGRATION_ROWS: usize = 100_000;
 
 /// The fingerprint of a file, and those of its tables.
