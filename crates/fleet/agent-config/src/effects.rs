@@ -156,6 +156,15 @@ impl Effect {
         }
     }
 
+    /// The exporters and receivers that a lost pipeline of `current` takes with it. Other effects have no parts.
+    pub fn parts(&self, current: &Outline) -> Vec<Self> {
+        let Self::LostPipeline(name) = self else { return Vec::new() };
+        let Some(lost) = current.pipelines.get(name) else { return Vec::new() };
+        let exporter = |id: &String| Self::LostExporter { pipeline: name.clone(), id: id.clone() };
+        let receiver = |id: &String| Self::LostReceiver { pipeline: name.clone(), id: id.clone() };
+        lost.exporters.keys().map(exporter).chain(lost.receivers.keys().map(receiver)).collect()
+    }
+
     /// Whether an outline has the thing that this effect takes away.
     pub fn takes_from(&self, outline: &Outline) -> bool {
         let find = |name: &String| outline.pipelines.get(name);

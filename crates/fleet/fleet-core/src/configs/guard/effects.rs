@@ -199,13 +199,21 @@ impl Configs {
             open.push(Effect::UnknownConfig);
         }
         open.dedup();
-        open.retain(|effect| {
+        let is_open = |effect: &Effect| {
             let is_prevented =
                 state.effective.get(&uid).is_some_and(|effective| effect.is_prevented(&current, effective));
             !is_prevented
                 && !is_confirmed(&state, plan, uid, tracker, effect)
                 && !is_undone(plan, uid, effect)
-        });
+        };
+        // A rollback excuses the loss of its revision's pipelines, but not of what a layer has added to them.
+        if open.iter().any(|effect| matches!(effect, Effect::LostLayer(_)) && is_open(effect)) {
+            let undone = open.iter().filter(|effect| is_undone(plan, uid, effect));
+            let parts: Vec<_> = undone.flat_map(|effect| effect.parts(&current)).collect();
+            open.extend(parts);
+            open.sort_unstable();
+        }
+        open.retain(is_open);
         state.set_open(uid, open.clone());
         if open.is_empty() {
             if !capabilities.has(Bit::ReportsRemoteConfig) {
