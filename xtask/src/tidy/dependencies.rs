@@ -16,6 +16,7 @@ pub(crate) const PURE: &[&str] = &[
     "hosting-model",
     "redact",
     "compose",
+    "detect",
     "agent-config",
 ];
 

@@ -41,6 +41,7 @@ pub(crate) const LAYERS: &[(&str, Layer)] = &[
     ("fleet", Layer::Level(7)),
     ("fleet-cli", Layer::Level(6)),
     ("hosting-model", Layer::Level(3)),
+    ("detect", Layer::Level(3)),
     ("compose", Layer::Level(4)),
     ("scheduler", Layer::Level(4)),
     ("hosting-store", Layer::Level(4)),

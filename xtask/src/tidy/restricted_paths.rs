@@ -110,6 +110,10 @@ fn may_bypass_the_simulation(file: &SourceFile) -> bool {
 }
 
 fn not_pure(file: &SourceFile) -> bool {
+    // An example is a program around its crate.
+    if file.path.contains("/examples/") {
+        return true;
+    }
     not_attempts(file) && !file.crate_name().is_some_and(|name| PURE.contains(&name))
 }
 
