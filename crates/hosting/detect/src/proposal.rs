@@ -105,6 +105,8 @@ pub enum Value {
     OwnUrl,
     /// The web service's host name.
     OwnHost,
+    /// All of the web service's host names, with commas between them, or `*` while it has no domain.
+    OwnHosts,
     /// The app does not start without it, and only the user knows it.
     Needed,
     /// Only the user knows it, and the app may start without it. It is listed, and not set.
