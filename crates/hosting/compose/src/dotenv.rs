@@ -44,9 +44,19 @@ pub enum Format {
     Lossless,
 }
 
-/// Parses the text that sets a project's variables. A value can refer only to earlier lines.
+/// Parses the text that sets a project's variables. A value can refer only to earlier lines, and to the variables that
+/// Muster defines.
 pub fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, InvalidDotenv> {
-    parse(text, Format::Lossless, &BTreeMap::<String, String>::new())
+    parse(text, Format::Lossless, &KeepReferences)
+}
+
+/// Leaves the variables that Muster defines for each deployment to resolve.
+struct KeepReferences;
+
+impl Lookup for KeepReferences {
+    fn get(&self, name: &str) -> Option<String> {
+        super::variables::is_defined_by_muster(name).then(|| format!("${{{name}}}"))
+    }
 }
 
 /// Parses an env file. Variables in values come from `env` and from earlier lines. A name without `=` takes its value

@@ -14,7 +14,7 @@ const MAX_NAME_LEN: usize = 256;
 /// Interpolation state.
 pub(super) struct Interpolator<'a> {
     pub(super) env: &'a dyn Lookup,
-    /// Variables that were not set and had no default.
+    /// Variables that were not set and had no default. If a required one is missing, only that.
     pub(super) unset: BTreeSet<String>,
     /// Remaining output budget, in bytes.
     pub(super) budget: usize,
@@ -94,6 +94,7 @@ impl Interpolator<'_> {
                 Some(value) => Ok(value),
                 None => {
                     let reason = self.expand_nested(word, depth + 1)?;
+                    self.unset = BTreeSet::from([name.to_owned()]);
                     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
                     Err(format!("the variable {name} must be set{reason}"))
                 }

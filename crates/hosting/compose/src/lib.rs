@@ -44,6 +44,7 @@ mod security;
 mod service;
 mod shell;
 mod values;
+pub mod variables;
 mod walk;
 
 pub use build::{Build, Builder};
@@ -238,7 +239,8 @@ pub fn references(input: &Input<'_>) -> Result<Vec<Reference>, Vec<Problem>> {
         Some(_) | None => return Err(problems.into_list()),
     };
     let mut list: BTreeSet<Reference> = recorder.into_references().into_iter().collect();
-    let root = read::tree(input, &mut problems);
+    let resolver = variables::Resolver::provisional(input);
+    let root = read::tree(&Input { env: &resolver, ..*input }, &mut problems);
     let file = |path: &str, kind, keys: [&str; 2]| {
         let cursor = keys.iter().try_fold(root.clone()?, |cursor, key| cursor.get(key))?;
         let location = problems.format_position(cursor.get("file")?.position);

@@ -45,6 +45,8 @@ pub struct Problem {
     pub priority: Priority,
     /// The message, with a suggested fix.
     pub text: String,
+    /// The variable whose lack is the cause.
+    pub unset_variable: Option<String>,
 }
 
 /// `compose.yaml:3:5: error: services.web.build: …`
@@ -117,12 +119,28 @@ impl<'a> Problems<'a> {
     }
 
     pub(super) fn warn_unset(&mut self, position: Position, path: &str, name: &str) {
-        self.push(
-            position,
-            path,
-            Some(Priority::Low),
-            format!("the variable {name} is not set and becomes empty"),
-        );
+        let text = format!("the variable {name} is not set and becomes empty");
+        self.push_unset(position, path, Some(Priority::Low), text, name);
+    }
+
+    /// Reports a variable that the files require.
+    pub(super) fn error_unset(&mut self, position: Position, path: &str, text: String, name: &str) {
+        self.push_unset(position, path, None, text, name);
+    }
+
+    fn push_unset(
+        &mut self,
+        position: Position,
+        path: &str,
+        warning: Option<Priority>,
+        text: String,
+        name: &str,
+    ) {
+        let index = self.list.len();
+        self.push(position, path, warning, text);
+        if let Some((_, problem)) = self.list.get_mut(index) {
+            problem.unset_variable = Some(name.to_owned());
+        }
     }
 
     /// Adds an error that concerns the project as a whole.
@@ -135,6 +153,7 @@ impl<'a> Problems<'a> {
             severity: Severity::Error,
             priority: Priority::Normal,
             text: text.into(),
+            unset_variable: None,
         };
         self.errors += 1;
         self.list.push((Position::default(), problem));
@@ -198,6 +217,7 @@ impl<'a> Problems<'a> {
             severity,
             priority,
             text,
+            unset_variable: None,
         };
         self.list.push((position, problem));
     }
@@ -216,6 +236,7 @@ impl<'a> Problems<'a> {
                 severity: if self.errors > 0 { Severity::Error } else { Severity::Warning },
                 priority: Priority::Low,
                 text: format!("{} more problems are not shown", self.dropped),
+                unset_variable: None,
             });
         }
         list

@@ -8,6 +8,7 @@ use hosting_model::service::{Rehearse, TelemetryRole, is_name};
 use super::environment::EnvFiles;
 use super::problem::Problems;
 use super::service::{Context, ParsedService, check_name, service, unsupported};
+use super::variables::Resolver;
 use super::walk::{Cursor, quoted};
 use super::{Build, Input, MAX_SERVICES, Project, build, check, files, keys, networks, read};
 
@@ -24,6 +25,19 @@ struct Sections {
 
 /// Parses a project. Problems may have been reported even if it returns `Some`.
 pub(super) fn project(
+    input: &Input<'_>,
+    env_files: &EnvFiles<'_>,
+    problems: &mut Problems<'_>,
+) -> Option<Project> {
+    let resolver = match env_files {
+        EnvFiles::Provided(_) => Resolver::new(input),
+        EnvFiles::Recording(_) => Resolver::provisional(input),
+    };
+    resolved(&Input { env: &resolver, ..*input }, env_files, problems)
+}
+
+/// Like [`project`], for an input whose variables include those that Muster defines.
+pub(super) fn resolved(
     input: &Input<'_>,
     env_files: &EnvFiles<'_>,
     problems: &mut Problems<'_>,
@@ -155,7 +169,9 @@ fn services(
 /// Returns the profiles that the services declare, ignoring errors.
 pub(super) fn profiles(input: &Input<'_>) -> BTreeSet<String> {
     let mut problems = Problems::new(input.files);
-    let services = read::tree(input, &mut problems).and_then(|root| root.get("services"));
+    let resolver = Resolver::provisional(input);
+    let root = read::tree(&Input { env: &resolver, ..*input }, &mut problems);
+    let services = root.and_then(|root| root.get("services"));
     let entries = services.map(|cursor| cursor.entries(&mut problems)).unwrap_or_default();
     entries.iter().flat_map(|(_, cursor)| service_profiles(cursor, &mut problems)).collect()
 }

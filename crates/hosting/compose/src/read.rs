@@ -316,7 +316,11 @@ impl InterpolationPass<'_, '_> {
         let text = match interpolator.expand(&scalar.text) {
             Ok(text) => text,
             Err(reason) => {
-                self.problems.error_at(node.position, &self.path.join("."), reason);
+                let path = self.path.join(".");
+                match interpolator.unset.pop_first() {
+                    Some(name) => self.problems.error_unset(node.position, &path, reason, &name),
+                    None => self.problems.error_at(node.position, &path, reason),
+                }
                 String::new()
             }
         };

@@ -8,6 +8,7 @@ use super::*;
 
 mod apps;
 mod building;
+mod defined_variables;
 mod examples;
 mod features;
 mod hostile;

@@ -22,7 +22,7 @@ mod tests;
 mod valkey;
 mod version;
 
-pub use app::AppDatabase;
+pub use app::{AppDatabase, ConnectionPart};
 pub use detect::{embeds_database, holds_database, is_auxiliary, is_client, is_database};
 pub use further_mount::FurtherMount;
 use host_proto::task::masking::DumpFormat;

@@ -118,6 +118,11 @@ impl Store {
         self.read_cached(domains).await
     }
 
+    /// The domains of one project that were added outside its Compose files.
+    pub async fn manual_domains(&self, project: ProjectId) -> Result<Vec<(ServiceId, Domain)>, StoreError> {
+        self.read(move |reader| manual_domains_of(&reader.conn, project.as_str())).await
+    }
+
     /// Applies changes in one transaction. Durable.
     pub async fn write_ingress(
         &self,
@@ -172,12 +177,16 @@ pub(super) fn claim(conn: &Connection, project: &ProjectId, adds: bool) -> Resul
 
 /// The domains of one project, as this transaction sees them.
 fn domains_of(conn: &Connection, project: &str) -> Result<Domains, StoreError> {
-    let sql = "SELECT m.service_id, m.spec FROM service s JOIN manual_domain m ON m.service_id = s.id
-               WHERE s.project_id = ?1";
     Ok(Domains {
         projects: projects::load_without_secrets(conn, project)?.into_iter().map(Arc::new).collect(),
-        manual: json::rows(&mut conn.prepare_cached(sql)?, [project], manual)?,
+        manual: manual_domains_of(conn, project)?,
     })
+}
+
+fn manual_domains_of(conn: &Connection, project: &str) -> Result<Vec<(ServiceId, Domain)>, StoreError> {
+    let sql = "SELECT m.service_id, m.spec FROM service s JOIN manual_domain m ON m.service_id = s.id
+               WHERE s.project_id = ?1";
+    json::rows(&mut conn.prepare_cached(sql)?, [project], manual)
 }
 
 fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {

@@ -63,7 +63,9 @@ async fn start(
     let (project, services) = (project_name(&name)?, &context.services);
     let (deployment, needed) = context.read_deployment(&caller, &project, &body).await?;
     let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
-    let body = deployment.intent.effective();
+    let entry = caller.entry("project.set-variables", format!("project/{project}"));
+    services.save_generated(&project, &deployment, entry).await?;
+    let body = Deploy { variables: deployment.variables.clone(), ..deployment.intent.effective() };
     let is_trusted = context.is_trusted_build(&caller, &project).await?;
     for needed in needed {
         if needed.task.is_some() || needed.image().is_some() {

@@ -36,6 +36,7 @@ use utoipa_axum::router::OpenApiRouter;
 pub(crate) use views::subjects;
 
 use crate::context::Context;
+use crate::services::addresses::follow_domains;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
@@ -68,7 +69,8 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Dom
     Ok(Json(DomainList { items }))
 }
 
-/// Adds a domain to a service. Later deployments keep it. Requires the operator role.
+/// Adds a domain to a service. Later deployments keep it. A project whose variables refer to the service's address is
+/// redeployed. Requires the operator role.
 #[utoipa::path(post, path = "/domains", operation_id = "add_domain", tag = "ingress", request_body = NewDomain,
     responses((status = CREATED, description = "The domain.", body = Domain)))]
 async fn add(
@@ -145,6 +147,7 @@ pub(super) async fn add_domain(
         extend_changes(rows, &new, (vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
     };
     context.services.ingress.update(decide).await?;
+    follow_domains(context, caller, &body.project).await?;
     let snapshot = context.services.ingress.snapshot().await?;
     let added = views::domains(context, &snapshot).into_iter().find(|item| item.id() == new.to_string());
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
@@ -209,6 +212,7 @@ async fn remove(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let old = parse(&name, query.only(&["path"])?.get("path")).map_err(|_| domain_not_found(&name))?;
+    let mut project = None;
     let decide = |rows: &IngressRows| {
         let claims = rows.domains.claims().into_iter().filter(|claim| claim.domain.key() == old.key());
         let claim =
@@ -219,12 +223,16 @@ async fn remove(
                 "{old} is in the Compose file of {owner}; remove it there and deploy"
             )));
         }
+        project = Some(claim.project.project.name.clone());
         let entry = caller
             .entry("domain.remove", format!("domain/{old}"))
             .with(Some(json!({"service": owner, "domain": claim.domain})), None);
         Ok((vec![IngressWrite::RemoveDomain(old.clone())], Some(entry)))
     };
     context.services.ingress.update(decide).await?;
+    if let Some(project) = project {
+        follow_domains(&context, &caller, &project).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

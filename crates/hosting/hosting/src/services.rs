@@ -1,6 +1,7 @@
 //! Routes for projects, deployments, services, their files and their logs.
 
 pub(crate) mod actions;
+pub(crate) mod addresses;
 mod adoption;
 pub mod apps;
 mod canary;

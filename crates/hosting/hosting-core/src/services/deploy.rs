@@ -13,6 +13,7 @@ mod build_arguments;
 mod copy;
 mod draft;
 mod error;
+mod generated;
 mod history;
 mod host_access;
 mod ids;

@@ -12,6 +12,39 @@ pub struct AppDatabase {
     pub url_variable: &'static str,
     /// With `PASSWORD` in place of the password.
     pub(super) url: &'static str,
+    /// JDBC takes the user and the password apart from the URL.
+    pub(super) jdbc_url: Option<&'static str>,
+    pub(super) port: u16,
+    pub(super) user: &'static str,
+    pub(super) database: &'static str,
+}
+
+/// Something that an app needs to connect to a database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectionPart {
+    Url,
+    Host,
+    Port,
+    User,
+    Password,
+    Database,
+    JdbcUrl,
+}
+
+impl ConnectionPart {
+    /// The part whose variables end in `name`.
+    pub fn named(name: &str) -> Option<Self> {
+        match name {
+            "URL" => Some(Self::Url),
+            "HOST" => Some(Self::Host),
+            "PORT" => Some(Self::Port),
+            "USER" => Some(Self::User),
+            "PASSWORD" => Some(Self::Password),
+            "DATABASE" => Some(Self::Database),
+            "JDBC_URL" => Some(Self::JdbcUrl),
+            _ => None,
+        }
+    }
 }
 
 impl AppDatabase {
@@ -35,7 +68,28 @@ impl AppDatabase {
 
     /// The app's connection variable, as a line of `environment`.
     pub fn connection(self) -> String {
-        let password = format!("${{{}:?}}", self.password_variable());
-        format!("{}: \"{}\"", self.url_variable, self.url.replace("PASSWORD", &password))
+        format!("{}: \"{}\"", self.url_variable, self.url_with(&self.password_reference()))
+    }
+
+    /// What stands for its password in a Compose file.
+    pub fn password_reference(self) -> String {
+        format!("${{{}:?}}", self.password_variable())
+    }
+
+    /// `None` if this database has no such part.
+    pub fn part(self, part: ConnectionPart, password: &str) -> Option<String> {
+        Some(match part {
+            ConnectionPart::Url => self.url_with(password),
+            ConnectionPart::Host => self.name().to_owned(),
+            ConnectionPart::Port => self.port.to_string(),
+            ConnectionPart::User => self.user.to_owned(),
+            ConnectionPart::Password => password.to_owned(),
+            ConnectionPart::Database => self.database.to_owned(),
+            ConnectionPart::JdbcUrl => self.jdbc_url?.to_owned(),
+        })
+    }
+
+    fn url_with(self, password: &str) -> String {
+        self.url.replace("PASSWORD", password)
     }
 }

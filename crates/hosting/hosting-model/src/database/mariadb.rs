@@ -22,6 +22,10 @@ pub(super) const PROFILE: Profile = Profile {
         service_keys: APP_SERVICE,
         url_variable: "DATABASE_URL",
         url: "mysql://app:PASSWORD@mariadb:3306/app",
+        jdbc_url: Some("jdbc:mariadb://mariadb:3306/app"),
+        port: 3306,
+        user: "app",
+        database: "app",
     }),
     ..mysql::PROFILE
 };

@@ -1,7 +1,7 @@
 //! How to recognise, dump and restore MongoDB.
 
 use super::profile::{Profile, Upgrades};
-use super::{Series, options};
+use super::{AppDatabase, Engine, Series, options};
 use crate::ContainerSpec;
 
 pub(super) const PROFILE: Profile = Profile {
@@ -25,8 +25,30 @@ pub(super) const PROFILE: Profile = Profile {
         is_in_place,
         advice: |from| Some(format!("its featureCompatibilityVersion must be that of {from} first")),
     }),
+    app: Some(AppDatabase {
+        engine: Engine::MongoDb,
+        service_keys: APP_SERVICE,
+        url_variable: "MONGODB_URI",
+        url: "mongodb://app:PASSWORD@mongodb:27017/app?authSource=admin",
+        jdbc_url: None,
+        port: 27017,
+        user: "app",
+        database: "app",
+    }),
     ..Profile::new("MongoDB", "mongod", include_str!("mongodb.sh"), |_| "/data/db")
 };
+
+// The check connects to 127.0.0.2, because the temporary server that sets up a new volume listens only on 127.0.0.1. It
+// avoids mongosh, which would start Node.js every five seconds.
+const APP_SERVICE: &str = r#"    image: mongo:8.0
+    environment:
+      MONGO_INITDB_ROOT_USERNAME: app
+      MONGO_INITDB_DATABASE: app
+      MONGO_INITDB_ROOT_PASSWORD_FILE: /run/secrets/mongodb-password
+    volumes: ["mongodb-data:/data/db"]
+    healthcheck:
+      test: ["CMD", "bash", "-c", "exec 3<>/dev/tcp/127.0.0.2/27017"]
+"#;
 
 fn is_replica_set_member(container: &ContainerSpec) -> bool {
     options::words(container).any(|word| word == "--replSet")

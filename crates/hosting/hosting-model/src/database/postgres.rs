@@ -36,6 +36,10 @@ pub(super) const PROFILE: Profile = Profile {
         service_keys: APP_SERVICE,
         url_variable: "DATABASE_URL",
         url: "postgresql://app:PASSWORD@postgres:5432/app",
+        jdbc_url: Some("jdbc:postgresql://postgres:5432/app"),
+        port: 5432,
+        user: "app",
+        database: "app",
     }),
     ..Profile::new("PostgreSQL", "postgres", include_str!("postgres.sh"), image_volume)
 };

@@ -13,6 +13,10 @@ pub(super) const PROFILE: Profile = Profile {
         service_keys: APP_SERVICE,
         url_variable: "REDIS_URL",
         url: "redis://default:PASSWORD@valkey:6379",
+        jdbc_url: None,
+        port: 6379,
+        user: "default",
+        database: "0",
     }),
     ..redis::PROFILE
 };

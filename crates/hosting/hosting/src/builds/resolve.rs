@@ -129,6 +129,7 @@ fn build_ignored_warning(service: &compose::Service) -> Problem {
         priority: compose::Priority::Normal,
         text: "ignored: the image is pulled, not built; to build it, pass --build or set pull_policy: build"
             .to_owned(),
+        unset_variable: None,
     }
 }
 

@@ -14,8 +14,8 @@ use super::intent::Variables;
 use super::{ProjectIntent, ValidatedDeployment};
 use crate::services::secret_values::{is_credential, is_public_name};
 
-pub(super) fn pass(intent: &ProjectIntent, compose: &mut compose::Project) {
-    pass_to(&intent.request, &intent.project_variables, compose);
+pub(super) fn pass(intent: &ProjectIntent, parsed: &mut ValidatedDeployment) {
+    pass_to(&intent.request, &intent.resolved_variables(parsed), &mut parsed.compose);
 }
 
 /// `compose` is what `request` says.
@@ -48,7 +48,7 @@ pub(super) fn new_secrets(
     if !new.is_empty()
         && let Ok(mut before) = ValidatedDeployment::parse(project, &previous.effective())
     {
-        pass(previous, &mut before.compose);
+        pass(previous, &mut before);
         new = &new - &secrets_in_images(previous, &before.compose);
     }
     let risk = |(service, name): &(String, String)| {

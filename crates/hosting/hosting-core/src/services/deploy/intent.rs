@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::SecretSource;
+use compose::variables::MANUAL_DOMAINS_VARIABLE;
 use hosting_api::services::source::{Commit, ProjectSource};
 use hosting_api::services::{Deploy, TextFile};
 use hosting_model::hosting::DeploymentId;
@@ -12,6 +13,7 @@ use hosting_store::project_sources::{NewSource, StoredSource, VariableChanges};
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 
+use super::ValidatedDeployment;
 use super::overrides::Overrides;
 
 /// How many of a project's deployments are searched, and can be undone.
@@ -50,6 +52,12 @@ pub struct ProjectIntent {
     /// The project variables that change when this version is stored.
     #[serde(skip)]
     pub(super) variable_changes: VariableChanges,
+    /// Those among them that were generated for it.
+    #[serde(skip)]
+    pub(super) generated: VariableChanges,
+    /// The domains that its services had outside the files, as the value of [`MANUAL_DOMAINS_VARIABLE`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) manual_domains: String,
 }
 
 impl ProjectIntent {
@@ -92,9 +100,24 @@ impl ProjectIntent {
 
     /// Returns the request with the project's variables applied.
     pub fn effective(&self) -> Deploy {
-        let mut request = self.request.clone();
+        self.with_variables(self.request.clone())
+    }
+
+    /// Any request with this version's variables applied.
+    pub(super) fn with_variables(&self, mut request: Deploy) -> Deploy {
         request.variables.extend(self.project_variables.clone());
+        if !self.manual_domains.is_empty() {
+            request.variables.insert(MANUAL_DOMAINS_VARIABLE.to_owned(), self.manual_domains.clone());
+        }
         request
+    }
+
+    /// Whether a Compose file, an env file or the value of a variable has this text.
+    pub(super) fn mentions(&self, text: &str) -> bool {
+        let request = &self.request;
+        let files = request.files.iter().map(|file| &file.text).chain(request.env_files.values());
+        let values = request.variables.values().chain(self.project_variables.values());
+        files.chain(values).any(|written| written.contains(text))
     }
 
     pub(super) fn has_file(&self, name: &str) -> bool {
@@ -102,12 +125,20 @@ impl ProjectIntent {
     }
 
     /// Passes the project's variables to the services that ask for all of them.
-    pub(super) fn pass_variables(&self, compose: &mut compose::Project) {
-        for service in compose.services.iter_mut().filter(|service| service.project_variables) {
-            for (name, value) in &self.project_variables {
+    pub(super) fn pass_variables(&self, parsed: &mut ValidatedDeployment) {
+        let resolved = self.resolved_variables(parsed);
+        for service in parsed.compose.services.iter_mut().filter(|service| service.project_variables) {
+            for (name, value) in &resolved {
                 service.spec.container.env.entry(name.clone()).or_insert_with(|| value.clone());
             }
         }
+    }
+
+    /// The project's variables, with the values that their references have in `parsed`.
+    pub(super) fn resolved_variables(&self, parsed: &ValidatedDeployment) -> Variables {
+        let mut variables = parsed.variables.clone();
+        variables.retain(|name, _| self.project_variables.contains_key(name));
+        variables
     }
 
     /// Remembers the variables that hold secrets, so that an export omits them.
@@ -167,6 +198,7 @@ pub(super) fn is_edit(body: &Deploy) -> bool {
 pub(super) fn export(project: &str, stored: &StoredSource) -> Result<ProjectSource, StoreError> {
     let intent = ProjectIntent::parse(stored)?;
     let mut request = intent.effective();
+    request.variables.remove(MANUAL_DOMAINS_VARIABLE);
     let mut omitted = Vec::new();
     for name in &intent.secret_variables {
         if request.variables.remove(name).is_some() {

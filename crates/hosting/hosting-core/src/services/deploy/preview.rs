@@ -42,6 +42,7 @@ pub(super) fn confine(compose: &mut compose::Project) -> Result<(), DeployError>
                 severity: Severity::Warning,
                 priority: Priority::Normal,
                 text: format!("a preview gets no host access, so it runs without {access}"),
+                unset_variable: None,
             });
         }
     }

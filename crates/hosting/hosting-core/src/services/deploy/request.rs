@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use compose::variables::{Resolver, is_defined_by_muster};
 use compose::{ConfigSource, Priority, Problem, SecretSource, Severity, SourceFile};
 use host_proto::id::FileId;
 use hosting_api::adoption::Adopt;
@@ -12,6 +13,7 @@ use hosting_model::hosting::{FileKind, FileVersion, ProjectKind, Risk};
 use hosting_model::service::{MountSource, ServiceSpec, bind, has_byte_order_mark};
 
 use super::host_access::{self, MissingHostAccess};
+use super::intent::Variables;
 use super::missing_inputs::{Absent, RecordingLookup};
 use super::overrides::Resolution;
 use super::{DeployError, PlanRefusal, PlanWarning, ProjectIntent, binds};
@@ -26,6 +28,8 @@ pub(crate) type Files = BTreeMap<FileKey, FileId>;
 pub struct ValidatedDeployment {
     pub compose: compose::Project,
     pub contents: Vec<SuppliedFile>,
+    /// The variables of the request and the project, with their references resolved.
+    pub variables: BTreeMap<String, String>,
     /// The project's intent once this is deployed.
     pub intent: ProjectIntent,
     pub(super) resolution: Resolution,
@@ -95,9 +99,11 @@ impl ValidatedDeployment {
         compose.warnings.splice(0..0, byte_order_marks(&body.secret_files));
         let missing_host_access = host_access::grant(&mut compose, body);
         let upload_files = body.upload_files.iter().map(|(path, files)| (bind::subpath(path), files.clone()));
+        let resolved = resolve_variables(&Resolver::new(&input), &compose, body);
         Ok(Self {
-            contents: supplied_files(&compose, body)?,
+            contents: supplied_files(&compose, body, &resolved)?,
             compose,
+            variables: resolved,
             intent: ProjectIntent::default(),
             resolution: Resolution::default(),
             warnings: Vec::new(),
@@ -153,7 +159,26 @@ pub(crate) fn mounted_files(spec: &ServiceSpec) -> impl Iterator<Item = FileKey>
     })
 }
 
-fn supplied_files(compose: &compose::Project, body: &Deploy) -> Result<Vec<SuppliedFile>, DeployError> {
+/// The values of the request's variables, and of those of Muster's that a secret is made from.
+fn resolve_variables(resolver: &dyn compose::Lookup, compose: &compose::Project, body: &Deploy) -> Variables {
+    let mounted = compose.secrets.iter().map(|secret| &secret.source);
+    let builds = compose.services.iter().filter_map(|service| service.build.as_ref());
+    let mut names: Vec<&String> = body.variables.keys().collect();
+    for source in mounted.chain(builds.flat_map(|build| build.secrets.values())) {
+        if let SecretSource::Variable(name) = source
+            && is_defined_by_muster(name)
+        {
+            names.push(name);
+        }
+    }
+    names.into_iter().filter_map(|name| Some((name.clone(), resolver.get(name)?))).collect()
+}
+
+fn supplied_files(
+    compose: &compose::Project,
+    body: &Deploy,
+    variables: &Variables,
+) -> Result<Vec<SuppliedFile>, DeployError> {
     let mut files = Vec::new();
     for secret in &compose.secrets {
         let name = secret.name.clone();
@@ -161,7 +186,7 @@ fn supplied_files(compose: &compose::Project, body: &Deploy) -> Result<Vec<Suppl
         let bytes = match &secret.source {
             SecretSource::File(path) => decode_file(&body.secret_files, path)?,
             SecretSource::Variable(variable) => {
-                let Some(value) = body.variables.get(variable) else {
+                let Some(value) = variables.get(variable) else {
                     let text =
                         format!("the secret {name} requires the variable {variable}, which is not set");
                     return Err(DeployError::Input(text));
@@ -210,5 +235,6 @@ fn byte_order_marks(files: &BTreeMap<String, String>) -> impl Iterator<Item = Pr
         severity: Severity::Warning,
         priority: Priority::Serious,
         text: "the byte order mark is part of the secret; save the file as UTF-8 without one".to_owned(),
+        unset_variable: None,
     })
 }

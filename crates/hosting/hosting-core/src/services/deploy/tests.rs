@@ -3,6 +3,7 @@
 mod build_arguments;
 mod missing_inputs;
 mod overrides;
+mod references;
 mod rollbacks;
 mod untouched;
 

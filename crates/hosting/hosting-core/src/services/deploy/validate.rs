@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use compose::app::OVERRIDE_FILE;
+use compose::variables::unresolved_reference;
 use hosting_api::services::{Deploy, TextFile};
 use hosting_model::database::AppDatabase;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::states::OverrideKind;
 use hosting_store::project_sources::{StoredSource, VariableChanges};
 
+use super::generated::{self, Random};
 use super::intent::{Variables, is_edit};
 use super::overrides::{self, Overrides, Resolution, is_removed};
 use super::rejected::{self, RejectedVariables};
@@ -30,6 +32,10 @@ pub(crate) struct RequestInputs<'a> {
     /// The version of the intent that a redeploy request refers to.
     pub(crate) redeployed: Option<StoredSource>,
     pub(crate) variables: Variables,
+    /// As [`compose::variables::manual_domains_value`] writes them.
+    pub(crate) manual_domains: String,
+    /// For generated variables.
+    pub(crate) random: Option<Random>,
     /// Loaded for an edit.
     pub(crate) rejected_variables: RejectedVariables,
     /// Loaded if the request sets variables or names a deployment.
@@ -42,7 +48,9 @@ pub(crate) fn validate_deployment(
     inputs: RequestInputs<'_>,
 ) -> Result<ValidatedDeployment, DeployError> {
     let mut intent = requested_intent(project, body, inputs.redeployed.as_ref())?;
-    intent.project_variables = apply_variable_changes(inputs.variables, &intent.variable_changes)?;
+    let saved = apply_variable_changes(inputs.variables, &intent.variable_changes)?;
+    intent.project_variables.clone_from(&saved);
+    intent.manual_domains = inputs.manual_domains;
     let mut previous = inputs.current.unwrap_or_default();
     // A removed project returns as a whole.
     let was_removed = inputs.snapshot.is_some_and(is_removed);
@@ -58,17 +66,20 @@ pub(crate) fn validate_deployment(
         rejected::hold_variables(project, &inputs.rejected_variables, &previous, &mut intent, &mut warnings);
         intent.edited_variables = rejected::differing(&previous.project_variables, &intent.project_variables);
     }
+    let kind = super::preview::kind_to_deploy(project, inputs.snapshot)?;
+    generated::fill(kind, project, &mut intent, &saved, inputs.random)?;
     let pending = inputs.pending_commit.as_ref();
     let resolution = resolve_commit(project, body, pending, &previous, &mut intent, &mut warnings);
     let mut parsed = parse_keeping_access(project, intent.effective(), inputs.snapshot, &resolution)?;
+    require_resolved(&intent, &parsed)?;
     intent.note_secret_variables(&parsed.compose);
-    intent.pass_variables(&mut parsed.compose);
+    intent.pass_variables(&mut parsed);
 
-    build_arguments::pass(&intent, &mut parsed.compose);
+    build_arguments::pass(&intent, &mut parsed);
     if body.redeploy.is_none() {
         warn_about_overridden_variables(&intent, &mut warnings);
     }
-    warn_about_shadowed_variables(&intent, &parsed.compose, &mut warnings);
+    warn_about_shadowed_variables(&intent, &parsed, &mut warnings);
     if pending.is_none() && !parsed.compose.services.iter().any(|service| service.project_variables) {
         warn_about_unused_variables(&intent, &parsed.compose, &mut warnings);
     }
@@ -83,6 +94,22 @@ pub(crate) fn validate_deployment(
     }
     parsed.risks.extend(build_arguments::new_secrets(project, &intent, &parsed.compose, &previous));
     Ok(ValidatedDeployment { intent, resolution, warnings, ..parsed })
+}
+
+/// No service may get a reference or a placeholder as its value.
+fn require_resolved(intent: &ProjectIntent, parsed: &ValidatedDeployment) -> Result<(), DeployError> {
+    if let Some(name) = generated::lacking(parsed).next() {
+        return Err(DeployError::Input(format!("no value was generated for {name}; write its name in full")));
+    }
+    for (name, value) in intent.resolved_variables(parsed) {
+        if let Some(reference) = unresolved_reference(&value) {
+            return Err(DeployError::Input(format!(
+                "{name} refers to {reference}, which has no value; add that database or a domain for that service, or \
+                 give a default, as in ${{{reference}:-VALUE}}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Resolves the overrides, and names any commit that the request leads to.
@@ -170,11 +197,11 @@ fn keep_additions(
 /// An added database's URL must not give way to a variable: a `.env` often has one for the developer's machine.
 fn warn_about_shadowed_variables(
     intent: &ProjectIntent,
-    compose: &compose::Project,
+    parsed: &ValidatedDeployment,
     warnings: &mut Vec<PlanWarning>,
 ) {
     let request = &intent.request;
-    for (name, value) in &intent.project_variables {
+    for (name, value) in &intent.resolved_variables(parsed) {
         let database = AppDatabase::all().find(|database| {
             database.url_variable == name
                 && request.files.iter().any(|file| file.text.contains(&database.connection()))
@@ -187,7 +214,7 @@ fn warn_about_shadowed_variables(
         if texts.any(|text| references.iter().any(|reference| text.contains(reference))) {
             continue;
         }
-        for service in &compose.services {
+        for service in &parsed.compose.services {
             if service.spec.container.env.get(name).is_some_and(|own| own != value) {
                 let (service, name) = (service.name.clone(), name.clone());
                 warnings.push(match database {
@@ -242,6 +269,10 @@ fn warn_about_unused_variables(
 ) {
     let request = &intent.request;
     for (name, value) in &intent.variable_changes {
+        // Another variable may be what uses it.
+        if intent.mentions(&format!("${{{name}")) {
+            continue;
+        }
         let mut builds = compose.services.iter().flat_map(|service| &service.build);
         if builds.any(|build| build.recipe.args.contains_key(name)) {
             continue;

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use compose::variables::manual_domains_value;
 use host_proto::id::ProjectId;
 use hosting_api::services::Deploy;
 use hosting_api::services::source::{ProjectOrigin, ProjectSource};
 use hosting_model::hosting::{Deployment, DeploymentId, ProjectSnapshot};
 use hosting_store::Store;
 use hosting_store::project_sources::{StoredSource, VariableChanges};
-use store::StoreError;
+use store::{AuditEntry, StoreError};
 
+use super::id_generator;
 use super::rolled_back::values;
 use crate::services::Services;
 use crate::services::allocate::random;
@@ -91,6 +93,10 @@ impl Services {
             None => None,
         };
         let mut inputs = RequestInputs { redeployed, variables: values(&saved), ..RequestInputs::default() };
+        inputs.random = Some(random::<32>);
+        if let Some(snapshot) = &snapshot {
+            inputs.manual_domains = self.manual_domains(snapshot).await?;
+        }
         if let Some(redeploy) = &body.redeploy
             && (!redeploy.variables.is_empty() || redeploy.deployment.is_some())
         {
@@ -112,6 +118,42 @@ impl Services {
             self.resolve_secrets(snapshot, &mut request, is_edit(body)).await?;
         }
         Ok(request)
+    }
+
+    /// The domains that a project's services have outside its files.
+    async fn manual_domains(&self, snapshot: &ProjectSnapshot) -> Result<String, StoreError> {
+        let manual = self.store.manual_domains(snapshot.project.id.clone()).await?;
+        let named = manual.iter().filter_map(|(id, domain)| {
+            let service = snapshot.services.iter().find(|service| service.id == *id)?;
+            Some((service.name.as_str(), domain))
+        });
+        Ok(manual_domains_value(named))
+    }
+
+    /// Whether a project runs with variables that its domains have changed since.
+    pub async fn has_outdated_addresses(&self, project: &str) -> Result<bool, StoreError> {
+        let Some(snapshot) = self.store.project(project).await? else { return Ok(false) };
+        if is_removed(&snapshot) {
+            return Ok(false);
+        }
+        let Some(current) = current_intent(&self.store, &snapshot).await? else { return Ok(false) };
+        Ok(current.depends_on_domains(project, self.manual_domains(&snapshot).await?))
+    }
+
+    /// Saves the values that were generated for a request before it is deployed, because a build can use them.
+    pub async fn save_generated(
+        &self,
+        project: &str,
+        request: &ValidatedDeployment,
+        entry: AuditEntry,
+    ) -> Result<(), StoreError> {
+        let generated = request.intent.generated.clone();
+        if generated.is_empty() {
+            return Ok(());
+        }
+        let mut ids = id_generator();
+        let id = self.store.reserve_project(ids.project_id()?, project.to_owned(), ids.now).await?;
+        self.store.change_project_variables(id, generated, entry).await
     }
 
     /// Validates `changes` and returns the project's variables with them applied.

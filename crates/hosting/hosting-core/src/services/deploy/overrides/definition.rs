@@ -77,13 +77,27 @@ impl ProjectIntent {
         self.definitions_of(project, self.request.clone())
     }
 
+    /// Whether other manual domains would change one of its services.
+    pub(in crate::services::deploy) fn depends_on_domains(
+        &self,
+        project: &str,
+        manual_domains: String,
+    ) -> bool {
+        if manual_domains == self.manual_domains || !self.mentions("MUSTER_") {
+            return false;
+        }
+        let mut next = self.clone();
+        next.manual_domains = manual_domains;
+        next.definitions(project) != self.definitions(project)
+    }
+
     /// The services of any request under this version's project variables. Empty if it is invalid.
     pub(super) fn definitions_of(&self, project: &str, mut request: Deploy) -> Definitions {
         request.allow_host_access = false;
-        request.variables.extend(self.project_variables.clone());
+        let request = self.with_variables(request);
         let Ok(mut parsed) = ValidatedDeployment::parse(project, &request) else { return Definitions::new() };
-        self.pass_variables(&mut parsed.compose);
-        build_arguments::pass_to(&request, &self.project_variables, &mut parsed.compose);
+        self.pass_variables(&mut parsed);
+        build_arguments::pass_to(&request, &self.resolved_variables(&parsed), &mut parsed.compose);
         parsed.definitions(&request)
     }
 
