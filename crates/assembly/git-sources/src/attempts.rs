@@ -1,17 +1,19 @@
 //! The attempts of a source, and what is derived from them. Pure. Only `machine::next` changes a stage.
 
+pub(crate) mod backlog;
 pub(crate) mod machine;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::states::{SourcePhase, SourceState};
-use model::RunningTime;
+use model::{RunningTime, WallTime};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use self::backlog::Backlog;
 use crate::SyncError;
 use crate::ci::{Ci, CiState};
 use crate::configs::AppliedConfigs;
@@ -36,6 +38,8 @@ pub(crate) struct Attempt {
     /// `None` unless the source waits for CI.
     pub(crate) ci: Option<Ci>,
     pub(crate) warnings: Vec<String>,
+    /// What Muster proposes for a commit without a Compose file, with the reasons.
+    pub(crate) proposal: Vec<String>,
     /// The deployment that it started, or whose fate it shares.
     pub(crate) deployment: Option<String>,
     /// Assignments with the revision that each should reach.
@@ -154,6 +158,35 @@ pub(crate) struct Attempts {
     pub(crate) configs: AppliedConfigs,
     /// The builds that may be running.
     pub(crate) builds: Vec<String>,
+    /// The tip of the branch at the last poll.
+    pub(crate) tip: Option<String>,
+    pub(crate) backlog: Backlog,
+    /// Set while a person keeps it from following its branch.
+    pub(crate) pause: Option<Pause>,
+    /// A commit that was rolled back before a person gave another. Resuming the source does not bring it back.
+    rolled_back: Option<String>,
+    /// When the forge's token expires, if the forge has said so.
+    pub(crate) token_expires_at: Option<WallTime>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Pause {
+    pub(crate) by: String,
+    pub(crate) since: RunningTime,
+    /// Without one, the source deploys nothing.
+    pub(crate) pin: Option<Pin>,
+}
+
+/// The commit that a person has given a source.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Pin {
+    pub(crate) commit: String,
+    /// The branch that has it. For a promoted commit, that is staging's.
+    pub(crate) branch: String,
+    /// The source that it was promoted from.
+    pub(crate) staging: Option<String>,
+    /// Staging's images, by the fingerprint of their inputs. If they are given, nothing is built.
+    pub(crate) images: Option<BTreeMap<String, String>>,
 }
 
 /// What decides the fate of a commit that was applied.
@@ -181,6 +214,29 @@ impl Attempts {
 
     pub(crate) fn synced_commit(&self) -> Option<&String> {
         self.all().rfind(|attempt| attempt.has_run)?.commit.as_ref()
+    }
+
+    pub(crate) fn pin(&self) -> Option<&Pin> {
+        self.pause.as_ref()?.pin.as_ref()
+    }
+
+    /// Whether it is paused without a commit to deploy.
+    pub(crate) fn is_halted(&self) -> bool {
+        self.pause.is_some() && self.pin().is_none()
+    }
+
+    /// That of the current attempt, unless a pause keeps it from going on. A deployment that has started is not stopped.
+    pub(crate) fn state(&self) -> (SourceState, SourcePhase) {
+        if self.is_halted() && self.current.stage != Stage::Deploying {
+            return (SourceState::Superseded, SourcePhase::Paused);
+        }
+        self.current.state()
+    }
+
+    /// The tip of the branch, if the current attempt is for another commit.
+    pub(crate) fn other_tip(&self) -> Option<&String> {
+        let commit = self.current.commit.as_ref()?;
+        self.tip.as_ref().filter(|tip| *tip != commit)
     }
 
     /// Whether the current commit is the synced one.
@@ -241,6 +297,7 @@ impl Attempts {
     /// New settings get an attempt of their own, which has no commit yet.
     pub(crate) fn restart(&mut self) {
         self.unreachable = None;
+        self.token_expires_at = None;
         self.begin(Attempt::default());
     }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use hosting_model::hosting::{Risk, RiskKind};
+use hosting_model::states::CheckState;
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
 
@@ -88,6 +89,14 @@ impl Ci {
         (state != CiState::Cleared).then_some(reason)
     }
 
+    /// Whether a preview has waited long enough. It is there to try a commit whatever the result, and waits only because
+    /// CI may be building its images.
+    pub(super) fn has_ended(&self, now: RunningTime) -> bool {
+        let is_running = |check: &Check| check.state == CheckState::Running;
+        let limit = if self.checks.iter().any(is_running) { STUCK_AFTER } else { START_GRACE };
+        now.since(self.since) >= limit
+    }
+
     /// How long to wait before asking again.
     pub(super) fn poll_interval(&self, now: RunningTime) -> Duration {
         let (fastest, slowest) = POLL_INTERVALS;
@@ -110,8 +119,6 @@ fn list(names: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use hosting_model::states::CheckState;
-
     use super::*;
 
     #[test]

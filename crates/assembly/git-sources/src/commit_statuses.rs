@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use hosting_model::hosting::DeploymentState;
-use hosting_model::states::{OverrideKind, SourcePhase};
+use hosting_model::states::SourcePhase;
 use model::RunningTime;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -14,13 +14,15 @@ use tokio::sync::mpsc;
 use super::calls::LocalApi;
 use super::follow::SourceTask;
 use super::forge::{CommitStatus, Forge, Posted, StatusState};
+use super::running::ManualRollback;
 use super::{StoredSource, project};
 
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(5));
 /// How long after a commit was first seen its CI may still be about to start.
 const CI_START: Duration = Duration::from_mins(10);
-/// How many commits can wait for a forge that is down.
+/// How many commits are kept, to be posted when a forge is back or to be marked as rolled back.
 const MAX_COMMITS: usize = 50;
+const CLOSE_ATTEMPTS: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -36,19 +38,17 @@ enum CommitOutcome {
 impl CommitOutcome {
     /// `None` while there is nothing to say, as before its checks have passed.
     fn of(source: &StoredSource) -> Option<Self> {
-        let (attempt, origin) = (&source.attempts.current, &source.running.origin);
+        let attempt = &source.attempts.current;
         if source.attempts.runs() {
-            let is_undone =
-                origin.overrides.iter().any(|entry| entry.kind == OverrideKind::RolledBack.as_str());
-            let is_its_commit = origin.commit.as_ref().map(|commit| &commit.id) == attempt.commit.as_ref();
             // It runs, whatever becomes of new settings, until an operator rolls it back.
-            return Some(if is_undone && is_its_commit { Self::RolledBack } else { Self::Done });
+            return Some(if source.is_undone() { Self::RolledBack } else { Self::Done });
         }
         match attempt.state().1 {
             SourcePhase::Fetching | SourcePhase::WaitingForCi | SourcePhase::CiFailed => None,
-            SourcePhase::WaitingForApproval => Some(Self::NeedsApproval),
             SourcePhase::RolledBack => Some(Self::RolledBack),
             SourcePhase::Failed => Some(Self::Failed),
+            _ if source.attempts.state().1 == SourcePhase::Paused => Some(Self::Replaced),
+            SourcePhase::WaitingForApproval => Some(Self::NeedsApproval),
             SourcePhase::Synced | SourcePhase::Superseded => Some(Self::Replaced),
             _ => Some(Self::Deploying),
         }
@@ -67,7 +67,7 @@ impl CommitOutcome {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Commit {
+struct Commit {
     id: String,
     branch: String,
     since: RunningTime,
@@ -79,13 +79,47 @@ pub(super) struct Commit {
     is_followed: bool,
 }
 
+/// A source's state, as the forge is to see it.
+pub(super) struct Report {
+    commit: Option<Commit>,
+    rollback: Option<ManualRollback>,
+}
+
+impl Report {
+    pub(super) fn of(source: &StoredSource) -> Self {
+        Self { commit: Commit::of(source), rollback: source.running.manual_rollback() }
+    }
+}
+
 /// The newest commit is the last.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Commits(Vec<Commit>);
 
 impl Commits {
-    fn update(&mut self, commit: Option<Commit>) {
-        let Some(commit) = commit else { return };
+    fn update(&mut self, report: Report) {
+        if let Some(commit) = report.commit {
+            self.set_newest(commit);
+        }
+        if let Some(rollback) = report.rollback {
+            self.roll_back(&rollback);
+        }
+    }
+
+    /// Marks the commits that a rollback has undone, apart from the newest, which its attempt speaks for.
+    fn roll_back(&mut self, rollback: &ManualRollback) {
+        let position = |id: &String| self.0.iter().position(|commit| commit.id == *id);
+        let Some(last) = position(&rollback.from) else { return };
+        let first = rollback.to.as_ref().and_then(position).map_or(last, |target| (target + 1).min(last));
+        let end = (last + 1).min(self.0.len() - 1);
+        for commit in self.0.iter_mut().take(end).skip(first) {
+            if commit.outcome == Some(CommitOutcome::Done) {
+                commit.outcome = Some(CommitOutcome::RolledBack);
+                commit.is_followed = false;
+            }
+        }
+    }
+
+    fn set_newest(&mut self, commit: Commit) {
         match self.0.last_mut() {
             Some(newest) if newest.id == commit.id => {
                 if commit.outcome.is_some() {
@@ -103,15 +137,15 @@ impl Commits {
     /// Forgets the earlier commits about which all has been said.
     fn prune(&mut self) {
         let Some(newest) = self.0.pop() else { return };
-        self.0.retain(Commit::is_open);
+        self.0.retain(|commit| commit.is_open() || commit.outcome == Some(CommitOutcome::Done));
         self.0.drain(..self.0.len().saturating_sub(MAX_COMMITS));
         self.0.push(newest);
     }
 }
 
 impl Commit {
-    /// The source's current attempt, as the forge is to see it.
-    pub(super) fn of(source: &StoredSource) -> Option<Self> {
+    /// The source's current attempt.
+    fn of(source: &StoredSource) -> Option<Self> {
         let attempt = &source.attempts.current;
         Some(Self {
             id: attempt.commit.clone()?,
@@ -126,10 +160,16 @@ impl Commit {
     }
 
     fn leave_behind(&mut self) {
-        self.is_followed = self.deployment.is_some();
-        if !self.is_followed
-            && matches!(self.outcome, Some(CommitOutcome::Deploying | CommitOutcome::NeedsApproval))
-        {
+        // After a rollback by hand, its deployment still counts as done.
+        self.is_followed = self.deployment.is_some() && self.outcome != Some(CommitOutcome::RolledBack);
+        if !self.is_followed {
+            self.abandon();
+        }
+    }
+
+    fn abandon(&mut self) {
+        self.is_followed = false;
+        if matches!(self.outcome, Some(CommitOutcome::Deploying | CommitOutcome::NeedsApproval)) {
             self.outcome = Some(CommitOutcome::Replaced);
         }
     }
@@ -155,10 +195,12 @@ impl Commit {
 }
 
 /// `changes` has each attempt that the source stores.
-pub(super) async fn run(task: &SourceTask, mut changes: mpsc::UnboundedReceiver<Option<Commit>>) {
+pub(super) async fn run(task: &SourceTask, mut changes: mpsc::UnboundedReceiver<Report>) {
     let Some(forge) = &task.forge else { return };
-    let stored = task.sources.store.commit_statuses(task.source.name.clone()).await.ok().flatten();
-    let mut commits: Commits = stored.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    if !task.source.is_preview() && task.source.attempts.token_expires_at.is_none() {
+        forge.probe_token().await;
+    }
+    let mut commits = load(task).await;
     let mut stored = commits.clone();
     let (shortest, longest) = RETRY_DELAYS;
     let mut delay = shortest;
@@ -182,6 +224,27 @@ pub(super) async fn run(task: &SourceTask, mut changes: mpsc::UnboundedReceiver<
         commits.prune();
         store(task, &commits, &mut stored).await;
     }
+}
+
+/// Ends the pending statuses of a preview that is about to be removed. A forge that is down delays that only briefly.
+pub(super) async fn close(task: &SourceTask) {
+    let Some(forge) = &task.forge else { return };
+    let mut commits = load(task).await;
+    let mut stored = commits.clone();
+    commits.0.iter_mut().for_each(Commit::abandon);
+    for _ in 0..CLOSE_ATTEMPTS {
+        post(task, forge, &mut commits).await;
+        if !commits.0.iter().any(Commit::is_open) {
+            break;
+        }
+        tokio::time::sleep(RETRY_DELAYS.0).await;
+    }
+    store(task, &commits, &mut stored).await;
+}
+
+async fn load(task: &SourceTask) -> Commits {
+    let stored = task.sources.store.commit_statuses(task.source.name.clone()).await.ok().flatten();
+    stored.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
 }
 
 async fn store(task: &SourceTask, commits: &Commits, stored: &mut Commits) {
@@ -232,5 +295,40 @@ fn status<'a>(task: &SourceTask, commit: &'a Commit, outcome: CommitOutcome) -> 
         link: format!("{}{page}", task.sources.console_url()),
         may_get_pipeline: clock::now().since(commit.since) < CI_START,
         is_preview: source.is_preview(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use CommitOutcome::{Done, RolledBack};
+
+    use super::*;
+
+    fn report(id: &str, outcome: Option<CommitOutcome>, rollback: Option<ManualRollback>) -> Report {
+        let commit = Commit {
+            id: id.to_owned(),
+            branch: "main".to_owned(),
+            since: RunningTime(0),
+            deployment: outcome.map(|_| id.to_owned()),
+            rollout: None,
+            outcome,
+            posted: outcome,
+            is_followed: false,
+        };
+        Report { commit: Some(commit), rollback }
+    }
+
+    #[test]
+    fn a_rollback_by_hand_marks_each_commit_that_it_undoes_while_a_newer_one_waits() {
+        let mut commits = Commits::default();
+        for id in ["a", "b", "c"] {
+            commits.update(report(id, Some(Done), None));
+            commits.prune();
+        }
+        let rollback = ManualRollback { from: "c".to_owned(), to: Some("a".to_owned()) };
+        commits.update(report("d", None, Some(rollback)));
+        let outcomes: Vec<_> = commits.0.iter().map(|commit| commit.outcome).collect();
+        assert_eq!(outcomes, [Some(Done), Some(RolledBack), Some(RolledBack), None]);
+        assert!(commits.0[1..].iter().all(|commit| !commit.is_followed), "its deployment would say Deployed");
     }
 }

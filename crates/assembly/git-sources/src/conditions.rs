@@ -1,14 +1,18 @@
 //! The condition of a Git source. Its text omits the reasons for a failure, which can quote files and logs.
 
 use hosting_model::states::{SourcePhase, SourceState};
+use model::WallTime;
 use model::alert::Rule;
 use model::condition::{Condition, Subject};
+use server_base::clock;
 use store::StoreError;
 
 use super::attempts::Stage;
 use super::{Sources, StoredSource, holds, short_commit};
 
 pub(super) const RULE: Rule = Rule::GitSyncFailed;
+/// How long before its expiry the forge's token is reported.
+const TOKEN_NOTICE_MS: i64 = 7 * 24 * 3_600_000;
 
 pub(super) async fn subjects(sources: Sources) -> Result<Vec<Subject>, StoreError> {
     let is_frozen = sources.history.frozen_since().is_some();
@@ -20,6 +24,24 @@ pub(super) async fn subjects(sources: Sources) -> Result<Vec<Subject>, StoreErro
 }
 
 pub(super) fn conditions(source: &StoredSource, is_frozen: bool) -> Vec<Condition> {
+    let synced = synced(source, is_frozen);
+    // A source has one condition, and a present fault comes before a future one.
+    if synced.health().needs_attention() {
+        return vec![synced];
+    }
+    vec![expiring_token(source, clock::wall()).unwrap_or(synced)]
+}
+
+fn expiring_token(source: &StoredSource, now: WallTime) -> Option<Condition> {
+    let expires_at = source.attempts.token_expires_at.filter(|at| at.0 - now.0 <= TOKEN_NOTICE_MS)?;
+    let (name, verb) = (&source.name, if expires_at > now { "expires" } else { "expired" });
+    let text =
+        format!("The forge token of the Git source {name} {verb} on {:.10}.", clock::rfc3339(expires_at));
+    let next_step = format!("muster sources set {name} URL --forge-token-file FILE");
+    Some(Condition::unmet(RULE, "token_expiring", text).next_step(next_step))
+}
+
+fn synced(source: &StoredSource, is_frozen: bool) -> Condition {
     let (name, attempt) = (&source.name, &source.attempts.current);
     let (state, phase) = source.state();
     let commit = short_commit(attempt.commit.as_deref().unwrap_or_default());
@@ -62,14 +84,23 @@ pub(super) fn conditions(source: &StoredSource, is_frozen: bool) -> Vec<Conditio
             _ => under_way("syncing", "is reading its repository"),
         },
         SourceState::Deploying => under_way("deploying", &format!("is deploying commit {commit}")),
+        SourceState::Superseded if phase == SourcePhase::Paused => {
+            unmet("paused", "is paused").notice().next_step(format!("muster sources resume {name}"))
+        }
         SourceState::Superseded if source.running.is_removed => {
             unmet("paused", "is paused, because its project was removed").expected()
         }
         SourceState::Superseded => {
             unmet("superseded", &format!("has commit {commit}, but another change runs")).expected()
         }
-        SourceState::Synced => return vec![Condition::met(RULE)],
+        // A production that gets its commits from staging is meant to stay like that.
+        SourceState::Synced if source.attempts.pin().is_some_and(|pin| pin.staging.is_none()) => {
+            unmet("paused", &format!("is paused at commit {commit}"))
+                .notice()
+                .next_step(format!("muster sources resume {name}"))
+        }
+        SourceState::Synced => return Condition::met(RULE),
     };
     let next_step = condition.next_step.clone().unwrap_or_else(|| format!("muster sources show {name}"));
-    vec![condition.next_step(next_step)]
+    condition.next_step(next_step)
 }

@@ -2,6 +2,7 @@
 //! attempt is stored at each step, so a restart repeats an interrupted sync and keeps watching a running deployment.
 
 pub(super) mod attempt;
+mod choice;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 use super::attempts::machine::Event;
 use super::attempts::{Attempts, Stage, Watched};
 use super::calls::{LocalApi, Server};
-use super::commit_statuses::{self, Commit};
+use super::commit_statuses::{self, Report};
 use super::forge::Forge;
 use super::git::{Checkout, Git};
 use super::settings::Credentials;
@@ -42,7 +43,7 @@ pub(super) struct SourceTask {
     /// The files of a commit that is retried. Each retry judges them anew, so it sees any fix without a fetch.
     checkout: Option<Arc<Checkout>>,
     /// Takes each stored change to the forge.
-    reports: mpsc::UnboundedSender<Option<Commit>>,
+    reports: mpsc::UnboundedSender<Report>,
 }
 
 /// Follows one version of a source. It starts from the stored attempts, also after a panic.
@@ -68,6 +69,7 @@ pub(super) async fn run(sources: Sources, api: Server, key: Key) {
     let task =
         SourceTask { sources, source, api, forge, credentials, is_settled: false, checkout: None, reports };
     if task.source.preview.as_ref().is_some_and(|preview| preview.end.is_some()) {
+        commit_statuses::close(&task).await;
         return previews::remove(&task).await;
     }
     while let Err(error) = previews::prepare(&task).await {
@@ -100,7 +102,7 @@ impl SourceTask {
                 && source.key() == key
             {
                 self.source = source;
-                let _ = self.reports.send(Commit::of(&self.source));
+                let _ = self.reports.send(Report::of(&self.source));
                 self.store_repair().await;
             }
             let is_frozen = self.sources.history.frozen_since().is_some();
@@ -113,16 +115,17 @@ impl SourceTask {
     }
 
     fn poll_interval(&self) -> Duration {
-        let Attempts { current, unreachable, .. } = &self.source.attempts;
-        if let (Stage::AwaitingCi(_), Some(ci)) = (current.stage(), &current.ci) {
-            return ci.poll_interval(clock::now());
-        }
+        let Attempts { current, unreachable, backlog, .. } = &self.source.attempts;
         let has_failed = current.is_retried() || unreachable.is_some() || self.source.suspension().is_some();
-        match self.source.settings.poll_seconds {
-            0 if has_failed => RETRY_DELAY,
-            0 => Duration::MAX,
-            seconds => Duration::from_secs(seconds.into()),
-        }
+        let usual = match (current.stage(), &current.ci, self.source.settings.poll_seconds) {
+            (Stage::AwaitingCi(_), Some(ci), _) if !self.source.attempts.is_halted() => {
+                ci.poll_interval(clock::now())
+            }
+            (_, _, 0) if has_failed => RETRY_DELAY,
+            (_, _, 0) => Duration::MAX,
+            (_, _, seconds) => Duration::from_secs(seconds.into()),
+        };
+        backlog.poll_interval(clock::now()).map_or(usual, |for_checks| for_checks.min(usual))
     }
 
     /// Waits for the next poll, push hook or sync request, or for the end of a freeze, and meanwhile watches the commit's
@@ -134,6 +137,7 @@ impl SourceTask {
         let may_act = !was_frozen && self.source.suspension().is_none();
         loop {
             self.observe().await;
+            Box::pin(self.observe_for_forge()).await;
             tokio::time::sleep(MIN_POLL_INTERVAL).await;
             // An attempt takes the wake-up of a request that arrives while it waits.
             if lock(&control.activity).requested.is_some() || (may_act && self.has_new_variables().await) {
@@ -188,6 +192,28 @@ impl SourceTask {
         self.is_settled = is_settled && self.source.attempts == attempts;
     }
 
+    /// Notes what changes between polls, of which a source that relies on its hook has none: the token's expiry, and a
+    /// rollback by hand.
+    async fn observe_for_forge(&mut self) {
+        let Some(expires_at) = self.forge.as_ref().map(Forge::token_expires_at) else { return };
+        if expires_at.is_some() && expires_at != self.source.attempts.token_expires_at {
+            let mut attempts = self.source.attempts.clone();
+            attempts.token_expires_at = expires_at;
+            self.save(attempts).await;
+        }
+        let Some(project) = &self.source.settings.project else { return };
+        // Its own deployment decides its status.
+        if *self.source.attempts.current.stage() == Stage::Deploying {
+            return;
+        }
+        if let Ok(running) = self.sources.running(project, &self.source.attempts).await
+            && running.origin != self.source.running.origin
+        {
+            self.source.running = running;
+            let _ = self.reports.send(Report::of(&self.source));
+        }
+    }
+
     /// Stores what loading has repaired, and watches the deployment that the attempt now names.
     async fn store_repair(&mut self) {
         let Some(stored) = self.source.unrepaired.take() else { return };
@@ -224,7 +250,7 @@ impl SourceTask {
             return;
         }
         self.source.attempts = attempts;
-        let _ = self.reports.send(Commit::of(&self.source));
+        let _ = self.reports.send(Report::of(&self.source));
         self.source.control.stored.notify_one();
     }
 }

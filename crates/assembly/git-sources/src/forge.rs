@@ -5,21 +5,22 @@ pub(super) mod checks;
 mod github;
 mod gitlab;
 pub(super) mod requests;
+mod session;
 pub(super) mod setup;
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use hosting_api::services::git::{ForgeSettings, SourceSettings};
 use hosting_model::states::ForgeKind;
-use http::{HeaderMap, Method, StatusCode, header};
+use http::{HeaderValue, Method, StatusCode, header};
+use model::WallTime;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server_base::http::outgoing;
 use server_base::{clock, lock};
-use tokio::time::Instant;
 
 use self::checks::Check;
+use self::session::{Answer, Session};
 
 /// The statuses of all sources begin with this. They are no checks, or staging and production would wait for each other.
 const OWN_PREFIX: &str = "muster/";
@@ -27,9 +28,6 @@ const OWN_PREFIX: &str = "muster/";
 const PAGE_SIZE: usize = 50;
 const MAX_PAGES: usize = 40;
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
-/// GitHub asks for at least this pause if a response names none.
-const DEFAULT_PAUSE: Duration = Duration::from_mins(1);
-const MAX_PAUSE: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ForgeError {
@@ -90,7 +88,7 @@ pub(super) enum Posted {
     Never,
 }
 
-/// One repository on its forge. Clones share the pause after a rate limit.
+/// One repository on its forge. Clones share their session.
 #[derive(Clone)]
 pub(super) struct Forge {
     kind: ForgeKind,
@@ -98,7 +96,7 @@ pub(super) struct Forge {
     api: String,
     token: String,
     ca: Option<String>,
-    paused_until: Arc<Mutex<Option<Instant>>>,
+    session: Arc<Mutex<Session>>,
 }
 
 struct Page {
@@ -115,7 +113,7 @@ impl Forge {
             api: setup::api_url(kind, &source.url, settings.url.as_deref())?,
             token: token.to_owned(),
             ca: source.ca.as_deref().map(model::text::pem),
-            paused_until: Arc::default(),
+            session: Arc::default(),
         })
     }
 
@@ -160,8 +158,13 @@ impl Forge {
             };
             let items: Option<Vec<T>> = serde_json::from_value(items).map_err(|_| ForgeError::Malformed)?;
             let items = items.unwrap_or_default();
-            // Some of Gitea's lists have no `Link`, and its pages can be configured to be smaller.
-            let may_have_next = if self.kind == ForgeKind::Gitea { !items.is_empty() } else { has_next };
+            let may_have_next = match self.kind {
+                // Some of its lists have no `Link`, and its pages can be configured to be smaller.
+                ForgeKind::Gitea => !items.is_empty(),
+                // A cached page that is full can have gained a next one.
+                ForgeKind::GitHub => has_next || items.len() == PAGE_SIZE,
+                ForgeKind::GitLab => has_next,
+            };
             all.extend(items);
             if !may_have_next {
                 return Ok(all);
@@ -170,29 +173,36 @@ impl Forge {
         Err(ForgeError::Malformed)
     }
 
+    /// When the token expires, if an answer has said so. Only GitHub's do.
+    pub(super) fn token_expires_at(&self) -> Option<WallTime> {
+        lock(&self.session).token_expires_at
+    }
+
+    /// Makes one request, for a source that may have no other reason to make one before its token expires.
+    pub(super) async fn probe_token(&self) {
+        if self.kind == ForgeKind::GitHub {
+            // Any later answer has the date too.
+            let _ = self.request(Method::GET, "", None).await;
+        }
+    }
+
     /// `path` follows the repository's URL.
     async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Page, ForgeError> {
-        if lock(&self.paused_until).is_some_and(|until| Instant::now() < until) {
+        if lock(&self.session).is_paused() {
             return Err(ForgeError::RateLimited);
         }
-        let _hold = server_base::simulation::hold_clock();
-        let unreachable = |error| ForgeError::Unreachable(outgoing::describe(error));
-        let client = outgoing::client_trusting(self.api.starts_with("https:"), self.ca.as_deref());
-        let request = client.map_err(ForgeError::Unreachable)?.request(method, format!("{}{path}", self.api));
-        let request = request
-            .bearer_auth(&self.token)
-            .header(header::USER_AGENT, "muster")
-            .header(header::ACCEPT, "application/json");
-        let request = match body {
-            Some(body) => request.json(body),
-            None => request,
-        };
-        let mut response = request.send().await.map_err(unreachable)?;
-        if let Some(pause) = rate_limit(response.status(), response.headers()) {
-            *lock(&self.paused_until) = Some(Instant::now() + pause);
-            return Err(ForgeError::RateLimited);
+        // GitHub does not count an answer of 304 against its limit.
+        let is_conditional = self.kind == ForgeKind::GitHub && method == Method::GET;
+        let cached = if is_conditional { lock(&self.session).cached(path) } else { None };
+        let etag = cached.as_ref().and_then(|cached| cached.headers.get(header::ETAG));
+        let mut answer = Arc::new(self.send(method, path, body, etag).await?);
+        lock(&self.session).observe(&answer, clock::wall())?;
+        match cached {
+            Some(cached) if answer.status == StatusCode::NOT_MODIFIED => answer = cached,
+            _ if is_conditional => lock(&self.session).cache(path, &answer),
+            _ => {}
         }
-        match response.status() {
+        match answer.status {
             StatusCode::UNAUTHORIZED => return Err(ForgeError::Unauthorized),
             StatusCode::FORBIDDEN => return Err(ForgeError::Forbidden),
             StatusCode::MOVED_PERMANENTLY
@@ -203,29 +213,42 @@ impl Forge {
             status if !status.is_success() => return Err(ForgeError::Status(status)),
             _ => {}
         }
-        let mut links = response.headers().get_all(header::LINK).iter().filter_map(|link| link.to_str().ok());
+        let mut links = answer.headers.get_all(header::LINK).iter().filter_map(|link| link.to_str().ok());
         let has_next = links.any(|link| link.contains("rel=\"next\""));
-        let mut bytes = Vec::new();
+        Ok(Page { body: serde_json::from_slice(&answer.body).map_err(|_| ForgeError::Malformed)?, has_next })
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        etag: Option<&HeaderValue>,
+    ) -> Result<Answer, ForgeError> {
+        let _hold = server_base::simulation::hold_clock();
+        let unreachable = |error| ForgeError::Unreachable(outgoing::describe(error));
+        let client = outgoing::client_trusting(self.api.starts_with("https:"), self.ca.as_deref());
+        let mut request = client
+            .map_err(ForgeError::Unreachable)?
+            .request(method, format!("{}{path}", self.api))
+            .bearer_auth(&self.token)
+            .header(header::USER_AGENT, "muster")
+            .header(header::ACCEPT, "application/json");
+        if let Some(etag) = etag {
+            request = request.header(header::IF_NONE_MATCH, etag.clone());
+        }
+        if let Some(body) = body {
+            request = request.json(body);
+        }
+        let mut response = request.send().await.map_err(unreachable)?;
+        let mut answer =
+            Answer { status: response.status(), headers: response.headers().clone(), body: Vec::new() };
         while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
-            bytes.extend(chunk);
-            if bytes.len() > MAX_RESPONSE_BYTES {
+            answer.body.extend(chunk);
+            if answer.body.len() > MAX_RESPONSE_BYTES {
                 return Err(ForgeError::Malformed);
             }
         }
-        Ok(Page { body: serde_json::from_slice(&bytes).map_err(|_| ForgeError::Malformed)?, has_next })
+        Ok(answer)
     }
-}
-
-/// How long to pause, if a response says that a limit is reached. GitHub also says so with 403.
-fn rate_limit(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
-    let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
-    let is_used_up = number("x-ratelimit-remaining") == Some(0);
-    let retry_after = number("retry-after");
-    let is_limit = status == StatusCode::TOO_MANY_REQUESTS
-        || (status == StatusCode::FORBIDDEN && (is_used_up || retry_after.is_some()));
-    let now = u64::try_from(clock::wall().0 / 1000).unwrap_or_default();
-    let until_reset =
-        if is_used_up { number("x-ratelimit-reset").map(|at| at.saturating_sub(now)) } else { None };
-    let pause = retry_after.or(until_reset).map_or(DEFAULT_PAUSE, Duration::from_secs);
-    is_limit.then_some(pause.clamp(Duration::from_secs(1), MAX_PAUSE))
 }

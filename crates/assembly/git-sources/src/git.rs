@@ -32,6 +32,10 @@ const FETCH_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How many commits of each branch are searched for the one at which they parted.
 pub(super) const MERGE_DEPTH: u32 = 100;
+/// How far back on its branch a commit can be that a person names.
+pub(super) const MAX_DEPTH: u32 = 1000;
+/// What GitHub, GitLab and Gitea take as a request to run no CI, in lowercase.
+const SKIP_MARKERS: [&str; 5] = ["[skip ci]", "[ci skip]", "[no ci]", "[skip actions]", "[actions skip]"];
 /// The local names of what is fetched.
 const TIP: &str = "refs/fetched/tip";
 const BASE: &str = "refs/fetched/base";
@@ -78,8 +82,8 @@ pub(super) struct Checkout {
 /// Kills `git` and its helper processes on drop.
 struct ProcessGroup(Option<Pid>);
 
-/// The latest commit of a branch.
-#[derive(Debug)]
+/// The latest commit of a branch, or the one that a source follows in its place.
+#[derive(Debug, Clone)]
 pub(super) struct Tip {
     pub(super) commit: String,
     pub(super) branch: String,
@@ -87,10 +91,25 @@ pub(super) struct Tip {
     pub(super) url: String,
 }
 
+/// A commit in a branch's history.
+#[derive(Debug, Clone)]
+pub(super) struct LogEntry {
+    pub(super) commit: String,
+    /// Whether its message asks for no CI.
+    pub(super) skips_ci: bool,
+}
+
 impl Checkout {
     /// What its deployment and its revisions are described with.
     pub(super) fn message(&self) -> String {
         format!("commit {}: {}", super::short_commit(&self.commit), self.subject)
+    }
+}
+
+impl Tip {
+    /// Fetches its branch as `TIP`.
+    fn refspec(&self) -> String {
+        format!("{}:{TIP}", reference_of(&self.branch))
     }
 }
 
@@ -179,6 +198,61 @@ impl<'a> Git<'a> {
     /// Fetches the tip of a branch.
     pub(super) async fn check_out(self, tip: &Tip) -> Result<Checkout, SyncError> {
         self.fetch(tip, 1, &[]).await?;
+        self.read_tree().await
+    }
+
+    /// Fetches a commit that need not be the tip of its branch.
+    pub(super) async fn check_out_exactly(self, wanted: &Tip) -> Result<Checkout, SyncError> {
+        match self.download(wanted, &["--depth=1"], &[&format!("{}:{TIP}", wanted.commit)]).await {
+            // A server with the first version of Git's protocol gives only what a reference names.
+            Err(SyncError::Temporary(_)) => {
+                self.download(wanted, &[&format!("--depth={MAX_DEPTH}")], &[&wanted.refspec()]).await?;
+                if self.run(&["update-ref", TIP, &wanted.commit], QUERY_TIMEOUT).await.is_err() {
+                    let (commit, branch) = (super::short_commit(&wanted.commit), &wanted.branch);
+                    let text =
+                        format!("commit {commit} is not among the last {MAX_DEPTH} of the branch {branch}");
+                    return Err(SyncError::Permanent(text));
+                }
+            }
+            fetched => fetched?,
+        }
+        self.check_size().await?;
+        self.read_tree().await
+    }
+
+    /// The last commits that a branch has had, newest first. Those of merged branches are left out.
+    pub(super) async fn history(self, tip: &Tip, depth: u32) -> Result<Vec<LogEntry>, SyncError> {
+        self.download(tip, &[&format!("--depth={depth}"), "--filter=tree:0"], &[&tip.refspec()]).await?;
+        let log = self.run(&["log", "-z", "--first-parent", "--format=%H %B", TIP], QUERY_TIMEOUT).await?;
+        let entry = |(commit, message): (&str, &str)| {
+            let message = message.to_lowercase();
+            let skips_ci = SKIP_MARKERS.iter().any(|marker| message.contains(marker));
+            LogEntry { commit: commit.to_owned(), skips_ci }
+        };
+        Ok(log.split('\0').filter_map(|record| record.split_once(' ')).map(entry).collect())
+    }
+
+    /// The full IDs of the commits on a branch that begin with `prefix`.
+    pub(super) async fn find_commits(self, tip: &Tip, prefix: &str) -> Result<Vec<String>, SyncError> {
+        self.download(tip, &[&format!("--depth={MAX_DEPTH}"), "--filter=tree:0"], &[&tip.refspec()]).await?;
+        let all = self.run(&["rev-list", TIP], QUERY_TIMEOUT).await?;
+        Ok(all.lines().filter(|commit| commit.starts_with(prefix)).map(str::to_owned).collect())
+    }
+
+    /// The files that `tip` has changed since it parted from the branch `base`.
+    pub(super) async fn changed_files(self, tip: &Tip, base: &str) -> Result<Vec<String>, SyncError> {
+        let (depth, base) = (format!("--depth={MERGE_DEPTH}"), format!("refs/heads/{base}:{BASE}"));
+        self.download(tip, &[&depth, "--filter=blob:none"], &[&tip.refspec(), &base]).await?;
+        if self.run(&["rev-parse", TIP], QUERY_TIMEOUT).await?.trim() != tip.commit {
+            return Err(SyncError::Outdated);
+        }
+        let range = format!("{BASE}...{TIP}");
+        let names =
+            self.run(&["diff", "--name-only", "--no-renames", "-z", &range, "--"], QUERY_TIMEOUT).await?;
+        Ok(names.split_terminator('\0').map(str::to_owned).collect())
+    }
+
+    async fn read_tree(self) -> Result<Checkout, SyncError> {
         self.run(&["--work-tree=files", "read-tree", "--reset", "-u", TIP], FETCH_TIMEOUT).await?;
         self.into_checkout().await
     }
@@ -206,20 +280,29 @@ impl<'a> Git<'a> {
         Ok(all != own)
     }
 
-    /// Fetches a tip as `TIP`. The length of its hash determines the hash function.
+    /// Fetches a tip as `TIP`.
     async fn fetch(&self, tip: &Tip, depth: u32, other_references: &[&str]) -> Result<(), SyncError> {
+        let own = tip.refspec();
+        let refspecs = [&[own.as_str()][..], other_references].concat();
+        self.download(tip, &[&format!("--depth={depth}")], &refspecs).await?;
+        self.check_size().await
+    }
+
+    /// Runs `git fetch` on a tip's repository. The length of its hash determines the hash function.
+    async fn download(&self, tip: &Tip, options: &[&str], refspecs: &[&str]) -> Result<(), SyncError> {
         let format = if tip.commit.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
         self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT).await?;
-        let reference = format!("{}:{TIP}", reference_of(&tip.branch));
-        let depth = format!("--depth={depth}");
-        let fetch =
-            [&["fetch", "--quiet", &depth, "--no-tags", "--", &tip.url, &reference], other_references]
-                .concat();
-        let too_large = || SyncError::Permanent(format!("the commit is larger than {} MiB", MAX_BYTES >> 20));
+        let mut fetch = vec!["fetch", "--quiet", "--no-tags"];
+        fetch.extend_from_slice(options);
+        fetch.extend(["--", tip.url.as_str()]);
+        fetch.extend_from_slice(refspecs);
         tokio::select! {
-            fetched = self.run(&fetch, FETCH_TIMEOUT) => drop(fetched?),
-            () = self.until_too_large() => return Err(too_large()),
+            fetched = self.run(&fetch, FETCH_TIMEOUT) => fetched.map(drop),
+            () = self.until_too_large() => Err(too_large()),
         }
+    }
+
+    async fn check_size(&self) -> Result<(), SyncError> {
         let sizes = self.run(&["ls-tree", "-r", "-t", "-l", TIP], QUERY_TIMEOUT).await?;
         let sizes = sizes.lines().filter_map(|line| line.split_whitespace().nth(3)?.parse().ok());
         if sizes.fold(0, u64::saturating_add) > MAX_BYTES {
@@ -330,6 +413,10 @@ impl<'a> Git<'a> {
             words.join(" ").chars().filter(|character| !character.is_control()).take(500).collect::<String>()
         )
     }
+}
+
+fn too_large() -> SyncError {
+    SyncError::Permanent(format!("the commit is larger than {} MiB", MAX_BYTES >> 20))
 }
 
 /// A preview follows the reference of its pull request in place of a branch.

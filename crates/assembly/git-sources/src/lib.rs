@@ -11,6 +11,7 @@ mod ci;
 mod commit_statuses;
 mod conditions;
 mod configs;
+mod control;
 mod follow;
 mod forge;
 mod git;
@@ -27,7 +28,7 @@ mod services;
 mod set;
 mod settings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -108,10 +109,12 @@ struct SyncActivity {
     forge_error: Option<forge::ForgeError>,
     /// Why pull requests have no preview.
     preview_warnings: Vec<String>,
+    /// The commits of open pull requests that change nothing that the source deploys.
+    unrelated_heads: BTreeSet<String>,
 }
 
 /// A user's request to sync. It applies the tip of the branch, and means more only if that is still `commit`.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct SyncRequest {
     commit: String,
     /// The effects that the user has approved.
@@ -305,7 +308,7 @@ impl Sources {
     /// Whether a source's commit is due for another attempt, because the project's variables have changed.
     async fn has_new_variables(&self, source: &StoredSource) -> Result<bool, StoreError> {
         let attempt = &source.attempts.current;
-        if !attempt.depends_on_variables() || source.running.is_removed {
+        if !attempt.depends_on_variables() || source.running.is_removed || source.attempts.is_halted() {
             return Ok(false);
         }
         Ok(self.variables_hash(&source.settings).await? != attempt.variables
@@ -367,6 +370,7 @@ impl StoredSource {
         let forge = self.extensions.forge.as_ref().filter(|forge| forge.wait_for_ci);
         Rules {
             required_checks: forge.map(|forge| forge.required_checks.as_slice()),
+            is_preview: self.is_preview(),
             is_fork: self.preview.as_ref().is_some_and(|preview| preview.is_fork),
         }
     }
@@ -386,7 +390,7 @@ impl StoredSource {
     fn state(&self) -> (SourceState, SourcePhase) {
         let failed = (SourceState::Failed, SourcePhase::Failed);
         let is_unreachable = self.attempts.unreachable.is_some();
-        let state = match self.attempts.current.state() {
+        let state = match self.attempts.state() {
             // It still serves, and its parent reports the outage.
             synced @ (SourceState::Synced, _) if is_unreachable && self.is_preview() => synced,
             _ if is_unreachable => failed,
@@ -397,6 +401,12 @@ impl StoredSource {
             state => state,
         };
         if self.suspension().is_some() && state.0 != SourceState::Failed { failed } else { state }
+    }
+
+    /// Whether a person has rolled its current commit back.
+    fn is_undone(&self) -> bool {
+        let commit = self.attempts.current.commit.as_ref();
+        self.running.manual_rollback().is_some_and(|rollback| Some(&rollback.from) == commit)
     }
 
     /// Empty for a source of configurations.

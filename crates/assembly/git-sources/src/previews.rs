@@ -4,6 +4,7 @@
 mod data;
 mod life;
 mod merge;
+mod paths;
 mod requests;
 mod routes;
 

@@ -1,10 +1,12 @@
-//! The routes of /api/v1/sources: status, and requests to sync or approve. See also `set`, `hook` and `additions`.
+//! The routes of /api/v1/sources: status, and requests to sync or approve. See also `set`, `control`, `hook` and `additions`.
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use hosting_api::services::apps::App;
-use hosting_api::services::git::{ApproveCommit, CommitCheck, Source, SourceList, SourceSettings};
+use hosting_api::services::git::{
+    ApproveCommit, CommitCheck, Source, SourceList, SourcePause, SourceSettings,
+};
 use hosting_model::states::{SourcePhase, SourceState};
 use model::Role;
 use serde_json::json;
@@ -18,7 +20,7 @@ use server_base::{clock, lock};
 use utoipa_axum::router::OpenApiRouter;
 
 use super::conditions::conditions;
-use super::{FROZEN, Sources, StoredSource, SyncRequest, additions, hook, previews, set};
+use super::{FROZEN, Sources, StoredSource, SyncRequest, additions, ci, control, hook, previews, set};
 
 pub fn router() -> OpenApiRouter<Sources> {
     OpenApiRouter::new()
@@ -28,6 +30,7 @@ pub fn router() -> OpenApiRouter<Sources> {
         .routes(routes!(sync))
         .routes(routes!(approve))
         .routes(routes!(hook::receive))
+        .merge(control::router())
         .merge(previews::router())
 }
 
@@ -81,8 +84,8 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Applies the tip of the branch now. If it was applied before, this retries what failed, or else undoes changes made
-/// by hand. Requires the operator role.
+/// Applies the source's commit now. If it was applied before, this retries what failed, or else undoes changes made
+/// by hand. It does not resume a source that a person has paused. Requires the operator role.
 #[utoipa::path(post, path = "/sources/{name}/sync", operation_id = "sync_source", tag = "sources",
     params(("name" = String, Path, description = "The source's name.")),
     responses((status = OK, description = "The sync has started.", body = Source)))]
@@ -93,6 +96,10 @@ async fn sync(
 ) -> Result<Json<Source>, ApiError> {
     caller.require(Role::Operator)?;
     let source = find(&sources, &name).await?;
+    // A CI job that asks for a sync after each push must not end a pause.
+    if source.attempts.is_halted() {
+        return Err(ApiError::conflict(format!("the source is paused; run muster sources resume {name}")));
+    }
     sources.store.record_action(caller.entry("source.request-sync", format!("source/{name}"))).await?;
     let request = SyncRequest {
         commit: source.attempts.current.commit.clone().unwrap_or_default(),
@@ -103,8 +110,8 @@ async fn sync(
     Ok(Json(request_sync(&sources, &caller, &source, request)))
 }
 
-/// Approves the listed effects of the waiting commit, or lets it through without CI. It waits again if its plan has
-/// other effects. Requires an operator's session.
+/// Approves the listed effects of the waiting commit, or lets it or `newest_commit` through without CI. It waits again if
+/// its plan has other effects. Requires an operator's session.
 #[utoipa::path(post, path = "/sources/{name}/approve", operation_id = "approve_commit", tag = "sources",
     request_body = ApproveCommit, params(("name" = String, Path, description = "The source's name.")),
     responses((status = OK, description = "The sync has started.", body = Source)))]
@@ -117,8 +124,17 @@ async fn approve(
     caller.require(Role::Operator)?;
     caller.session()?;
     let source = find(&sources, &name).await?;
+    let is_current = source.attempts.current.commit.as_ref() == Some(&body.commit);
+    if !is_current && source.attempts.backlog.contains(&body.commit) {
+        let risk = ci::risk(&body.commit, "a person has let it through");
+        let details = json!({ "commit": body.commit, "effects": [risk.to_string()] });
+        let entry = caller.entry("source.approve", format!("source/{name}"));
+        sources.store.record_action(entry.with(None, Some(details))).await?;
+        let request = SyncRequest { commit: body.commit, approved: vec![risk], ..SyncRequest::default() };
+        return Ok(Json(request_sync(&sources, &caller, &source, request)));
+    }
     let is_waiting = matches!(source.state(), (SourceState::Waiting, _) | (_, SourcePhase::WaitingForCi));
-    if !is_waiting || source.attempts.current.commit != Some(body.commit) {
+    if !is_waiting || !is_current {
         let text = format!("that commit is not waiting for approval; see muster sources show {name}");
         return Err(ApiError::conflict(text));
     }
@@ -195,6 +211,14 @@ pub(super) fn describe(sources: &Sources, caller: &Caller, source: &StoredSource
         commit: attempt.commit.clone(),
         subject: attempt.subject.clone(),
         synced_commit: source.attempts.synced_commit().cloned(),
+        newest_commit: source.attempts.other_tip().cloned(),
+        pause: source.attempts.pause.as_ref().map(|pause| SourcePause {
+            by: pause.by.clone(),
+            since: clock::rfc3339(pause.since),
+            commit: pause.pin.as_ref().map(|pin| pin.commit.clone()),
+            promoted_from: pause.pin.as_ref().and_then(|pin| pin.staging.clone()),
+        }),
+        forge_token_expires_at: source.attempts.token_expires_at.map(clock::rfc3339),
         deployment: attempt.deployment.clone(),
         assignments: attempt.assignments.iter().map(|(id, _)| id.clone()).collect(),
         checks: checks.map(|check| CommitCheck { name: check.name, state: check.state.into() }).collect(),

@@ -22,6 +22,13 @@ pub(super) struct Running {
     pub(super) changed_rollouts: Vec<String>,
 }
 
+/// The commits of a rollback by hand.
+pub(super) struct ManualRollback {
+    pub(super) from: String,
+    /// `None` if the release that runs came from no commit.
+    pub(super) to: Option<String>,
+}
+
 impl Sources {
     pub(super) async fn running(&self, project: &str, attempts: &Attempts) -> Result<Running, StoreError> {
         let has_deployed = attempts.services.as_ref().is_some_and(|applied| !applied.is_empty());
@@ -136,6 +143,16 @@ impl Sources {
 }
 
 impl Running {
+    pub(super) fn manual_rollback(&self) -> Option<ManualRollback> {
+        let from = &self.origin.commit.as_ref()?.id;
+        let rollbacks =
+            self.origin.overrides.iter().filter(|entry| entry.kind == OverrideKind::RolledBack.as_str());
+        let mut targets = rollbacks.map(|entry| entry.commit.as_ref().map(|commit| &commit.id));
+        // Undoing a change of variables leaves the commit running.
+        let to = targets.find(|target| *target != Some(from))?;
+        Some(ManualRollback { from: from.clone(), to: to.cloned() })
+    }
+
     /// Why the project does not run the source's commit. Another number of replicas still runs it.
     pub(super) fn differences(&self, source: &str) -> Vec<String> {
         if self.is_removed {

@@ -60,10 +60,15 @@ pub const EXEMPT: &[(&str, &str)] = &[
         "it sets variables, and then deploys or sets a source, which operations do by themselves",
     ),
     ("POST /previews", "it starts the same preview as a pull request"),
+    ("/sources/{name}/pause", EVERY_PUSH),
+    ("/sources/{name}/resume", EVERY_PUSH),
+    ("/sources/{name}/deploy", EVERY_PUSH),
+    ("/sources/{name}/promote", NO_IMAGES),
     ("/sources/{name}/hook", "it starts the same sync as the sync route"),
 ];
 const NO_PROGRAMS: &str = "the models have no program to replace";
 const NO_IMAGES: &str = "the model engine has no builder or registry";
+const EVERY_PUSH: &str = "the model keeps no history of commits, and expects each push to be applied";
 const NO_TRAFFIC: &str = "the model hosts carry no network traffic";
 const NO_RECORDS: &str = "the model agents count records, but have none and no processors";
 const SIGN_IN: &str = "every run has the same three users";

@@ -2,6 +2,7 @@
 //! repository's token.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde_json::{Value, json};
@@ -42,6 +43,10 @@ pub struct State {
     /// How many of the next statuses meet another update of their commit.
     pub conflicts: usize,
     pub requests: usize,
+    /// How many of them were answered with 304, which GitHub does not count against its limit.
+    pub not_modified: usize,
+    /// When the token expires, in the format of GitHub's header.
+    pub token_expiry: Option<String>,
     commits: BTreeSet<String>,
 }
 
@@ -79,7 +84,8 @@ impl Forge {
                 query: query.split('&').filter_map(|pair| pair.split_once('=')).collect(),
                 body: serde_json::from_slice(&request.body).unwrap_or_default(),
             };
-            Some(state.outage.clone().unwrap_or_else(|| route(&mut state, &call)))
+            let reply = state.outage.clone().unwrap_or_else(|| route(&mut state, &call));
+            Some(state.with_headers(request, reply))
         };
         Self {
             repository: Repository::serve_beside("acme/shop", api).await,
@@ -127,6 +133,21 @@ impl Forge {
 }
 
 impl State {
+    fn with_headers(&mut self, request: &Request, (status, mut headers, body): Reply) -> Reply {
+        let expiry = self.token_expiry.clone();
+        headers.extend(expiry.map(|date| ("github-authentication-token-expiration", date)));
+        if status != 200 || !request.line.starts_with("GET ") {
+            return (status, headers, body);
+        }
+        let etag = format!("W/\"{:x}\"", BuildHasherDefault::<DefaultHasher>::default().hash_one(&body));
+        if request.header("if-none-match") == Some(etag.as_str()) {
+            self.not_modified += 1;
+            return (304, headers, Vec::new());
+        }
+        headers.push(("etag", etag));
+        (status, headers, body)
+    }
+
     fn github(&mut self, call: &Call<'_>) -> Reply {
         let permission = match call.path[..] {
             ["commits"] => "contents",

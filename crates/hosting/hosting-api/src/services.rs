@@ -87,6 +87,9 @@ pub struct Deploy {
     /// Set by a Git source, in the server.
     #[serde(skip)]
     pub push: Option<source::Push>,
+    /// Images to run in place of a build, by the fingerprint of its inputs. Set by a Git source, in the server.
+    #[serde(skip)]
+    pub promoted_images: BTreeMap<String, String>,
 }
 
 impl std::fmt::Debug for Deploy {

@@ -306,6 +306,7 @@ stored_states! {
         Failed = "failed",
         RolledBack = "rolled back",
         Superseded = "superseded",
+        Paused = "paused",
     }
 
     /// The software that hosts a repository.

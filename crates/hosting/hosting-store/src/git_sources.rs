@@ -50,6 +50,11 @@ impl Store {
     /// The newest commit of a project's source, if it is still to be deployed.
     pub async fn pending_commit(&self, project: &str) -> Result<Option<PendingCommitRow>, StoreError> {
         let Some(row) = self.row_of(project).await? else { return Ok(None) };
+        let status: serde_json::Value = serde_json::from_str(&row.status).unwrap_or_default();
+        // A paused source deploys only a commit that it was given.
+        if status["pause"].is_object() && status["pause"]["pin"].is_null() {
+            return Ok(None);
+        }
         let attempt =
             row.attempts.last().and_then(|text| serde_json::from_str::<serde_json::Value>(text).ok());
         let [stage, commit, subject, deployment] = ["stage", "commit", "subject", "deployment"]
@@ -58,6 +63,16 @@ impl Store {
             return Ok(None);
         }
         Ok(Some(PendingCommitRow { source: row.name, commit, subject, deployment }))
+    }
+
+    /// The images that were built for what a project runs, by the fingerprint of their inputs.
+    pub async fn built_images(&self, project: &str) -> Result<BTreeMap<String, String>, StoreError> {
+        let Some(snapshot) = self.project(project).await? else { return Ok(BTreeMap::new()) };
+        let stored = self.project_source(snapshot.project.id, None).await?;
+        let Some(stored) = stored.filter(|stored| stored.complete) else { return Ok(BTreeMap::new()) };
+        let images = serde_json::from_str::<serde_json::Value>(&stored.text)
+            .and_then(|intent| serde_json::from_value(intent["images"].clone()));
+        images.map_err(|_| StoreError::Corrupt("source"))
     }
 
     /// Whether a project's source has previews turned on.

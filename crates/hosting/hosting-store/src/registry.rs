@@ -205,6 +205,23 @@ impl Store {
         .await
     }
 
+    /// Gives another repository an image, without its tags. Returns whether the image exists. Durable.
+    pub async fn copy_image(&self, from: String, digest: String, to: String) -> Result<bool, StoreError> {
+        let contents = self.image_contents(from.clone(), Some([digest].into())).await?;
+        self.write(Durability::Durable, 1, move |db| {
+            // Repositories share the layers, so only manifests have a row to copy.
+            let sql = "INSERT INTO registry_manifest
+                SELECT ?3, digest, media_type, children, content, pushed_by, pushed_at, touched_at
+                FROM registry_manifest WHERE repository = ?1 AND digest = ?2
+                ON CONFLICT (repository, digest) DO NOTHING";
+            for digest in &contents {
+                db.conn.execute(sql, (&from, digest, &to))?;
+            }
+            Ok(!contents.is_empty())
+        })
+        .await
+    }
+
     /// Everything in the registry.
     pub async fn registry_catalog(&self) -> Result<Catalog, StoreError> {
         self.read_snapshot(|reader| catalog(&reader.conn)).await

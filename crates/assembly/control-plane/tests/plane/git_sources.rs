@@ -1,6 +1,7 @@
 //! Git sources, against `git http-backend` behind a server that requires a token.
 
 mod additions;
+mod control;
 mod forges;
 mod newest_commit;
 mod preview_isolation;

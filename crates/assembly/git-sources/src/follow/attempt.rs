@@ -1,5 +1,5 @@
-//! Carries out what `machine::next` decides for one attempt. Whatever it waits for, it gives way to a newer commit and
-//! to new variables.
+//! Carries out what `machine::next` decides for one attempt. Whatever it waits for, it gives way to another chosen
+//! commit and to new variables.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use scheduler::Presence;
 use server_base::{clock, lock};
 
 use super::SourceTask;
+use super::choice::UNKNOWN_FORGE;
 use crate::attempts::Attempts;
 use crate::attempts::machine::{Action, Event, Poll, Task};
 use crate::calls::{LocalApi, temporary};
@@ -37,7 +38,7 @@ impl SourceTask {
         // It must not keep the checkout from being deleted.
         let before = Self { checkout: None, ..self.clone() };
         let (source, mut attempts) = (&before.source, before.source.attempts.clone());
-        let (tip, git) = match before.connect().await {
+        let (tip, git) = match Box::pin(before.connect(request.as_ref(), &mut attempts)).await {
             Ok(connected) => connected,
             Err(reason) => return self.save(source.after(Event::Unreachable(reason))).await,
         };
@@ -58,7 +59,8 @@ impl SourceTask {
         let Action::Fetch { is_new, undoes_overrides } = action else {
             // An earlier release deployed without a record of the services.
             let is_project = source.settings.project.is_some();
-            if is_project && attempts.services.is_none() && attempts.current.was_applied() {
+            let is_undescribed = attempts.services.is_none() && attempts.current.was_applied();
+            if is_project && is_undescribed && attempts.pause.is_none() {
                 let described = project::describe_applied(self, git, &tip).await;
                 attempts.services = Some(described.unwrap_or_default());
             }
@@ -93,7 +95,12 @@ impl SourceTask {
         self.source.control.wake.notify_one();
     }
 
-    async fn connect(&self) -> Result<(Tip, Git<'_>), String> {
+    /// Returns the commit to follow.
+    async fn connect(
+        &self,
+        request: Option<&SyncRequest>,
+        attempts: &mut Attempts,
+    ) -> Result<(Tip, Git<'_>), String> {
         let git = self.git()?;
         let (tip, followed) = (git.head().await?, self.source.branch());
         let is_other = tip.branch != *followed && tip.branch != self.source.settings.branch;
@@ -101,7 +108,7 @@ impl SourceTask {
         if is_other && self.source.attempts.current.commit.is_some() {
             return Err(format!("the repository has no branch {followed}, or it is no longer the default"));
         }
-        Ok((tip, git))
+        Ok((self.choose(tip, request, attempts).await?, git))
     }
 
     /// Whether the server has just started, and a host may still be reconnecting.
@@ -124,7 +131,14 @@ impl SourceTask {
             Some(kept) => kept,
             None => {
                 let _permit = sources.shared.checkouts.acquire().await.map_err(temporary)?;
-                Arc::new(git.check_out(tip).await?)
+                let checkout = match attempts.pin() {
+                    Some(pin) => {
+                        git.check_out_exactly(&Tip { branch: pin.branch.clone(), ..tip.clone() }).await
+                    }
+                    None if attempts.other_tip().is_some() => git.check_out_exactly(tip).await,
+                    None => git.check_out(tip).await,
+                };
+                Arc::new(checkout?)
             }
         };
         self.checkout = Some(checkout.clone());
@@ -170,10 +184,10 @@ impl Work<'_> {
     }
 
     async fn ask_ci(&self, task: Task) -> Result<Event<'static>, SyncError> {
-        let unknown = || temporary("its forge is unknown; set the source again");
-        let forge = self.task.forge.as_ref().ok_or_else(unknown)?;
+        let forge = self.task.forge.as_ref().ok_or_else(|| temporary(UNKNOWN_FORGE))?;
         let commit = self.attempts.current.commit.as_deref().unwrap_or_default();
-        let branch = self.attempts.current.branch.as_deref().unwrap_or_default();
+        let followed = self.attempts.current.branch.as_deref().unwrap_or_default();
+        let branch = self.attempts.pin().map_or(followed, |pin| pin.branch.as_str());
         let required = self.source.rules().required_checks.unwrap_or_default();
         Ok(Event::Checked(forge.checks(commit, branch, required).await, task))
     }
@@ -188,6 +202,13 @@ impl Work<'_> {
         let Some(packed) = project::prepare(self).await? else { return Ok(Event::Applied) };
         drop(permit);
         let (api, request) = (self.api.clone(), &mut prepared.insert(packed).request);
+        if let Some(images) = self.attempts.pin().and_then(|pin| pin.images.as_ref()) {
+            request.promoted_images =
+                api.hosting.promote_images(&api.caller, source.project(), request, images).await?;
+            let has_waited = self.wait_for(Busy::Migrating).await?;
+            // The plan did not know the images.
+            return Ok(Event::Prepared { has_waited: has_waited || request.build.is_some() });
+        }
         if source.is_preview() && request.build.is_some() {
             self.wait_in(SourcePhase::Building, builds::wait_for_production(sources)).await??;
         }
@@ -232,8 +253,9 @@ impl Work<'_> {
         }
     }
 
-    async fn until_outdated(&self) {
-        let (attempt, settings) = (&self.attempts.current, &self.source.settings);
+    async fn until_outdated(&mut self) {
+        let source = self.source;
+        let (attempt, settings) = (self.attempts.current.clone(), &source.settings);
         let mut variable_changes = self.api.hosting.services.variable_changes.subscribe();
         loop {
             if self.sources.variables_hash(settings).await.is_ok_and(|hash| hash != attempt.variables) {
@@ -242,13 +264,17 @@ impl Work<'_> {
             tokio::select! {
                 biased;
                 _ = variable_changes.changed() => continue,
-                () = self.source.control.wake.notified() => {}
+                () = source.control.wake.notified() => {}
                 () = tokio::time::sleep(self.task.poll_interval()) => {}
             }
-            let Ok(git) = self.task.git() else { continue };
-            if git.head().await.is_ok_and(|tip| Some(tip.commit) != attempt.commit) {
+            // A person may have let a newer commit through.
+            let request = lock(&source.control.activity).requested.clone();
+            let chosen =
+                Box::pin(self.task.connect(request.as_ref(), self.attempts)).await.map(|(tip, _)| tip.commit);
+            if chosen.is_ok_and(|commit| Some(commit) != attempt.commit) {
                 return;
             }
+            self.task.save(self.attempts.clone()).await;
         }
     }
 

@@ -11,6 +11,19 @@ use serde_json::json;
 use super::checks::Check;
 use super::{CommitStatus, Forge, ForgeError, OWN_PREFIX, Posted, StatusState};
 
+/// The sources of pipelines that do not test a commit. GitLab leaves all but the first out of a branch's status too.
+const NOT_CI: [&str; 9] = [
+    "schedule",
+    "webide",
+    "ondemand_dast_scan",
+    "ondemand_dast_validation",
+    "security_orchestration_policy",
+    "pipeline_execution_policy_schedule",
+    "container_registry_push",
+    "duo_workflow",
+    "dependency_management_security_update",
+];
+
 #[derive(Deserialize)]
 struct Pipeline {
     id: u64,
@@ -80,10 +93,10 @@ async fn children(forge: &Forge, commit: &str, parent: &Pipeline) -> Result<Vec<
     Ok(triggers.into_iter().filter_map(check).collect())
 }
 
-/// The commit's pipelines, without those that a schedule ran at the branch's tip.
+/// The pipelines that test the commit.
 async fn pipelines(forge: &Forge, commit: &str) -> Result<Vec<Pipeline>, ForgeError> {
     let mut all: Vec<Pipeline> = forge.list(&format!("/pipelines?sha={commit}"), None).await?;
-    all.retain(|pipeline| pipeline.source != "schedule");
+    all.retain(|pipeline| !NOT_CI.contains(&pipeline.source.as_str()));
     Ok(all)
 }
 

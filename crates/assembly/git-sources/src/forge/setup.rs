@@ -5,7 +5,7 @@ use hosting_api::services::git::{ForgeSettings, SourceSettings};
 use hosting_model::states::ForgeKind;
 use http::{Method, StatusCode};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use serde_json::json;
+use serde_json::{Value, json};
 use url::Url;
 
 use super::{Forge, ForgeError, OWN_PREFIX};
@@ -15,6 +15,7 @@ const NO_COMMIT: &str = "0123456789012345678901234567890123456789";
 const NO_REQUEST: u64 = 999_999_999;
 const GITHUB_STATUSES: &str = "Commit statuses: read and write (repo:status for a classic token)";
 const GITLAB_DEVELOPER: &str = "the scope api, and the role Developer";
+const GITLAB_MAINTAINER_LEVEL: u64 = 40;
 /// What must be escaped to make a URL's path one segment of another.
 const SLASH: &AsciiSet = &CONTROLS.add(b'/');
 
@@ -118,7 +119,37 @@ pub(crate) async fn try_token(
             warnings.push(text.to_owned());
         }
     }
+    if forge.kind == ForgeKind::GitLab {
+        warnings.extend(protected_branch_warning(&forge, &source.branch).await);
+    }
     Ok(TokenTrial { kind: forge.kind, warnings })
+}
+
+/// GitLab takes a status only from a user who may push or merge to the branch, which the trial status cannot show. This
+/// is no refusal, because the branch can name single users who may merge.
+async fn protected_branch_warning(forge: &Forge, branch: &str) -> Option<String> {
+    let project = forge.request(Method::GET, "", None).await.ok()?.body;
+    // A repository without `main` is followed on its default branch.
+    let default = project["default_branch"].as_str().filter(|_| branch == "main");
+    for name in [Some(branch), default].into_iter().flatten() {
+        let path = format!("/repository/branches/{}", utf8_percent_encode(name, SLASH));
+        let Ok(found) = forge.request(Method::GET, &path, None).await else { continue };
+        return (!may_update_branch(&project, &found.body)).then(|| {
+            format!(
+                "GitLab will refuse commit statuses, because the token's role may not push or merge to the protected \
+                 branch {name}; give it the role Maintainer, or let it merge there"
+            )
+        });
+    }
+    None
+}
+
+fn may_update_branch(project: &Value, branch: &Value) -> bool {
+    if branch["protected"] != true || branch["can_push"] == true || branch["developers_can_merge"] == true {
+        return true;
+    }
+    let level = |kind: &str| project["permissions"][kind]["access_level"].as_u64();
+    level("project_access").max(level("group_access")) >= Some(GITLAB_MAINTAINER_LEVEL)
 }
 
 fn is_allowed(response: Result<(), ForgeError>) -> Result<bool, String> {
@@ -217,6 +248,19 @@ mod tests {
         }
         assert_eq!(api_url(Gitea, "https://git.test/a/../b", None), None);
         assert_eq!(api_url(Gitea, "https://git.test/b.git", None), None);
+    }
+
+    #[test]
+    fn a_developer_may_post_to_a_protected_branch_only_if_developers_may_merge() {
+        let member = |level: u64| json!({ "permissions": { "project_access": null, "group_access": { "access_level": level } } });
+        for (level, branch, expected) in [
+            (30, json!({ "protected": true, "can_push": false, "developers_can_merge": false }), false),
+            (30, json!({ "protected": true, "can_push": false, "developers_can_merge": true }), true),
+            (30, json!({ "protected": false, "can_push": true }), true),
+            (40, json!({ "protected": true, "can_push": false, "developers_can_merge": false }), true),
+        ] {
+            assert_eq!(may_update_branch(&member(level), &branch), expected, "{level} {branch}");
+        }
     }
 
     #[test]

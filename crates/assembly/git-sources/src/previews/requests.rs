@@ -8,7 +8,7 @@ use server_base::{clock, lock};
 use store::AuditEntry;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{End, Listed, PreviewState};
+use super::{End, Listed, PreviewState, paths};
 use crate::follow::SourceTask;
 use crate::forge::Forge;
 use crate::forge::requests::Request;
@@ -57,6 +57,9 @@ async fn round(
     let Some(forge) = forge else { return Ok(None) };
     let mut open = forge.open_requests().await.map_err(|error| ApiError::conflict(error.to_string()))?;
     open.sort_by_key(|request| std::cmp::Reverse(request.number));
+    lock(&parent.control.activity)
+        .unrelated_heads
+        .retain(|head| open.iter().any(|request| request.head == *head));
     for (source, preview) in sources.previews_of(&parent).await? {
         let Some(number) = preview.request else { continue };
         let is_missing =
@@ -126,6 +129,9 @@ async fn follow_request(
     let Some((source, preview)) = all.iter().find(|(_, preview)| preview.request == Some(request.number))
     else {
         if request.is_draft || request.base != *parent.branch() {
+            return Ok(true);
+        }
+        if !paths::is_relevant(sources, parent, forge, request).await {
             return Ok(true);
         }
         if has_room {

@@ -139,7 +139,7 @@ pub struct Source {
     /// Its settings.
     pub settings: SourceSettings,
     /// `syncing` (fetching, waiting for CI or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
-    /// (by someone else's deployment or rollout, or discarded).
+    /// (by someone else's deployment or rollout, discarded, or paused).
     #[schema(value_type = states::SourceState)]
     pub state: String,
     /// The state in more detail, to show to people, such as `waiting for CI` or `building`.
@@ -158,6 +158,15 @@ pub struct Source {
     /// The last commit that was deployed completely.
     #[schema(required)]
     pub synced_commit: Option<String>,
+    /// The tip of the branch, if that is not `commit`: it has not passed CI, or the source is paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest_commit: Option<String>,
+    /// Omitted: it follows its branch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause: Option<SourcePause>,
+    /// When the forge's token expires, RFC 3339. Omitted: the forge has not said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forge_token_expires_at: Option<String>,
     /// Why it failed, or what needs approval. Empty for viewers.
     pub reasons: Vec<String>,
     /// Warnings about the commit. Empty for viewers.
@@ -201,6 +210,21 @@ pub struct Source {
     pub hook_warning: Option<String>,
 }
 
+/// Why a source does not follow its branch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SourcePause {
+    /// Who paused it.
+    pub by: String,
+    /// RFC 3339.
+    pub since: String,
+    /// The commit that it was given; `null` if it deploys nothing.
+    #[schema(required)]
+    pub commit: Option<String>,
+    /// The staging that this commit was promoted from.
+    #[schema(required)]
+    pub promoted_from: Option<String>,
+}
+
 /// Response of `PUT /sources/{name}`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SavedSource {
@@ -230,4 +254,23 @@ pub struct SourceList {
 pub struct ApproveCommit {
     /// The full ID of the commit that is awaiting approval.
     pub commit: String,
+}
+
+/// Body of `POST /sources/{name}/deploy`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeployCommit {
+    /// At least 7 digits of the ID of a commit on the source's branch.
+    pub commit: String,
+}
+
+/// Body of `POST /sources/{name}/promote`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PromoteCommit {
+    /// The staging's `synced_commit`. The request fails if the staging runs another by now.
+    pub commit: String,
+    /// Build the commit's images for production, instead of using staging's.
+    #[serde(default)]
+    pub build: bool,
 }

@@ -107,6 +107,9 @@ pub struct RollbackArgs {
     /// Also return a project's databases to their backups from before the change; later writes go to the trash
     #[arg(long)]
     pub data: bool,
+    /// Also pause the project's Git source, so that the next push does not bring the change back
+    #[arg(long)]
+    pub pause: bool,
     #[command(flatten)]
     pub confirmation: ConfirmFlags,
     #[command(flatten)]

@@ -119,6 +119,9 @@ pub(crate) struct ServicesRollback {
     /// Target release [default: the latest earlier release that ran successfully and differs from the current one]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) to: Option<u32>,
+    /// Also pause the project's Git source, so that the next push does not bring the change back
+    #[arg(long)]
+    pub(crate) pause: bool,
     /// Message to record in the history
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,

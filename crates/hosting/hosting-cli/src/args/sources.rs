@@ -38,6 +38,19 @@ pub(crate) enum SourcesVerb {
         #[command(flatten)]
         wait_args: DeployWaitArgs,
     },
+    /// Deploy no commits until the source is resumed
+    Pause(NamedSource),
+    /// Follow the branch again, after pause, deploy or promote
+    Resume {
+        #[command(flatten)]
+        source: NamedSource,
+        #[command(flatten)]
+        wait_args: DeployWaitArgs,
+    },
+    /// Deploy one commit of the branch, and pause the source there
+    Deploy(SourcesDeploy),
+    /// Deploy what a staging runs to its production without a new build, and pause production there
+    Promote(SourcesPromote),
     /// Approve a commit that deletes something, needs new host access or has not passed CI
     Approve {
         #[command(flatten)]
@@ -70,6 +83,31 @@ pub(crate) struct NamedSource {
     pub(crate) output: Output,
     #[command(flatten)]
     pub(crate) connection: Connection,
+}
+
+/// `muster sources deploy`.
+#[derive(Debug, Args)]
+pub(crate) struct SourcesDeploy {
+    #[command(flatten)]
+    pub(crate) source: NamedSource,
+    /// The commit's ID; at least 7 digits
+    pub(crate) commit: String,
+    #[command(flatten)]
+    pub(crate) wait_args: DeployWaitArgs,
+}
+
+/// `muster sources promote`.
+#[derive(Debug, Args)]
+pub(crate) struct SourcesPromote {
+    #[command(flatten)]
+    pub(crate) source: NamedSource,
+    /// Build the commit for production, as needed if its build arguments differ from staging's
+    #[arg(long)]
+    pub(crate) build: bool,
+    #[command(flatten)]
+    pub(crate) confirmation: ConfirmFlags,
+    #[command(flatten)]
+    pub(crate) wait_args: DeployWaitArgs,
 }
 
 /// `muster sources stage`.

@@ -9,7 +9,7 @@ use hosting_api::services::ProjectRollback;
 use hosting_model::hosting::DeploymentState;
 
 use super::target::{self, Target};
-use super::{deployments, plans, scale, wait_limit};
+use super::{deployments, plans, scale, sources, wait_limit};
 use crate::args::daily::RollbackArgs;
 use crate::args::deploy::DeploymentsAbort;
 use crate::args::services::ServicesRollback;
@@ -29,7 +29,7 @@ pub fn rollback(args: RollbackArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn run(args: RollbackArgs, global: &Global) -> Result<(), Failure> {
-    let RollbackArgs { target, to, data, confirmation, wait_args, output, connection } = args;
+    let RollbackArgs { target, to, data, pause, confirmation, wait_args, output, connection } = args;
     let client = client(&connection, global)?;
     let Target { project, service } = target::resolve(&client, target.as_deref()).await?;
     if let Some(name) = service {
@@ -39,8 +39,16 @@ async fn run(args: RollbackArgs, global: &Global) -> Result<(), Failure> {
             )));
         }
         let service = format!("{project}/{name}");
-        let args =
-            ServicesRollback { service, to, message: None, confirmation, wait_args, output, connection };
+        let args = ServicesRollback {
+            service,
+            to,
+            pause,
+            message: None,
+            confirmation,
+            wait_args,
+            output,
+            connection,
+        };
         return scale::rollback(args, global).await;
     }
     let limit = wait_limit(&wait_args)?;
@@ -50,7 +58,8 @@ async fn run(args: RollbackArgs, global: &Global) -> Result<(), Failure> {
         && request == ProjectRollback::default()
     {
         let args = DeploymentsAbort { id: deployment.id, confirmation, output, connection };
-        return deployments::decide(&args, "abort", global).await;
+        deployments::decide(&args, "abort", global).await?;
+        return sources::offer_pause(&client, project, pause, confirmation).await;
     }
     let plan = plans::fetch(&client, &Change::roll_back_project(project, &request)).await?;
     if !plans::confirm(confirmation, output.format, &plan, &plans::text(&plan))? {
@@ -58,5 +67,6 @@ async fn run(args: RollbackArgs, global: &Global) -> Result<(), Failure> {
     }
     request.undoes = plan.undoes;
     let started = client.apply(&Change::roll_back_project(project, &request)).await?;
+    sources::offer_pause(&client, project, pause, confirmation).await?;
     deployments::finish(&client, output.format, started, "nothing to roll back", limit).await
 }

@@ -1,11 +1,13 @@
 //! `muster sources`: Git repositories that the server deploys from.
 
+mod control;
+
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use api_base::scopes::Scope;
-use cli_base::args::{Format, Global};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::confirmation::{confirm, confirm_changes};
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::{self, duration};
@@ -15,12 +17,13 @@ use cli_base::{conditions, output};
 use hosting_api::Client;
 use hosting_api::services::apps::App;
 use hosting_api::services::git::{
-    ApproveCommit, CommitCheck, ForgeSettings, SetSource, Source, SourceSettings,
+    ApproveCommit, CommitCheck, ForgeSettings, SetSource, Source, SourcePause, SourceSettings,
 };
 use hosting_api::services::source::ChangeVariables;
 use hosting_model::states::SourcePhase;
 use tokio::time::Instant;
 
+pub(super) use self::control::offer_pause;
 use super::projects::source::changes;
 use super::{key_value_lines, optional, or_dash, wait_limit};
 use crate::args::apps::AppFlags;
@@ -58,6 +61,18 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             let (limit, client) = (wait_limit(&wait_args)?, client(&connection, global)?);
             follow(&client, client.sync_source(&name).await?, output.format, limit).await
         }
+        SourcesVerb::Pause(args) => control::pause(args, global).await,
+        SourcesVerb::Resume { source: NamedSource { name, output, connection }, wait_args } => {
+            let (limit, client) = (wait_limit(&wait_args)?, client(&connection, global)?);
+            let source = until_settled(&client, client.resume_source(&name).await?, limit).await?;
+            // A rollback by hand outlasts the pause, as it should.
+            match source.state.as_str() {
+                "superseded" => show(output.format, &source),
+                _ => report(&source, output.format, limit),
+            }
+        }
+        SourcesVerb::Deploy(args) => control::deploy(args, global).await,
+        SourcesVerb::Promote(args) => control::promote(args, global).await,
         SourcesVerb::Approve {
             source: NamedSource { name, output, connection },
             commit,
@@ -65,25 +80,10 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             wait_args,
         } => {
             let (limit, client) = (wait_limit(&wait_args)?, client(&connection, global)?);
-            let (source, mut approval) = (client.source(&name).await?, ApproveCommit::default());
-            approval.commit = source.commit.clone().unwrap_or_default();
-            let is_waiting = source.state == "waiting" || source.phase == SourcePhase::WaitingForCi.as_str();
-            if !is_waiting || commit.is_some_and(|it| it.len() < 7 || !approval.commit.starts_with(&it)) {
-                let text = format!(
-                    "nothing was approved: source/{name} is {} at {}",
-                    source.state,
-                    commit_summary(&source)
-                );
-                return Err(Failure::new(Kind::Conflict, sanitize(&text)));
+            match approve(&client, &name, commit.as_deref(), confirmation).await? {
+                Some(source) => follow(&client, source, output.format, limit).await,
+                None => Ok(()),
             }
-            let effects: Vec<_> = source.reasons.iter().map(|it| format!("  ! {}", sanitize(it))).collect();
-            if !confirm_changes(
-                confirmation,
-                &format!("Deploy {}:\n{}", commit_summary(&source), effects.join("\n")),
-            )? {
-                return Ok(());
-            }
-            follow(&client, client.approve_commit(&name, &approval).await?, output.format, limit).await
         }
         SourcesVerb::Rm { name, confirmation, connection } => {
             let client = client(&connection, global)?;
@@ -98,6 +98,40 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             Ok(())
         }
     }
+}
+
+/// Returns `None` after a dry run.
+async fn approve(
+    client: &Client,
+    name: &str,
+    prefix: Option<&str>,
+    confirmation: ConfirmFlags,
+) -> Result<Option<Source>, Failure> {
+    let source = client.source(name).await?;
+    let is_named =
+        |commit: &String| prefix.is_some_and(|prefix| prefix.len() >= 7 && commit.starts_with(prefix));
+    let is_waiting = source.state == "waiting" || source.phase == SourcePhase::WaitingForCi.as_str();
+    let (commit, plan) = match (&source.commit, &source.newest_commit) {
+        (_, Some(newest)) if is_named(newest) => {
+            (newest, format!("Deploy {}, which has not passed CI.", short_commit(Some(newest.as_str()))))
+        }
+        (Some(commit), _) if is_waiting && (prefix.is_none() || is_named(commit)) => {
+            let effects: Vec<_> = source.reasons.iter().map(|it| format!("  ! {}", sanitize(it))).collect();
+            (commit, format!("Deploy {}:\n{}", commit_summary(&source), effects.join("\n")))
+        }
+        _ => {
+            let text = format!(
+                "nothing was approved: source/{name} is {} at {}",
+                source.state,
+                commit_summary(&source)
+            );
+            return Err(Failure::new(Kind::Conflict, sanitize(&text)));
+        }
+    };
+    if !confirm_changes(confirmation, &plan)? {
+        return Ok(None);
+    }
+    Ok(Some(client.approve_commit(name, &ApproveCommit { commit: commit.clone() }).await?))
 }
 
 async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
@@ -297,11 +331,19 @@ fn read(path: Option<PathBuf>) -> Result<Option<String>, Failure> {
 /// Waits for the outcome of a sync. If `limit` is `None`, prints the source without waiting.
 pub(super) async fn follow(
     client: &Client,
-    mut source: Source,
+    source: Source,
     format: Format,
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
-    let Some(limit) = limit else { return show(format, &source) };
+    report(&until_settled(client, source, limit).await?, format, limit)
+}
+
+async fn until_settled(
+    client: &Client,
+    mut source: Source,
+    limit: Option<Duration>,
+) -> Result<Source, Failure> {
+    let Some(limit) = limit else { return Ok(source) };
     let started = Instant::now();
     let mut shown = String::new();
     while matches!(source.state.as_str(), "syncing" | "deploying") && started.elapsed() < limit {
@@ -312,7 +354,15 @@ pub(super) async fn follow(
         tokio::time::sleep(Duration::from_millis(500)).await;
         source = client.source(&source.name).await?;
     }
-    show(format, &source)?;
+    Ok(source)
+}
+
+/// Prints the source. After a wait, anything but a synced commit is a failure.
+fn report(source: &Source, format: Format, limit: Option<Duration>) -> Result<(), Failure> {
+    show(format, source)?;
+    if limit.is_none() {
+        return Ok(());
+    }
     let name = sanitize(&source.name);
     let failure = |kind, status: &str| Failure::new(kind, format!("source/{name} {status}"));
     match source.state.as_str() {
@@ -320,6 +370,9 @@ pub(super) async fn follow(
         "syncing" | "deploying" => Err(failure(Kind::TimedOut, "has not finished; it continues")),
         "waiting" => {
             Err(failure(Kind::Conflict, "needs approval").hint(format!("muster sources approve {name}")))
+        }
+        "superseded" if source.phase == SourcePhase::Paused.as_str() => {
+            Err(failure(Kind::Conflict, "is paused").hint(format!("muster sources resume {name}")))
         }
         "superseded" => Err(failure(Kind::Conflict, "was superseded by another change")),
         _ => Err(failure(Kind::Failed, "failed")),
@@ -333,6 +386,12 @@ fn describe_forge(forge: &ForgeSettings) -> String {
         (true, names) => format!("waits for {}", names.join(", ")),
     };
     sanitize(&format!("{}; {waits}", forge.kind.as_deref().unwrap_or_default()))
+}
+
+fn describe_pause(pause: &SourcePause) -> String {
+    let commit = pause.commit.as_ref().map(|commit| format!(", at commit {commit:.12}")).unwrap_or_default();
+    let origin = pause.promoted_from.as_ref().map(|staging| format!(" from {staging}")).unwrap_or_default();
+    sanitize(&format!("by {} since {}{commit}{origin}", pause.by, pause.since))
 }
 
 fn short_commit(commit: Option<&str>) -> String {
@@ -385,6 +444,9 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
             ("last checked", or_dash(source.checked_at.as_deref())),
             ("hook", sanitize(&source.hook_url)),
         ];
+        lines.extend(source.pause.iter().map(|pause| ("paused", describe_pause(pause))));
+        lines
+            .extend(source.newest_commit.as_deref().map(|commit| ("branch tip", short_commit(Some(commit)))));
         lines.extend(source.app.iter().flat_map(|it| &it.domain).map(|it| ("domain", sanitize(it))));
         lines.extend(source.app.iter().flat_map(|it| &it.databases).map(|it| ("database", sanitize(it))));
         lines.extend(source.volumes.iter().map(|path| ("volume", sanitize(path))));
@@ -393,6 +455,7 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
             source.previews.iter().map(|previews| ("previews", super::previews::describe_settings(previews))),
         );
         lines.extend(source.forge.iter().map(|forge| ("forge", describe_forge(forge))));
+        lines.extend(source.forge_token_expires_at.iter().map(|at| ("token expires", sanitize(at))));
         let check = |check: &CommitCheck| ("check", sanitize(&format!("{}: {}", check.name, check.state)));
         lines.extend(source.checks.iter().map(check));
         lines.extend(source.deployment.iter().map(|it| ("deployment", sanitize(it))));

@@ -154,7 +154,8 @@ async fn read_once(
     body: &Deploy,
 ) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
     let mut deployment = services.load_request(project, body).await?;
-    let known = std::mem::take(&mut deployment.intent.images);
+    let mut known = std::mem::take(&mut deployment.intent.images);
+    known.extend(body.promoted_images.clone());
     let compose = &mut deployment.compose;
     let inputs = deployment
         .intent

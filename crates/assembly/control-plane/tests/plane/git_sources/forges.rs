@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use server_base::clock;
 use testkit::forge::{Forge, refuse};
 use testkit::{ImageBehavior, poll_until_some, within};
 use tokio::time::sleep;
@@ -213,7 +214,9 @@ async fn a_commit_without_results_waits_cheaply_until_a_person_lets_it_through()
     };
     sleep(Duration::from_mins(30)).await;
     until_status(&api, &["change_held"]).await;
+    let not_modified = forge.state().not_modified;
     let requests = requests_in_an_hour().await;
+    assert_eq!(forge.state().not_modified - not_modified, requests, "each repeats an ETag");
     assert!((1..=250).contains(&requests), "{requests} of GitHub's 5,000");
     assert_eq!(deployments(&api).await.len(), 0);
     assert_eq!(
@@ -293,6 +296,12 @@ async fn on_gitlab_a_status_joins_the_pipeline_once_that_has_ended() {
     wait_for_ci(&api, &forge).await;
     assert_eq!(until_phase(&api, &red, "CI failed").await["forge"]["kind"], "gitlab");
 
+    for (id, source) in [(8, "security_orchestration_policy"), (9, "duo_workflow")] {
+        let mut state = forge.state();
+        state
+            .pipelines
+            .push(json!({ "sha": red, "id": id, "ref": "main", "source": source, "status": "failed" }));
+    }
     forge.state().conflicts = 2;
     forge.state().statuses.extend([job(&red, 61, "last", "success"), job(&red, 62, "optional", "failed")]);
     let status = until_posted(&forge, &red, "Deployed").await;
@@ -309,7 +318,41 @@ async fn on_gitlab_a_status_joins_the_pipeline_once_that_has_ended() {
     assert_eq!(forge.posted(&commit).len(), 0);
     forge.state().statuses.push(job(&commit, 71, "test", "failed"));
     assert_eq!(until_posted(&forge, &commit, "Deployed").await["pipeline_id"], 7);
-    assert_eq!(forge.state().pipelines.len(), 2);
+    assert!(forge.state().pipelines.iter().all(|pipeline| pipeline["source"] != "external"));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_green_commit_deploys_behind_skip_ci_on_a_named_check_and_the_tokens_expiry_is_announced() {
+    simulate();
+    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    let commit = push(&forge, 1);
+    forge.repository.git(&["commit", "-q", "--allow-empty", "-m", "Release 1.0 [skip ci]"]);
+    let skipped = forge.repository.git(&["rev-parse", "HEAD"]);
+    forge.state().workflow_runs.extend([
+        workflow(&commit, 1, "dynamic", None),
+        workflow(&commit, 2, "workflow_run", Some("success")),
+        workflow(&commit, 3, "schedule", Some("failure")),
+    ]);
+    forge.state().check_runs.extend([
+        check_run(&commit, 1, "Analyze (go)", None),
+        check_run(&commit, 2, "e2e", Some("success")),
+        check_run(&commit, 3, "audit", Some("failure")),
+    ]);
+    let in_three_days = clock::rfc3339(model::WallTime(clock::wall().0 + 3 * 86_400_000));
+    forge.state().token_expiry = Some(format!("{in_three_days:.10} 12:00:00 UTC"));
+    set(&api, &forge, json!({ "wait_for_ci": true, "required_checks": ["Analyze*", "e2e"] })).await;
+    until_phase(&api, &commit, "waiting for CI").await;
+    forge.state().check_runs[0]["conclusion"] = "success".into();
+    assert_eq!(until_phase(&api, &commit, "synced").await["newest_commit"], skipped);
+    assert_eq!(api.service("web").await.image, "web:1");
+
+    until_status(&api, &["git_sync_failed"]).await;
+    let (_, status) = api.call("GET", "/status", None).await;
+    assert!(status.to_string().contains(&format!("expires on {in_three_days:.10}")), "{status}");
     server.stop().await;
 }
 

@@ -11,12 +11,12 @@ use crate::fixture::{TestServer, simulate};
 use crate::hosting::hosts::{Api, RunningHost, start_host_with};
 
 /// A simulated host pushes nothing, which the built-in registry would notice.
-const BUILT: (&str, &str) = (
+pub(super) const BUILT: (&str, &str) = (
     "app/compose.yaml",
     "x-muster: {build: {registry: r.example/acme}}\nservices: {web: {build: ., x-muster: {project_variables: true}}}",
 );
 
-async fn builder_whose_first_build_hangs(server: &TestServer, api: &Api<'_>) -> RunningHost {
+pub(super) async fn builder_whose_first_build_hangs(server: &TestServer, api: &Api<'_>) -> RunningHost {
     let machine = Machine::named("h1");
     let features = ["builds", "jobs"].map(str::to_owned).to_vec();
     let options = HelloOptions { features, ..HelloOptions::default() };

@@ -12,7 +12,7 @@ use crate::running::Running;
 use crate::{SyncRequest, ci};
 
 fn step(attempts: &mut Attempts, event: Event<'_>) -> Action {
-    next(attempts, event, &Rules { required_checks: Some(&[]), is_fork: false }, RunningTime(0))
+    next(attempts, event, &Rules { required_checks: Some(&[]), ..Rules::default() }, RunningTime(0))
 }
 
 /// Begins an attempt at `commit` after a person has approved these effects of the commit `a`.

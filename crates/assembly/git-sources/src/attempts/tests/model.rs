@@ -84,7 +84,8 @@ impl World {
     }
 
     fn next(&self, attempts: &mut Attempts, event: Event<'_>) -> Action {
-        let rules = Rules { required_checks: self.waits_for_ci.then_some(&[][..]), is_fork: self.is_fork };
+        let required_checks = self.waits_for_ci.then_some(&[][..]);
+        let rules = Rules { required_checks, is_preview: self.is_fork, is_fork: self.is_fork };
         next(attempts, event, &rules, RunningTime(self.now))
     }
 
@@ -96,7 +97,7 @@ impl World {
         assert_eq!(attempts.synced_commit(), expected, "seed {}: {attempts:#?}", self.seed);
         // The current one, the synced one, its fallback, and those of the approvals.
         assert!(attempts.rows().len() <= 6 + self.secrets.len(), "seed {}: {attempts:#?}", self.seed);
-        self.phases.insert(attempts.current.state().1);
+        self.phases.insert(attempts.state().1);
     }
 
     fn record(&mut self, event: Event<'_>) {
@@ -264,8 +265,9 @@ impl World {
         let is_approved =
             |kind| self.approvals.iter().any(|(seen, risk)| seen == commit && risk.kind == kind);
         let runs = self.effective.last().is_some_and(|(running, _)| running == commit);
+        let is_waived = is_approved(RiskKind::UncheckedCommit) || is_approved(RiskKind::ForkCommit);
         assert!(
-            !self.waits_for_ci || runs || self.has_passed || is_approved(RiskKind::UncheckedCommit),
+            !self.waits_for_ci || runs || self.has_passed || is_waived,
             "seed {}: it has not passed CI: {attempts:#?}",
             self.seed
         );
@@ -331,6 +333,8 @@ fn no_order_of_events_breaks_a_rule_and_the_newest_commit_runs_in_the_end() {
         for _ in 0..120 {
             world.step();
         }
+        world.record(Event::Paused("ann".to_owned()));
+        world.record(Event::Resumed);
         world.has_faults = false;
         world.tip += 1;
         for _ in 0..6 {

@@ -101,7 +101,7 @@ fn a_deployment_that_fails_after_the_upgrade_gives_back_the_commit_before_it() {
         assert_eq!(attempts.watched(false), Some(Watched::Deployment("2".to_owned())));
         let stage = Stage::Failed { reasons: Vec::new(), culprit: None, is_rolled_back: true };
         let event = Event::Observed { stage, deployment: Some("2".to_owned()), is_paused: false };
-        next(&mut attempts, event, &Rules { required_checks: None, is_fork: false }, RunningTime(0));
+        next(&mut attempts, event, &Rules::default(), RunningTime(0));
         assert_eq!(json!(attempts.synced_commit()), "a");
     }
 }

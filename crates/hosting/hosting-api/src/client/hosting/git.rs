@@ -4,7 +4,9 @@ use reqwest::Method;
 
 use super::{Client, ClientError, percent_encode};
 use crate::services::apps::{Added, Additions};
-use crate::services::git::{ApproveCommit, SavedSource, SetSource, Source, SourceList};
+use crate::services::git::{
+    ApproveCommit, DeployCommit, PromoteCommit, SavedSource, SetSource, Source, SourceList,
+};
 use crate::services::previews::{NewPreview, Preview, PreviewList};
 
 fn source_path(name: &str) -> String {
@@ -30,6 +32,26 @@ impl Client {
     /// `POST /sources/{name}/sync`.
     pub async fn sync_source(&self, name: &str) -> Result<Source, ClientError> {
         self.send(Method::POST, &(source_path(name) + "/sync"), None::<&()>).await
+    }
+
+    /// `POST /sources/{name}/pause`.
+    pub async fn pause_source(&self, name: &str) -> Result<Source, ClientError> {
+        self.send(Method::POST, &(source_path(name) + "/pause"), None::<&()>).await
+    }
+
+    /// `POST /sources/{name}/resume`.
+    pub async fn resume_source(&self, name: &str) -> Result<Source, ClientError> {
+        self.send(Method::POST, &(source_path(name) + "/resume"), None::<&()>).await
+    }
+
+    /// `POST /sources/{name}/deploy`.
+    pub async fn deploy_commit(&self, name: &str, commit: &DeployCommit) -> Result<Source, ClientError> {
+        self.send(Method::POST, &(source_path(name) + "/deploy"), Some(commit)).await
+    }
+
+    /// `POST /sources/{name}/promote`. Returns production's source.
+    pub async fn promote_commit(&self, staging: &str, commit: &PromoteCommit) -> Result<Source, ClientError> {
+        self.send(Method::POST, &(source_path(staging) + "/promote"), Some(commit)).await
     }
 
     /// `POST /sources/{name}/approve`.
