@@ -1,6 +1,6 @@
 <!-- The secrets of a project: names only, for what is in them is shown to nobody again. They are set, set anew and removed. -->
 <script lang="ts">
-  import { CREATE } from '../lib/api';
+  import { CREATE, type ApiError } from '../lib/api';
   import { isName, NAME_RULE, services, type ProjectSecret } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
@@ -12,11 +12,12 @@
   import Form from './Form.svelte';
   import Table from './Table.svelte';
 
-  const { project }: { project: string } = $props();
+  /** With `ofPreviews`, `project` holds the secrets of a project's previews, and exists only once something is set in it. */
+  const { project, ofPreviews = false }: { project: string; ofPreviews?: boolean } = $props();
   const COLUMNS = [
     { id: 'name', head: 'Name', least: 90 }, { id: 'content', head: 'Value', least: 130, fold: 1, label: '' }, { id: 'used', head: 'Used by', least: 90 }, { id: 'set', head: 'Updated', least: 150, fold: 2 }, { id: 'does', head: 'Actions', least: 150, fold: 3, label: '' },
   ];
-  const list = new Watched(() => services.secrets(project));
+  const list = new Watched(() => services.secrets(project).catch((error: ApiError) => (ofPreviews && error.status === 404 ? [] : Promise.reject(error))));
   $effect(() => list.follow(['projects', project]));
   let name = $state('');
   let text = $state('');
@@ -56,7 +57,7 @@
 {#snippet cell(id: string, one: ProjectSecret)}
   {#if id === 'name'}{one.name}
   {:else if id === 'content'}<span class="muted">version {one.version}, {number(one.size_bytes)} bytes</span>
-  {:else if id === 'used'}{#if one.used_by.length > 0}{one.used_by.join(', ')}{:else}<span class="muted">unused</span>{/if}
+  {:else if id === 'used'}{#if one.used_by.length > 0}{one.used_by.join(', ')}{:else}<span class="muted">{ofPreviews ? 'all previews' : 'unused'}</span>{/if}
     {#if one.outdated_in.length > 0}<span class="detail">{one.outdated_in.join(', ')} {one.outdated_in.length === 1 ? 'keeps' : 'keep'} an earlier version until the next deployment</span>{/if}
   {:else if id === 'set'}<Age time={one.created_at} /> <span class="muted">by {oneLine(one.created_by, 60)}</span>
   {:else if !session.whyNot('operator')}
@@ -64,7 +65,8 @@
     <ConfirmButton
       label="Remove" look="plain danger" name="Remove {one.name}" offered={one.used_by.length === 0} title="Remove the secret {one.name}?" action="Remove secret" danger typed={one.name}
       command="muster secrets rm {shellQuote(`${project}/${one.name}`)}" item={one} act={remove}>
-      <p>No service of {project} mounts {one.name}, and new deployments will not be able to.</p>
+      {#if ofPreviews}<p>Previews that mount {one.name} are not deployed until it is set again.</p>
+      {:else}<p>No service of {project} mounts {one.name}, and new deployments will not be able to.</p>{/if}
     </ConfirmButton>
   {/if}
 {/snippet}
@@ -78,7 +80,7 @@
   <label>Value <input class="field" type="password" bind:this={field} bind:value={text} autocomplete="new-password" disabled={file !== null} /></label>
   <label>or a file <input type="file" bind:this={picker} onchange={(event) => (file = event.currentTarget.files?.[0] ?? null)} /></label>
 </Form>
-<p class="muted small" role="status">{done ? `${done} is set. ` : ''}Running services receive the new value on their next deployment. Values are never shown again.</p>
+<p class="muted small" role="status">{done ? `${done} is set. ` : ''}{ofPreviews ? 'Previews are deployed again with a new value.' : 'Running services receive the new value on their next deployment.'} Values are never shown again.</p>
 
 <style>
   input[type='file'] { min-width: 0; max-width: 220px; }

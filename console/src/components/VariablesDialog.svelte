@@ -50,7 +50,8 @@
   {#if stored}
     <VariablesField bind:text={form.text} error={form.parsed.current?.error ?? null} rows={10} />
     {#if deployment}<p class="muted">This deploys the files of deployment {deployment} again, with your changes.</p>{/if}
-    {#if Object.keys(stored.own).some(isGeneratedPassword)}<p class="muted">Generated database passwords are kept, and not shown.</p>{/if}
+    {#if Object.keys(stored.own).some(isGeneratedPassword)}<p class="muted">Generated database passwords are kept, and not shown. So are other generated values.</p>{/if}
+    <p class="muted">A value can refer to a database, an address or a generated secret, as in <code>{'APP_URL=${MUSTER_WEB_URL}'}</code>.</p>
     {#if unremovable.length > 0}<p class="muted">Kept, because they came with the deployment: {oneLine(unremovable.join(', '))}.</p>{/if}
     {#if description}
       <p><strong>Changes:</strong> {description}.</p>

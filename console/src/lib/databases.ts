@@ -9,7 +9,12 @@ const ENGINES = [
   { images: ['clickhouse', 'clickhouse-server'], scheme: 'clickhouse', port: 9000, login: 'USER:PASSWORD@', path: '/DATABASE' },
 ];
 /** The databases that Muster adds to an app, by service name. */
-const ADDED = new Map([['postgres', { user: 'app', path: '/app' }], ['mariadb', { user: 'app', path: '/app' }], ['valkey', { user: 'default', path: '' }]]);
+const ADDED = new Map([
+  ['postgres', { user: 'app', path: '/app' }],
+  ['mariadb', { user: 'app', path: '/app' }],
+  ['mongodb', { user: 'app', path: '/app?authSource=admin' }],
+  ['valkey', { user: 'default', path: '' }],
+]);
 
 export interface Connection {
   port: number;

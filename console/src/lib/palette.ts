@@ -29,7 +29,7 @@ const ACTIONS: [string, string, string][] = [
   ['New configuration', '/new-config', 'add create config backend exporter'],
   ['New rollout', '/new-assignment', 'add create start assignment roll out'],
   ['Find who sends the most telemetry', '/usage', 'volume cost noisy silent flooding sources reduce savings'],
-  ['New project', '/new-project', 'add create deploy app database postgresql mariadb valkey repository dockerfile image'],
+  ['New project', '/new-project', 'add create deploy app database postgresql mariadb mongodb valkey repository dockerfile image'],
   ['Deploy a Compose file', '/deploy', 'add create app service'],
   ['Add host', '/hosts/add', 'new join machine server node'],
   ['Add domain', '/domains', 'new create https tls certificate dns'],

@@ -6,7 +6,8 @@ import { services } from './services';
 export type Preview = Schema['ProjectPreview'];
 
 const path = (name: string): string => `/previews/${encodeURIComponent(name)}`;
-const variablesProject = (project: string): string => `${project}--preview-variables`;
+/** Holds the variables and secrets of all previews of a project. */
+export const variablesProject = (project: string): string => `${project}--preview-variables`;
 
 /** What a new or reset preview starts with, to end a sentence. */
 export function describeInitialData(data: Schema['PreviewData'] = 'empty', isFork = false): string {

@@ -5,7 +5,7 @@ import type { Schema } from './openapi';
 /** New values by name; null removes a variable. */
 export type VariableChanges = Record<string, string | null>;
 
-export const isGeneratedPassword = (name: string): boolean => /^MUSTER_(POSTGRES|MARIADB|VALKEY)_PASSWORD$/.test(name);
+export const isGeneratedPassword = (name: string): boolean => /^MUSTER_((POSTGRES|MARIADB|MONGODB|VALKEY)_PASSWORD|GENERATED_\w+)$/.test(name);
 
 export const valuesOf = ({ items }: Schema['ProjectVariableList']): Variables => Object.fromEntries(items.map(({ name, value }) => [name, value ?? '']));
 

@@ -9,10 +9,11 @@
   import PreviewDetails from '../components/PreviewDetails.svelte';
   import PreviewVariablesDialog from '../components/PreviewVariablesDialog.svelte';
   import Prose from '../components/Prose.svelte';
+  import SecretList from '../components/SecretList.svelte';
   import Section from '../components/Section.svelte';
   import { api } from '../lib/api';
   import { hasPreviews } from '../lib/preview-tabs.svelte';
-  import { describeInitialData, previews } from '../lib/previews';
+  import { describeInitialData, previews, variablesProject } from '../lib/previews';
   import { projectHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
@@ -73,9 +74,10 @@
     <Section title="Variables of previews">
       <Fault what="Could not load variables" error={variables.error} />
       {#if variables.value?.length}<p class="mono">{oneLine(variables.value.map(({ name }) => name).join(', '), 2000)}</p>{/if}
-      <p class="muted small">Previews get none of production's variables or secrets.</p>
+      <p class="muted small">Previews get none of production's values. A variable that only refers to a database, an address or a generated secret gets each preview's own.</p>
       <div class="fields"><ActButton why={session.whyNot('operator')} onclick={() => (asking = 'variables')}>Edit variables</ActButton></div>
     </Section>
+    <Section title="Secrets of previews" folded lazy><SecretList project={variablesProject(project)} ofPreviews /></Section>
   {/if}
   <AsCommand command="muster previews list" call={curl(window.location.origin, `${api.base}/previews`)} more={[{ name: 'set a variable', text: `muster env set ${shellQuote(project)} --previews NAME=VALUE` }]} />
 </div>

@@ -111,6 +111,19 @@ test('the first variable is saved without a deployment', async () => {
   expect(write.mock.calls).toEqual([['PATCH', '/projects/shop--preview-variables/variables', { variables: { KEY: 'test' } }, undefined]]);
 });
 
+test('the first secret is set for all previews', async () => {
+  vi.spyOn(services, 'secrets').mockRejectedValue(Object.assign(new Error('not found'), { status: 404 }));
+  const { submit, write, findByText, getByLabelText } = open('operator', []);
+  const section = (await findByText('Secrets of previews')).closest('details')!;
+  section.open = true;
+  await fireEvent(section, new Event('toggle'));
+  await findByText(/No secrets yet/);
+  await fireEvent.input(getByLabelText('Name'), { target: { value: 'token' } });
+  await fireEvent.input(getByLabelText('Value'), { target: { value: 'test' } });
+  await submit('Set secret');
+  await waitFor(() => expect(write.mock.calls[0]?.slice(0, 3)).toEqual(['PUT', '/projects/shop--preview-variables/secrets/token', { content: 'dGVzdA==' }]));
+});
+
 const PASSWORD = '0f3a9c1e7b';
 const copy = { is_masked: true, masking_task: null, taken_at: '2020-01-01T00:00:00Z', user: 'preview', password: PASSWORD, migrations: [] };
 

@@ -318,8 +318,13 @@ impl Sources {
     /// A keyed hash of the variables of a source's project.
     async fn variables_hash(&self, settings: &SourceSettings) -> Result<Option<String>, StoreError> {
         let Some(project) = &settings.project else { return Ok(None) };
-        let values = Vec::from_iter(self.variables(project.clone()).await?);
-        Ok(Some(self.keyed_hash("git-source-variables", &json!(values))))
+        let mut values = self.variables(project.clone()).await?;
+        // An attempt stores these itself, which must not outdate it.
+        values.retain(|name, _| !name.starts_with(compose::variables::GENERATED_PREFIX));
+        if model::scope::is_preview(project) {
+            values.extend(self.shared_secret_versions(project).await?);
+        }
+        Ok(Some(self.keyed_hash("git-source-variables", &json!(Vec::from_iter(values)))))
     }
 
     async fn variables(&self, project: String) -> Result<BTreeMap<String, String>, StoreError> {

@@ -2,13 +2,13 @@
 //! project of the kind preview. `requests` is the parent's part, and `life` that of each preview.
 
 mod data;
+mod inputs;
 mod life;
 mod merge;
 mod paths;
 mod requests;
 mod routes;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) use data::{load as load_data, require_masking_job};
@@ -16,9 +16,10 @@ use hosting_api::services::apps::App;
 use hosting_api::services::git::{SetSource, SourceSettings};
 use hosting_api::services::previews::PreviewSettings;
 use hosting_store::lan_access::LanAccess;
+pub(super) use inputs::{require_inputs, require_variables};
 pub(super) use life::remove;
 use model::RunningTime;
-use model::scope::{PREVIEW_INFIX, Pattern, is_preview, preview_variables};
+use model::scope::{PREVIEW_INFIX, Pattern, is_preview};
 pub(super) use routes::router;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -59,6 +60,8 @@ pub(super) struct PreviewState {
     comment: Option<(u64, String)>,
     pub(super) data: Option<data::DataCopy>,
     merge_plan: merge::MergePlan,
+    /// What its commit was last found to lack.
+    lack: Option<inputs::Lack>,
 }
 
 /// A preview's source, with the state that it is known to have.
@@ -155,13 +158,6 @@ impl Sources {
         Ok(self.stored(None).await?.into_iter().filter_map(own).collect())
     }
 
-    /// The names of a project's variables that its previews have no value for.
-    pub(super) async fn missing_preview_variables(&self, project: &str) -> Result<Vec<String>, ApiError> {
-        let provided = self.variables(preview_variables(project)).await?;
-        let names = self.variables(project.to_owned()).await?.into_keys();
-        Ok(names.filter(|name| !is_generated(name) && !provided.contains_key(name)).collect())
-    }
-
     /// Writes a preview's source from its parent's. The caller holds the lock on settings.
     async fn put_preview(
         &self,
@@ -230,12 +226,14 @@ impl Sources {
 
     /// A keyed hash of all that a parent's previews are written from.
     async fn preview_inputs(&self, parent: &StoredSource) -> Result<String, ApiError> {
-        let variables = self.variables(preview_variables(parent.project())).await?;
+        let mut variables = self.variables_of_previews(parent.project()).await?;
+        variables.extend(self.secret_versions_of_previews(parent.project()).await?);
         Ok(self.keyed_hash("preview-inputs", &json!([parent.version, variables])))
     }
 }
 
-/// Gives a preview's project its kind, the variables of previews, and passwords of its own. It is repeated whenever its task starts.
+/// Gives a preview's project its kind, the variables and secrets of previews, and passwords of its own. It is repeated
+/// whenever its task starts.
 pub(super) async fn prepare(task: &SourceTask) -> Result<(), ApiError> {
     let SourceTask { sources, api, source, .. } = task;
     let Some(preview) = &source.preview else { return Ok(()) };
@@ -246,21 +244,7 @@ pub(super) async fn prepare(task: &SourceTask) -> Result<(), ApiError> {
         api.hosting.set_lan_access(name, LanAccess::Closed, entry).await?;
     }
     let Some(parent) = sources.find(&preview.parent).await? else { return Ok(()) };
-    let wanted = sources.variables(preview_variables(parent.project())).await?;
-    let stored = sources.variables(name.clone()).await?;
-    let own = stored.keys().filter(|name| !is_generated(name));
-    let mut changes: BTreeMap<_, _> = own.map(|name| (name.clone(), None)).collect();
-    let own_value = |value: String| Some(value.replace(PLACEHOLDER, &preview.label));
-    changes.extend(wanted.into_iter().map(|(name, value)| (name, own_value(value))));
-    changes.retain(|name, value| stored.get(name) != value.as_ref());
-    if !changes.is_empty() {
-        let (path, body) = (format!("/projects/{}/variables", source.name), json!({ "variables": changes }));
-        let changed = api.send::<serde_json::Value>(http::Method::PATCH, &path, &body).await;
-        changed.map_err(|error| ApiError::conflict(error.to_string()))?;
-    }
+    inputs::copy_variables(task, parent.project(), &preview.label).await?;
+    inputs::copy_secrets(task, parent.project()).await?;
     set::prepare_app(sources, &api.caller, &source.settings, &source.extensions).await
-}
-
-fn is_generated(variable: &str) -> bool {
-    variable.starts_with("MUSTER_")
 }

@@ -24,7 +24,7 @@ use super::follow::SourceTask;
 use super::follow::attempt::Work;
 use super::git::{Checkout, Git, Tip};
 use super::services::AppliedServices;
-use super::{Sources, StoredSource, SyncError, scope};
+use super::{Sources, StoredSource, SyncError, previews, scope};
 
 /// How often a deployment is planned again because its project changed meanwhile.
 const MAX_ATTEMPTS: u32 = 20;
@@ -50,7 +50,35 @@ impl Packed {
     }
 }
 
-async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) -> Result<Packed, SyncError> {
+/// Why a commit cannot be packed.
+struct Unreadable {
+    error: SyncError,
+    /// The variables that its files require, and the project lacks.
+    unset: BTreeSet<String>,
+}
+
+impl Unreadable {
+    /// `root` is the checkout's directory, which means nothing to a user.
+    fn new(error: &bundle::Error, root: &str) -> Self {
+        let errors = error.problems.iter().filter(|problem| problem.severity == compose::Severity::Error);
+        let unset = errors.filter_map(|problem| problem.unset_variable.clone()).collect();
+        Self { error: SyncError::Permanent(error.to_string().replace(root, "")), unset }
+    }
+}
+
+impl From<SyncError> for Unreadable {
+    fn from(error: SyncError) -> Self {
+        Self { error, unset: BTreeSet::new() }
+    }
+}
+
+impl From<Unreadable> for SyncError {
+    fn from(unreadable: Unreadable) -> Self {
+        unreadable.error
+    }
+}
+
+async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) -> Result<Packed, Unreadable> {
     let (base, settings) = (format!("/projects/{}", source.project()), source.settings.clone());
     let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
     let variables =
@@ -69,9 +97,9 @@ async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) ->
     let packed = server_base::tasks::blocking(move || {
         let root = format!("{}/", checkout.root.display());
         pack(&checkout, &settings.path, &options, variables, &adoption.paths)
-            .map_err(|error| error.to_string().replace(&root, ""))
+            .map_err(|error| Unreadable::new(&error, &root))
     });
-    packed.await.map_err(temporary)?.map_err(SyncError::Permanent)
+    packed.await.map_err(temporary)?
 }
 
 /// The plan of a commit for another source's project. It changes nothing.
@@ -109,7 +137,13 @@ pub(super) async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Optio
 
 /// Packs and plans the project, and stores its blobs if it may be deployed. `None` if there is nothing to deploy.
 pub(super) async fn prepare(work: &mut Work<'_>) -> Result<Option<Packed>, SyncError> {
-    let mut packed = read(&work.api, work.source, work.checkout.clone()).await?;
+    let mut packed = match read(&work.api, work.source, work.checkout.clone()).await {
+        Err(Unreadable { error, unset }) if work.source.is_preview() => {
+            previews::require_variables(work, unset).await?;
+            return Err(error);
+        }
+        packed => packed?,
+    };
     packed.request.message = work.checkout.message();
     packed.request.keep_host_access = true;
     if !compare(work, &mut packed).await? {
@@ -154,6 +188,9 @@ pub(super) async fn state_kind(task: &SourceTask) -> Result<(), ApiError> {
 /// Plans the commit, and fails unless all that it risks is approved.
 async fn review(work: &mut Work<'_>, packed: &mut Packed) -> Result<(), SyncError> {
     state_kind(work.task).await.map_err(|error| temporary(error.detail()))?;
+    if work.source.is_preview() {
+        Box::pin(previews::require_inputs(work, &packed.request)).await?;
+    }
     let (plan, mut risks) = plan_with_rights(work, &mut packed.request).await?;
     work.attempts.current.warnings = [packed.warnings.clone(), render(&plan.warnings)].concat();
     let source = work.source;

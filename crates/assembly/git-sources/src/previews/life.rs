@@ -9,6 +9,7 @@ use server_base::{clock, lock};
 use store::AuditEntry;
 use tokio::time::sleep;
 
+use super::inputs::Lack;
 use super::{End, PreviewState, merge};
 use crate::follow::SourceTask;
 use crate::forge::ForgeError;
@@ -19,6 +20,9 @@ const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 const REMOVAL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
 /// How often the last comment is tried, a minute apart.
 const COMMENT_ATTEMPTS: usize = 30;
+const NEEDED: &str = "Previews get none of production's values. Set these once for all previews, and this one starts by \
+                      itself. A variable that it does not need can be empty.";
+const SUSPECTED: &str = "It may need variables that only production has. To set them once for all previews:";
 
 /// Whether a parent still wants this preview.
 pub(super) fn belongs_to(source: &StoredSource, parent: &StoredSource) -> bool {
@@ -63,7 +67,11 @@ async fn check(task: &SourceTask) -> Result<(), ApiError> {
         return sources.change_preview(name, None, |preview| preview.end = Some(End::Expired)).await;
     }
     let Some(commit) = commit else { return Ok(()) };
-    let state = match source.state().1 {
+    let phase = source.state().1;
+    let has_failed = matches!(phase, SourcePhase::Failed | SourcePhase::RolledBack);
+    let lack = preview.lack.as_ref().filter(|lack| has_failed && lack.commit == *commit);
+    let state = match phase {
+        _ if lack.is_some() => "is not deployed, because it lacks values",
         SourcePhase::Synced => "is ready",
         SourcePhase::WaitingForCi => "waits for CI",
         SourcePhase::CiFailed => "is not deployed, because CI has failed",
@@ -80,17 +88,35 @@ async fn check(task: &SourceTask) -> Result<(), ApiError> {
         true => "**Production could not deploy it.** ",
         false => "",
     };
+    let production = parent.as_ref().map_or("", StoredSource::project);
+    let advice = match lack {
+        Some(lack) => advice(NEEDED, lack, production),
+        None if has_failed => {
+            let variables = sources.missing_preview_variables(production).await?;
+            advice(SUSPECTED, &Lack { variables, ..Lack::default() }, production)
+        }
+        None => String::new(),
+    };
     let text = format!(
-        "The preview of commit {} {state}: {}{older}\n\n{merged}{} It is removed {} hours after the last push. \
+        "The preview of commit {} {state}: {}{older}\n\n{advice}{merged}{} It is removed {} hours after the last push. \
          [Details, and what merging would change]({}/projects/{}/previews)",
         short_commit(commit),
         sources.preview_url(&source).await?,
         preview.describe_data(),
         settings.expiry_hours,
         sources.console_url(),
-        parent.as_ref().map_or("", StoredSource::project),
+        production,
     );
     comment(task, preview, text).await
+}
+
+/// The paragraph that says what to set. Empty if that is nothing.
+fn advice(introduction: &str, lack: &Lack, production: &str) -> String {
+    let commands = lack.commands(production);
+    if commands.is_empty() {
+        return String::new();
+    }
+    format!("{introduction}\n\n```sh\n{}\n```\n\n", commands.join("\n"))
 }
 
 /// Keeps the request's one comment current.

@@ -18,7 +18,7 @@ pub struct App {
     pub port: Option<u16>,
     /// A domain, served over HTTPS. Without one, a generated service publishes its port.
     pub domain: Option<String>,
-    /// `postgres` or `mariadb`, and `valkey`. Each gets a volume, a health check, a daily backup, and a random password
+    /// `postgres` or `mariadb`, `mongodb` and `valkey`. Each gets a volume, a health check, a daily backup, and a random password
     /// in the project variable `MUSTER_NAME_PASSWORD`, unless that is set.
     pub databases: Vec<String>,
     /// The target of their backups. Default: `server`.

@@ -48,7 +48,7 @@ pub(crate) enum EnvVerb {
     /// Set variables, and deploy the project with them
     Set {
         /// The project, unless it is this directory's, then NAME=VALUE; a NAME alone takes this shell's value
-        #[arg(value_name = "VARIABLE", required_unless_present_any = ["env_file", "set", "unset"])]
+        #[arg(value_name = "VARIABLE", required_unless_present_any = ["env_file", "generate", "set", "unset"])]
         words: Vec<String>,
         // `muster projects variables` is read as this command, and has these three flags.
         #[arg(long, hide = true)]
@@ -60,6 +60,9 @@ pub(crate) enum EnvVerb {
         /// Set every variable of an env file
         #[arg(long, short = 'f', aliases = ["file", "from-file"], value_name = "FILE")]
         env_file: Option<PathBuf>,
+        /// Give this variable a random value, which is kept; each preview gets its own
+        #[arg(long, value_name = "NAME")]
+        generate: Vec<String>,
         #[command(flatten)]
         flags: EnvFlags,
     },

@@ -233,6 +233,9 @@ pub(crate) struct SecretsList {
     /// Same as the PROJECT argument
     #[arg(long = "project", short = 'p', value_name = "NAME", conflicts_with = "project", add = names(ResourceKind::Project))]
     pub(crate) project_flag: Option<String>,
+    /// List the secrets of the project's previews
+    #[arg(long)]
+    pub(crate) previews: bool,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -248,6 +251,9 @@ pub(crate) struct SecretsSet {
     /// Read the value verbatim from this file instead of standard input or a prompt
     #[arg(long, value_name = "FILE")]
     pub(crate) from_file: Option<PathBuf>,
+    /// Set it for all of the project's previews instead
+    #[arg(long)]
+    pub(crate) previews: bool,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -258,6 +264,9 @@ pub(crate) struct SecretsRm {
     /// Secret name
     #[arg(value_name = "PROJECT/NAME", add = names(ResourceKind::Secret))]
     pub(crate) secret: String,
+    /// Remove it from the project's previews instead
+    #[arg(long)]
+    pub(crate) previews: bool,
     #[command(flatten)]
     pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]

@@ -4,6 +4,7 @@ use cli_base::args::{Format, Global};
 use cli_base::failure::{Failure, Kind};
 use cli_base::output::{self, note, sanitize};
 use cli_base::runtime::runtime;
+use compose::variables::generated_variable;
 use hosting_api::services::git::Source;
 use hosting_api::services::source::ChangeVariables;
 use hosting_model::states::{SourcePhase, SourceState};
@@ -36,9 +37,10 @@ pub fn env(args: EnvArgs, global: &Global) -> Result<(), Failure> {
                 let name = words.pop().unwrap_or_default();
                 get(&client(&connection, global)?, &project_name(words.pop().as_deref())?, &name).await
             }
-            EnvVerb::Set { mut words, set, unset, show_values, env_file, mut flags } => {
+            EnvVerb::Set { mut words, set, unset, show_values, env_file, generate, mut flags } => {
                 flags.project = flags.project.or_else(|| take_project(&mut words));
                 words.extend(set);
+                words.extend(generate.iter().map(|name| format!("{name}=${{{}}}", generated_variable(name))));
                 change(VariableArgs { set: words, env_file, unset }, flags, show_values, global).await
             }
             EnvVerb::Unset { mut words, mut flags } => {
@@ -168,12 +170,8 @@ async fn change(
     }
 }
 
-async fn change_for_previews(
-    client: &hosting_api::Client,
-    project: &str,
-    changes: &VariableArgs,
-) -> Result<(), Failure> {
-    let change = ChangeVariables { variables: source::changes(changes)? };
+/// Only a project with a Git source can have previews.
+pub(super) async fn require_source(client: &hosting_api::Client, project: &str) -> Result<(), Failure> {
     let is_its_source = |source: &Source| source.settings.project.as_deref() == Some(project);
     if !client.sources().await?.items.iter().any(is_its_source) {
         return Err(Failure::new(
@@ -181,6 +179,16 @@ async fn change_for_previews(
             format!("no Git source deploys {project:?}; see `muster sources list`"),
         ));
     }
+    Ok(())
+}
+
+async fn change_for_previews(
+    client: &hosting_api::Client,
+    project: &str,
+    changes: &VariableArgs,
+) -> Result<(), Failure> {
+    let change = ChangeVariables { variables: source::changes(changes)? };
+    require_source(client, project).await?;
     client.change_project_variables(&preview_variables(project), &change).await?;
     note(&format!(
         "Saved. The previews of {} are deployed again, apart from those whose commit waits.",

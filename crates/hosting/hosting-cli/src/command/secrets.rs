@@ -11,7 +11,8 @@ use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
 use hosting_api::Client;
-use hosting_api::services::Secret;
+use hosting_api::services::{Secret, SecretList};
+use model::scope::preview_variables;
 
 use super::{or_dash, split_project_name};
 use crate::args::services::{SecretsArgs, SecretsList, SecretsRm, SecretsSet, SecretsVerb};
@@ -34,10 +35,18 @@ async fn list(args: &SecretsList, global: &Global) -> Result<(), Failure> {
     else {
         return Err(missing_project(&client).await?);
     };
-    let list = client.secrets(project).await?;
+    let owner = owner(&client, project, args.previews).await?;
+    // The project of previews exists only once something is set in it.
+    let list = match args.previews && !super::target::has_project(&client, &owner).await? {
+        true => SecretList { items: Vec::new() },
+        false => client.secrets(&owner).await?,
+    };
     let table = || {
+        let project = sanitize(project);
+        if list.items.is_empty() && args.previews {
+            return format!("No secrets yet. Set one: muster secrets set {project}/NAME --previews");
+        }
         if list.items.is_empty() {
-            let project = sanitize(project);
             return format!("{project} has no secrets. Set one: muster secrets set {project}/NAME");
         }
         let head = ["name", "version", "size", "used by", "set", "by"];
@@ -46,6 +55,15 @@ async fn list(args: &SecretsList, global: &Global) -> Result<(), Failure> {
     output::value(args.output.format, &list, table, || {
         list.items.iter().map(|one| one.name.clone()).collect()
     })
+}
+
+/// The project that stores the secrets of `project`, or those of its previews.
+async fn owner(client: &Client, project: &str, previews: bool) -> Result<String, Failure> {
+    if !previews {
+        return Ok(project.to_owned());
+    }
+    super::env::require_source(client, project).await?;
+    Ok(preview_variables(project))
 }
 
 /// The usage error for a missing project, with a hint that lists the existing ones.
@@ -72,13 +90,19 @@ fn row(secret: &Secret) -> Vec<String> {
 async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
     let (project, name) = split_project_name(&args.secret, "name")?;
     let client = client(&args.connection, global)?;
+    let owner = owner(&client, project, args.previews).await?;
     let content = read_secret(&args.secret, args.from_file.as_deref())?;
     if hosting_model::service::has_byte_order_mark(&content) {
         output::warning(
             "the content starts with a byte order mark, which is part of the secret; save it as UTF-8 without one",
         );
     }
-    client.set_secret(project, name, &SetSecret { content: STANDARD.encode(content) }).await?;
+    client.set_secret(&owner, name, &SetSecret { content: STANDARD.encode(content) }).await?;
+    if args.previews {
+        return output::line(&format!(
+            "secret/{owner}/{name} set; the previews of {project} are deployed again"
+        ));
+    }
     output::line(&format!(
         "secret/{project}/{name} set; running services get it on their next deployment: muster projects redeploy {project}"
     ))
@@ -87,11 +111,13 @@ async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
 async fn rm(args: &SecretsRm, global: &Global) -> Result<(), Failure> {
     let (project, name) = split_project_name(&args.secret, "name")?;
     let client = client(&args.connection, global)?;
+    let project = &owner(&client, project, args.previews).await?;
     let list = client.secrets(project).await?;
     let secret = list.items.iter().find(|secret| secret.name == name);
     let secret =
         secret.ok_or_else(|| Failure::new(Kind::NotFound, format!("there is no secret {project}/{name}")))?;
     let users = match secret.used_by.is_empty() {
+        _ if args.previews => "previews that use it are not deployed until it is set again".to_owned(),
         true => "no service uses it".to_owned(),
         false => format!(
             "running replicas of {} keep it; deployments that reference it are rejected until it is set \

@@ -90,6 +90,8 @@ pub(super) async fn set(
         Content { project: &id, kind: FileKind::Secret, name: &name, bytes: &bytes, author: &author };
     let entry = caller.entry("secret.set", format!("secret/{project}/{name}"));
     context.services.store_file(content, entry).await.map_err(|error| ApiError::internal(&error))?;
+    // Previews take their secrets as they take their variables.
+    context.services.variable_changes.send_replace(());
     context.hub.projects_changed([project]);
     Ok(StatusCode::NO_CONTENT)
 }
@@ -114,6 +116,7 @@ pub(super) async fn remove(
     if !removed {
         return Err(ApiError::not_found(format!("there is no secret {project}/{name}")));
     }
+    context.services.variable_changes.send_replace(());
     context.hub.projects_changed([project]);
     Ok(StatusCode::NO_CONTENT)
 }

@@ -123,6 +123,7 @@ async fn life_of_a_request(forge: Forge) {
     assert!(forge.state().statuses.iter().all(|job| job["name"] != "muster/shop/preview"), "a job on GitLab");
     forge.push_request(1, false, &[("compose.yaml", &app(4, "command: '${NEW:?}',"))]);
     until_comment(&forge, "**Production could not deploy it.**").await;
+    until_comment(&forge, "muster env set shop --previews NEW=VALUE").await;
     until_status(&api, &[]).await;
 
     forge.state().outage = Some(refuse(502));
@@ -158,6 +159,58 @@ async fn on_github_a_preview_gets_nothing_of_production_and_leaves_nothing() {
 async fn on_gitlab_a_preview_gets_nothing_of_production_and_leaves_nothing() {
     simulate();
     life_of_a_request(Forge::gitlab().await).await;
+}
+
+#[tokio::test]
+async fn a_preview_says_what_it_lacks_and_all_previews_share_what_is_set_once() {
+    const APP: &str = "services: {web: {image: 'web:1', secrets: [token], \
+        x-muster: {project_variables: true, domains: [{name: shop.test, port: 80}]}}}\n\
+        secrets: {token: {external: true}}";
+    simulate();
+    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
+    let set_secret = async |project: &str, content: &str| {
+        let path = format!("/projects/{project}/secrets/token");
+        assert!(api.call("PUT", &path, Some(json!({ "content": content }))).await.0.is_success());
+    };
+    set_secret("shop", "bGl2ZQ==").await;
+    set_variable(&api, "STRIPE_KEY", "live").await;
+    set_variable(&api, "APP_URL", "${MUSTER_WEB_URL}").await;
+    set_variable(&api, "SECRET_KEY", "${MUSTER_GENERATED_SECRET_KEY}").await;
+    let commit = forge.commit(&[("compose.yaml", APP)]);
+    assert_eq!(set(&api, &forge, json!({ "domain": "pr-{number}.shop.test" })).await.0, StatusCode::OK);
+    assert_outcome(&api, &commit, "synced", "").await;
+
+    forge.push_request(1, false, &[("compose.yaml", &APP.replace("web:1", "web:2"))]);
+    let commands =
+        "muster env set shop --previews STRIPE_KEY=VALUE\nmuster secrets set shop/token --previews\n";
+    until_comment(&forge, commands).await;
+    let deployments = api.call("GET", "/deployments", None).await.1.to_string();
+    assert!(deployments.contains("shop") && !deployments.contains("--preview-"), "{deployments}");
+
+    let change = json!({ "variables": { "STRIPE_KEY": "test" } });
+    api.call("PATCH", "/projects/shop--preview-variables/variables", Some(change)).await;
+    until_comment(&forge, "```sh\nmuster secrets set").await;
+    set_secret("shop--preview-variables", "c2FuZGJveA==").await;
+    forge.push_request(2, false, &[("compose.yaml", &APP.replace("web:1", "web:3"))]);
+    until_previews(&api, &["1 synced", "2 synced"]).await;
+
+    let replicas = host.observed.lock().unwrap().last().replicas.clone();
+    let mut keys = std::collections::BTreeSet::new();
+    for (project, url, stripe, secret_bytes) in [
+        ("shop", "https://shop.test", "live", 4),
+        ("shop--preview-1", "https://pr-1.shop.test", "test", 7),
+        ("shop--preview-2", "https://pr-2.shop.test", "test", 7),
+    ] {
+        let env = &replicas.iter().find(|replica| replica.project == project).unwrap().env;
+        assert_eq!((env["APP_URL"].expose(), env["STRIPE_KEY"].expose()), (url, stripe));
+        assert!(keys.insert(env["SECRET_KEY"].expose().to_owned()), "{project} shares its key");
+        let secrets = api.call("GET", &format!("/projects/{project}/secrets"), None).await.1;
+        assert_eq!(secrets["items"][0]["size_bytes"], secret_bytes);
+    }
+    server.stop().await;
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod answering;
 mod canary;
 mod ready_ports;
+mod references;
 mod renames;
 mod replacements;
 mod rules;

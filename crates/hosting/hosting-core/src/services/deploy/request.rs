@@ -1,6 +1,6 @@
 //! Parses a deploy request: its Compose files, and the secrets and configs that they mount.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -122,6 +122,15 @@ impl ValidatedDeployment {
         self.missing_host_access.is_some()
     }
 
+    /// The names of the stored secrets that its services and builds use.
+    pub fn external_secrets(&self) -> BTreeSet<String> {
+        let stored = secret_sources(&self.compose).filter_map(|source| match source {
+            SecretSource::Stored(name) => Some(name.clone()),
+            SecretSource::File(_) | SecretSource::Variable(_) => None,
+        });
+        stored.collect()
+    }
+
     pub(super) fn supplied(&self, (kind, name): &FileKey) -> Option<&SuppliedFile> {
         self.contents.iter().find(|file| file.kind == *kind && file.name == *name)
     }
@@ -159,12 +168,17 @@ pub(crate) fn mounted_files(spec: &ServiceSpec) -> impl Iterator<Item = FileKey>
     })
 }
 
-/// The values of the request's variables, and of those of Muster's that a secret is made from.
-fn resolve_variables(resolver: &dyn compose::Lookup, compose: &compose::Project, body: &Deploy) -> Variables {
+/// Where the secrets of a project's services and builds come from.
+pub(super) fn secret_sources(compose: &compose::Project) -> impl Iterator<Item = &SecretSource> {
     let mounted = compose.secrets.iter().map(|secret| &secret.source);
     let builds = compose.services.iter().filter_map(|service| service.build.as_ref());
+    mounted.chain(builds.flat_map(|build| build.secrets.values()))
+}
+
+/// The values of the request's variables, and of those of Muster's that a secret is made from.
+fn resolve_variables(resolver: &dyn compose::Lookup, compose: &compose::Project, body: &Deploy) -> Variables {
     let mut names: Vec<&String> = body.variables.keys().collect();
-    for source in mounted.chain(builds.flat_map(|build| build.secrets.values())) {
+    for source in secret_sources(compose) {
         if let SecretSource::Variable(name) = source
             && is_defined_by_muster(name)
         {

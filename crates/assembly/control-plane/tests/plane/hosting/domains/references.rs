@@ -1,0 +1,41 @@
+//! A variable that refers to a service's address follows the domains that are added outside the files.
+
+use serde_json::json;
+
+use super::IngressHost;
+use crate::fixture::{TestServer, simulate};
+use crate::hosting::hosts::{Api, deploy_ok};
+
+const APP: &str = "services: {web: {image: 'web:1', expose: [3000], environment: \
+                   {HOSTS: '${MUSTER_WEB_HOSTS:-*}', KEY: '${MUSTER_GENERATED_KEY}'}}}";
+
+/// Waits until the only replica has these `HOSTS`, and returns its `KEY`.
+async fn key_with_hosts(host: &IngressHost, hosts: &str) -> String {
+    host.state(|state| {
+        let [replica] = &state.replicas[..] else { return None };
+        (replica.env["HOSTS"].expose() == hosts).then(|| replica.env["KEY"].expose().to_owned())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_manual_domain_reaches_the_variables_and_a_generated_value_stays() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
+    deploy_ok(&api, APP).await;
+    let key = key_with_hosts(&host, "*").await;
+    assert_eq!(key.len(), 64);
+
+    let domain = json!({ "project": "shop", "service": "web", "name": "shop.test", "https": false });
+    let (status, body) = api.call("POST", "/domains", Some(domain)).await;
+    assert!(status.is_success(), "{body}");
+    assert_eq!(key_with_hosts(&host, "shop.test").await, key);
+
+    let (status, body) = api.call("DELETE", "/domains/shop.test", None).await;
+    assert!(status.is_success(), "{body}");
+    assert_eq!(key_with_hosts(&host, "*").await, key);
+    server.stop().await;
+}
