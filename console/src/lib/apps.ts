@@ -11,8 +11,8 @@ export type App = Schema['App'];
 export const DATABASES: Record<string, { label: string; variable: string }> = {
   postgres: { label: 'PostgreSQL', variable: 'DATABASE_URL' },
   mariadb: { label: 'MariaDB', variable: 'DATABASE_URL' },
-  mongodb: { label: 'MongoDB', variable: 'MONGODB_URI' },
   valkey: { label: 'Valkey', variable: 'REDIS_URL' },
+  mongodb: { label: 'MongoDB', variable: 'MONGODB_URI' },
 };
 
 export interface AppForm {
