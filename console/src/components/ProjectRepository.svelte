@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Schema } from '../lib/openapi';
   import { session } from '../lib/session.svelte';
-  import { awaitsCi, phaseMark, sources, type Source } from '../lib/sources';
+  import { awaitsCi, branchWords, phaseMark, sources, type Source } from '../lib/sources';
   import { Submission } from '../lib/submission.svelte';
   import { oneLine } from '../lib/text';
   import AppDialog from './AppDialog.svelte';
@@ -14,6 +14,7 @@
   import KeyValues, { type Fact } from './KeyValues.svelte';
   import ManualLink from './ManualLink.svelte';
   import Prose from './Prose.svelte';
+  import SourceControls from './SourceControls.svelte';
   import SourceDialog from './SourceDialog.svelte';
   import StatusMark from './StatusMark.svelte';
   import WebhookSecret from './WebhookSecret.svelte';
@@ -43,6 +44,7 @@
 
 <div class="repository">
   <KeyValues facts={[{ name: 'URL', value: address }, { name: 'Branch', value: path ? `${branch}, in ${path}` : branch }, { name: 'Latest commit', value: commit }, ...details]} />
+  {#if branchWords(source)}<p class="muted small"><bdi>{branchWords(source)}</bdi></p>{/if}
   {#each source.warnings as warning, at (at)}<p class="muted small"><bdi><Prose text={oneLine(warning, 600)} /></bdi></p>{/each}
   <Fault what="Could not start the sync" error={syncing.error} />
   {#if saved?.secret}<WebhookSecret source={saved.source} secret={saved.secret} onclose={() => (saved = null)} />
@@ -56,6 +58,7 @@
   <div class="actions">
     {#if source.state === 'failed' && !session.whyNot('operator')}<button type="button" class="button" onclick={retry}>Retry</button>{/if}
     {#if awaitsCi(source) && !session.whyNot('operator')}<button type="button" class="button" onclick={() => (editing = 'approval')}>Skip CI</button>{/if}
+    {#if !session.whyNot('operator')}<SourceControls {source} {onchange} />{/if}
     {#if !session.whyNot('admin')}
       <button type="button" class="button" onclick={() => (editing = 'app')}>App settings</button>
       {#if source.app?.domain}<button type="button" class="button" onclick={() => (editing = 'domain')}>Change domain</button>{/if}

@@ -5,6 +5,7 @@
   import { projectPath, servicePath, services, type Plan } from '../lib/services';
   import { count } from '../lib/text';
   import Notice from './Notice.svelte';
+  import PauseOffer from './PauseOffer.svelte';
   import PlanDialog from './PlanDialog.svelte';
 
   interface Props {
@@ -17,6 +18,7 @@
   /** A service's name; empty for the whole project. */
   let choice = $state('');
   let plan = $state.raw<Plan | null>(null);
+  let offer = $state<ReturnType<typeof PauseOffer>>();
   let projectPlan = $state.raw<Plan | null>(null);
 
   const differing = $derived(projectPlan?.services.filter(({ change }) => change !== 'unchanged') ?? []);
@@ -33,6 +35,7 @@
   }
 
   async function start(): Promise<void> {
+    await offer?.pauseIfChosen();
     const { value: started } = single
       ? await services.rollBack(project, single.name, single.release, 'roll back')
       : await services.rollBackProject(project, { to, data: false, undoes: plan?.undoes ?? null });
@@ -53,4 +56,5 @@
     {#if single}<p class="muted">The service gets its earlier image and settings until it is deployed anew. Data stays as it is.</p>{/if}
   {/if}
   {#if single}<Notice tone="warn" title="This does not change {others.join(', ')}, which a later deployment also updated." />{/if}
+  <PauseOffer bind:this={offer} {project} />
 </PlanDialog>

@@ -11,6 +11,7 @@
   import ActButton from './ActButton.svelte';
   import Menu from './Menu.svelte';
   import MoveDialog from './MoveDialog.svelte';
+  import PauseOffer from './PauseOffer.svelte';
   import PlanDialog from './PlanDialog.svelte';
   import Notice from './Notice.svelte';
 
@@ -27,6 +28,7 @@
   const { service, releases, back = null, canMove = true, onclose }: Props = $props();
   let asking = $state<'scale' | 'move' | 'remove' | keyof typeof OPERATIONS | null>(null);
   let replicas = $state(0);
+  let offer = $state<ReturnType<typeof PauseOffer>>();
   /** What was wanted and is so already. */
   let nothing = $state('');
 
@@ -48,6 +50,7 @@
     follow((await services.scale(service.project, service.name, replicas)).value, `already scaled to ${count(replicas, 'replica')}`);
   }
   async function rollBack(reason: string): Promise<void> {
+    await offer?.pauseIfChosen();
     if (target) follow((await services.rollBack(service.project, service.name, target.number, reason)).value, `already on release ${target.number}`);
   }
   async function remove(): Promise<void> {
@@ -81,6 +84,7 @@
 {#if target}
   <PlanDialog request={planOf(`${path}/rollback`, { to: target.number })} title={isBack ? `Roll ${fullName(service)} back?` : `Switch ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Switch'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>
     <p class="muted">This lasts until the service is deployed anew, also if variables change.</p>
+    <PauseOffer bind:this={offer} project={service.project} />
   </PlanDialog>
 {:else if asking === 'scale'}
   <PlanDialog request={bad ? null : planOf(`${path}/scale`, { replicas })} title="Scale {fullName(service)}" action="Scale to {count(bad ? service.wanted : replicas, 'replica')}" why={bad} command={bad ? null : `muster services scale ${shellQuote(fullName(service))}=${replicas}`} act={scale} onclose={close}>

@@ -80,6 +80,7 @@ const DONE: Record<string, string> = {
   'user.enable-totp': 'set up a second factor for', 'user.disable-totp': 'removed the second factor of',
   'domain-rules.change': 'changed the access rules of', 'domain-rules.remove': 'removed the access rules of', 'dns-provider.set': 'set', 'dns-provider.remove': 'removed',
   'source.set': 'set', 'source.add': 'added a database or a volume to', 'source.remove': 'removed', 'source.sync': 'synced', 'source.request-sync': 'requested a sync of', 'source.approve': 'approved a commit of',
+  'source.pause': 'paused', 'source.resume': 'resumed', 'source.deploy': 'chose a commit for', 'source.promote': 'promoted a commit to',
   'preview.create': 'started', 'preview.update': 'updated', 'preview.reset': 'reset', 'preview.remove': 'started removing', 'preview.purge': 'removed',
   'project.export': 'read the source of', 'project.set-variables': 'changed the variables of', 'project.set-kind': 'set the kind of', 'project.receive-data': "brought production's data into", 'service.restart': 'restarted', 'service.stop': 'stopped', 'service.start': 'started',
   'deployment.approve': 'approved a canary stage of', 'project.update-images': 'updated the images of', 'app-telemetry.set': 'changed',

@@ -13,6 +13,10 @@ export const sources = {
   setDomain: ({ name, etag }: Source, body: Schema['SourceDomain']) => api.write('POST', `${path(name)}/domain`, body, etag),
   sync: (name: string) => api.write('POST', `${path(name)}/sync`),
   approve: (name: string, commit: string) => api.write('POST', `${path(name)}/approve`, { commit }),
+  pause: (name: string) => api.write('POST', `${path(name)}/pause`),
+  resume: (name: string) => api.write('POST', `${path(name)}/resume`),
+  deploy: (name: string, commit: string) => api.write('POST', `${path(name)}/deploy`, { commit }),
+  promote: (staging: string, commit: string, build: boolean) => api.write('POST', `${path(staging)}/promote`, { commit, build }),
   remove: (seen: Source) => api.remove(path(seen.name), seen),
 };
 
@@ -31,6 +35,7 @@ const PHASE_MARKS: Record<Phase, Mark> = {
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'the commit could not be deployed' },
   'rolled back': { word: 'rolled back', shape: 'cross', tone: 'bad', means: 'the commit failed, and what ran before was restored' },
   superseded: { word: 'superseded', shape: 'dash', tone: 'idle', means: 'a change by hand takes precedence over the commit' },
+  paused: { word: 'paused', shape: 'dash', tone: 'idle', means: 'no commit deploys until the source is resumed' },
 };
 
 export const CHECK_MARKS: Record<Schema['CheckState'], Mark> = {
@@ -48,3 +53,12 @@ export function phaseMark({ phase, state }: Source): Mark | null {
 }
 
 export const awaitsCi = ({ phase }: Source): boolean => phase === 'waiting for CI' || phase === 'CI failed';
+
+/** Says why a source is not at the tip of its branch. */
+export function branchWords({ pause, newest_commit: newest }: Source): string {
+  const words: string[] = [];
+  if (pause?.promoted_from) words.push(`Promoted from ${pause.promoted_from} by ${pause.by}. Pushes do not deploy.`);
+  else if (pause) words.push(`Paused by ${pause.by}. Pushes do not deploy.`);
+  if (newest) words.push(`The branch is at ${newest.slice(0, 8)}.`);
+  return words.join(' ');
+}

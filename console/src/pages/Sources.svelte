@@ -10,6 +10,7 @@
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Prose from '../components/Prose.svelte';
+  import SourceControls from '../components/SourceControls.svelte';
   import SourceDialog from '../components/SourceDialog.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import Table from '../components/Table.svelte';
@@ -20,7 +21,7 @@
   import { assignmentHref, deploymentHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
-  import { awaitsCi, phaseMark, sources, type Source } from '../lib/sources';
+  import { awaitsCi, branchWords, phaseMark, sources, type Source } from '../lib/sources';
   import { Submission } from '../lib/submission.svelte';
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
@@ -56,13 +57,15 @@
     {#if source.commit}<CommitName id={source.commit} subject={source.subject} />{/if}
     {#if source.deployment}<a href={deploymentHref(source.deployment)}>Deployment {source.deployment}</a>{/if}
     {#each source.assignments as assignment (assignment)}<a class="rollout" href={assignmentHref(assignment)}>Rollout {assignment}</a>{/each}
+    {#if branchWords(source)}<bdi class="detail">{branchWords(source)}</bdi>{/if}
     {#each [...source.reasons, ...source.warnings] as line, at (at)}<bdi class="detail"><Prose text={oneLine(line, 600)} /></bdi>{/each}
     <CommitChecks checks={source.checks} />
   {:else}
     {#if !session.whyNot('operator')}
       {#if awaitsCi(source)}<button type="button" class="button plain" aria-label="Skip CI for {name}" onclick={() => (approving = source)}>Skip CI</button>
       {:else if source.state === 'waiting'}<button type="button" class="button plain" aria-label="Approve {name}" onclick={() => (approving = source)}>Approve</button>{/if}
-      <button type="button" class="button plain" aria-label="Sync {name}" onclick={() => sync(name)}>Sync</button>
+      {#if source.phase !== 'paused'}<button type="button" class="button plain" aria-label="Sync {name}" onclick={() => sync(name)}>Sync</button>{/if}
+      <SourceControls {source} look="plain" onchange={() => watched.soon()} />
     {/if}
     {#if !session.whyNot('admin')}
       <button type="button" class="button plain" aria-label="Edit {name}" onclick={() => (editing = { source })}>Edit</button>
