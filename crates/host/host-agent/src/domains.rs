@@ -48,6 +48,7 @@ impl IngressTask {
                 let status = IngressStatus {
                     backends: status.ingress.backends,
                     access_rules: status.access_rules,
+                    holds_requests: status.holds_requests,
                     canaries: status.ingress.canaries,
                     routes: status.ingress.routes,
                     http_blocked_by,

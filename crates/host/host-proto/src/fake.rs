@@ -119,8 +119,12 @@ impl Records {
 
 /// The status of an ingress that has all routes of a state, and no requests.
 pub fn ingress_status(state: &crate::DesiredState) -> crate::message::IngressStatus {
-    let mut status =
-        crate::message::IngressStatus { access_rules: true, canaries: Some([].into()), ..Default::default() };
+    let mut status = crate::message::IngressStatus {
+        access_rules: true,
+        holds_requests: true,
+        canaries: Some([].into()),
+        ..Default::default()
+    };
     let routes = status.routes.insert([].into());
     for route in state.ingress.iter().flat_map(|ingress| &ingress.routes) {
         for upstream in route.upstreams.iter().chain(route.canary.iter().flat_map(|split| &split.upstreams)) {

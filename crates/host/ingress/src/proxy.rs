@@ -1,7 +1,7 @@
 //! The reverse proxy. Each worker thread has its own runtime and backend connection pools, so a request never crosses
 //! threads. Routes and certificates form one immutable table that is swapped without closing connections.
 //!
-//! A request passes through [`listener`], [`connection`], [`request`], [`guard`], [`forward`] and [`backend`].
+//! A request passes through [`listener`], [`connection`], [`request`], [`guard`], [`gap`], [`forward`] and [`backend`].
 
 mod access_log;
 mod backend;
@@ -12,6 +12,7 @@ mod client;
 mod connection;
 mod forward;
 mod forward_auth;
+mod gap;
 mod guard;
 mod headers;
 mod listener;
@@ -127,6 +128,8 @@ impl Proxy {
             table,
             log: Arc::new(AccessLog::new(options.access_log.clone(), options.workers)),
             slots: Arc::new(Semaphore::new(options.max_connections as usize)),
+            // The other domains keep half of the connections.
+            held: Semaphore::new(options.max_connections as usize / 2),
             idle_timeout: options.idle_timeout,
             stopping: watch::channel(false).0,
         });
@@ -145,7 +148,11 @@ impl Proxy {
             backend.retire();
             self.retired.push((Arc::downgrade(backend), Instant::now()));
         }
+        let ended: Vec<_> = old.gaps.iter().filter(|(domain, _)| !new.gaps.contains_key(*domain)).collect();
         self.server.table.store(Arc::new(new));
+        for (_, gap) in ended {
+            gap.end();
+        }
         let desired = [(config.ingress.http_port, false), (config.ingress.https_port, true)];
         self.close_listeners(&desired).await;
         desired.map(|key| {
@@ -179,6 +186,7 @@ impl Proxy {
     pub async fn close(mut self, limit: Duration) -> impl Future<Output = ()> {
         self.close_listeners(&[]).await;
         self.server.stopping.send_replace(true);
+        self.server.table.load().gaps.values().for_each(|gap| gap.abort());
         async move {
             let _ = tokio::time::timeout(limit, self.server.slots.acquire_many(self.options.max_connections))
                 .await;

@@ -15,7 +15,7 @@ pub use crate::format::MAX_FILE_BYTES;
 use crate::format::is_default;
 
 /// What a host of the published format lacks, apart from the settings that a plan refuses for it.
-pub const MISSING_FEATURES: [&str; 12] = [
+pub const MISSING_FEATURES: [&str; 14] = [
     "backups, restores, moves and rehearsals",
     "adoption of Compose projects",
     "detection of lost volumes, second writers and clones",
@@ -24,6 +24,8 @@ pub const MISSING_FEATURES: [&str; 12] = [
     "stable service addresses",
     "resolving tags to digests, image updates, and pulls from two private registries at once",
     "access rules, paths, limits, canaries, the access log and request telemetry on its ingress",
+    "holding requests while a service is updated stop-first",
+    "a service's domain in its HTTP health check, and new volumes that belong to the image's user",
     "start order after a reboot",
     "secrets kept only in memory",
     "logs of removed containers",
@@ -100,7 +102,7 @@ checks! {
         listen_ip "ports (a host address)" if listen_ip.is_some_and(|it| !it.is_unspecified());
     pub(crate) ingress(Ingress) [access_log trusted_proxies acme_thumbprint routes exports acme]
         http_port "another HTTP port" if *http_port != 80, https_port "another HTTPS port" if *https_port != 443;
-    pub(crate) route(HttpRoute) [domain service_id service upstreams canary] rules "a domain's access rules";
+    pub(crate) route(HttpRoute) [domain service_id service upstreams canary hold] rules "a domain's access rules";
     pub(crate) exec(ExecOpen) [stream_id replica_id command tty] user "--user", workdir "--workdir",
         env "--env" if env.keys().any(|it| it != "TERM");
 }

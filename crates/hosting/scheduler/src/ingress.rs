@@ -12,18 +12,21 @@ use host_proto::desired::{
     Upstream,
 };
 use hosting_model::hosting::ingress::{Claim, Domains};
-use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica};
+use hosting_model::hosting::{DeploymentState, Host, Phase, ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::ServiceSpec;
 use model::RunningTime;
 
 use crate::canary::Canary;
 use crate::step::running_deployment;
 use crate::storage::current_release;
+use crate::verdict::is_still_starting;
 
 /// The host label that selects ingress hosts.
 pub const LABEL: &str = "ingress";
 /// Timeout for ingress hosts to release a replica. A dead host is marked offline before it expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
+/// The same for the last replica of a stop-first update. Visitors wait meanwhile, and an event stream never ends.
+const LAST_RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the ingress hosts, oldest first: those labelled `ingress=true` or, if there are none, all except those
 /// labelled `ingress=false`.
@@ -52,6 +55,7 @@ pub fn routes<'a>(
                 continue;
             }
         }
+        let hold = upstreams.is_empty() && is_in_planned_gap(claim.project, claim.service);
         let route = HttpRoute {
             domain: claim.domain.clone(),
             service_id: claim.service.id.clone(),
@@ -59,6 +63,7 @@ pub fn routes<'a>(
             upstreams,
             rules: crate::access::inherited::of_lock(claim.project),
             canary: split(&claim, &address),
+            hold,
         };
         routes.insert(claim.domain.key(), (claim, route));
     }
@@ -70,6 +75,24 @@ pub fn routes<'a>(
 fn is_given_up(claim: &Claim<'_>) -> bool {
     let Some(desired) = claim.project.desired(claim.service).release else { return false };
     !claim.manual && desired.spec.domains.iter().all(|domain| domain.key() != claim.domain.key())
+}
+
+/// Whether a deployment or its rollback has taken a service's last replica out of traffic, and brings another.
+fn is_in_planned_gap(project: &ProjectSnapshot, service: &Service) -> bool {
+    use DeploymentState::{RollingBack, Running};
+    let deployment = project.deployment.as_ref().filter(|it| matches!(it.state, Running | RollingBack));
+    let Some(item) = deployment.and_then(|deployment| deployment.item(&service.id)) else { return false };
+    // Nobody expects a new service to answer yet.
+    if item.from.is_none() && item.replaces.is_none() {
+        return false;
+    }
+    // A serving replica that gets no traffic is on a host that is down.
+    let mut serving = project.replicas.iter().filter(|replica| replica.phase == Phase::Serving);
+    if serving.any(|replica| project.has_domains_of(&replica.service_id, &service.id)) {
+        return false;
+    }
+    let mut heirs = project.services.iter().filter(|other| project.has_domains_of(&other.id, &service.id));
+    heirs.any(|heir| project.desired(heir).count > 0)
 }
 
 /// The healthy replicas, or all serving ones if none is healthy.
@@ -98,8 +121,13 @@ fn unproven_successors<'a>(claim: &Claim<'a>) -> Vec<&'a Replica> {
     }
     project
         .replicas_of(&service.id)
-        .filter(|replica| replica.phase == Phase::Starting && replica.is_ready())
+        .filter(|replica| replica.phase == Phase::Starting && replica.is_ready() && has_loaded(replica))
         .collect()
+}
+
+/// Many servers open their port before their app can answer. Held requests must not be spent on that.
+fn has_loaded(replica: &Replica) -> bool {
+    replica.probes().any(|result| !is_still_starting(result))
 }
 
 /// A replica is reached on the port of its own release.
@@ -166,7 +194,11 @@ pub fn share_domain(one: &ServiceSpec, other: &ServiceSpec) -> bool {
 
 /// Whether a draining replica keeps running while an ingress host routes to it.
 pub(crate) fn awaits_release(snapshot: &ProjectSnapshot, replica: &Replica, now: RunningTime) -> bool {
-    // The last replica of a service does not, because its domain is down until a replacement runs.
-    now < replica.phase_since.after(RELEASE_TIMEOUT)
-        && snapshot.replicas.iter().any(|other| takes_requests_of(snapshot, other, replica))
+    if snapshot.replicas.iter().any(|other| takes_requests_of(snapshot, other, replica)) {
+        return now < replica.phase_since.after(RELEASE_TIMEOUT);
+    }
+    // A host that does not hold requests yet would send them to a stopped container.
+    let is_replaced =
+        snapshot.service_of(replica).is_some_and(|service| is_in_planned_gap(snapshot, service));
+    is_replaced && now < replica.phase_since.after(LAST_RELEASE_TIMEOUT)
 }

@@ -16,6 +16,7 @@ mod visitors;
 
 use std::collections::BTreeSet;
 
+pub(crate) use answers::is_still_starting;
 pub use container::created;
 pub use entrances::SiteVerdict;
 use host_proto::id::HostId;

@@ -9,6 +9,7 @@ mod controller;
 mod deadlines;
 mod edits;
 mod failover;
+mod gaps;
 mod networks;
 mod renames;
 mod visitors;

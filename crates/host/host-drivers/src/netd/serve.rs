@@ -167,6 +167,7 @@ impl Netd {
                 resolved: Some(self.server.resolved()),
                 service_addresses: true,
                 access_rules: true,
+                holds_requests: true,
                 ports: self.ports.counters(),
                 ingress: self.ingress.status(),
             })),

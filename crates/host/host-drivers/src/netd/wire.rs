@@ -59,6 +59,8 @@ pub struct Status {
     pub service_addresses: bool,
     /// Whether its proxy enforces access rules.
     pub access_rules: bool,
+    /// Whether its proxy holds requests during a planned gap.
+    pub holds_requests: bool,
     /// Traffic counters by port name.
     pub ports: BTreeMap<String, PortCounters>,
     /// Backends and counters of the ingress proxy.

@@ -69,6 +69,7 @@ fn mutate(rng: &mut Rng, state: &mut DesiredState) {
                 upstreams: Vec::new(),
                 rules: Vec::new(),
                 canary: None,
+                hold: false,
             };
             edit(rng, &mut state.ingress.get_or_insert_default().routes, route);
         }

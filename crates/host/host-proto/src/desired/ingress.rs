@@ -53,6 +53,8 @@ pub struct HttpRoute {
     pub rules: Vec<AccessRules>,
     /// Set while a new release is compared with `upstreams`.
     pub canary: Option<Split>,
+    /// Set while a deployment leaves the route without `upstreams`. Requests then wait for the next replica.
+    pub hold: bool,
 }
 
 /// A host name and path prefix of a service, with its proxy options.

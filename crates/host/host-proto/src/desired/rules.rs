@@ -57,6 +57,9 @@ pub(super) struct WireRoute {
     /// Every version that supports `canary` also supports `guarded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     canary: Option<Split>,
+    /// Whether requests wait for a backend, because the route has none on purpose.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    hold: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,18 +70,18 @@ struct Guarded {
 }
 
 impl From<HttpRoute> for WireRoute {
-    fn from(HttpRoute { domain, service_id, service, upstreams, rules, canary }: HttpRoute) -> Self {
+    fn from(HttpRoute { domain, service_id, service, upstreams, rules, canary, hold }: HttpRoute) -> Self {
         let (upstreams, guarded) = match rules.is_empty() {
             true => (upstreams, None),
             false => (Vec::new(), Some(Guarded { rules, upstreams })),
         };
-        Self { domain, service_id, service, upstreams, guarded, canary }
+        Self { domain, service_id, service, upstreams, guarded, canary, hold }
     }
 }
 
 impl From<WireRoute> for HttpRoute {
-    fn from(WireRoute { domain, service_id, service, upstreams, guarded, canary }: WireRoute) -> Self {
+    fn from(WireRoute { domain, service_id, service, upstreams, guarded, canary, hold }: WireRoute) -> Self {
         let Guarded { rules, upstreams } = guarded.unwrap_or(Guarded { rules: Vec::new(), upstreams });
-        Self { domain, service_id, service, upstreams, rules, canary }
+        Self { domain, service_id, service, upstreams, rules, canary, hold }
     }
 }

@@ -71,6 +71,9 @@ pub struct IngressStatus {
     /// Whether both the agent and the running netd support access rules.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub access_rules: bool,
+    /// Whether both honour a route's `hold`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub holds_requests: bool,
     /// The requests of each running canary stage, by its ID. Absent if the agent or netd cannot split traffic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canaries: Option<BTreeMap<String, Comparison>>,

@@ -32,6 +32,8 @@ pub(super) struct Server {
     pub(super) tls: TlsAcceptor,
     pub(super) log: Arc<AccessLog>,
     pub(super) slots: Arc<Semaphore>,
+    /// Limits the requests that wait in a [`super::gap::Gap`].
+    pub(super) held: Semaphore,
     pub(super) idle_timeout: Duration,
     pub(super) stopping: watch::Sender<bool>,
 }
@@ -46,7 +48,7 @@ pub(super) async fn serve(server: Arc<Server>, stream: std::net::TcpStream, clie
 }
 
 async fn serve_http(
-    server: &Server,
+    server: &Arc<Server>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     client: Client,
 ) {
@@ -54,7 +56,7 @@ async fn serve_http(
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().header_read_timeout(None).max_buf_size(MAX_HEADER_BYTES as usize).writev(false);
     builder.http2().max_header_list_size(MAX_HEADER_BYTES).max_concurrent_streams(MAX_STREAMS);
-    let service = service_fn(|request| request::handle(&server.table.load(), &server.log, &client, request));
+    let service = service_fn(|request| request::handle(server, &client, request));
     let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
     let mut stopping = server.stopping.subscribe();
     tokio::select! {

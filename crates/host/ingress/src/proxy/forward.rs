@@ -49,7 +49,7 @@ pub(super) async fn send(
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let upload = request.body().upload();
     let limit = Duration::from_millis(route.domain.timeout_ms);
-    let mut deadline = record.started + limit;
+    let mut deadline = record.admitted() + limit;
     let mut sample = route.stage.as_ref().map(|it| it.assign(record.client.worker, record.origin));
     let result = {
         let mut attempts =
@@ -99,6 +99,7 @@ async fn send_with_retries(
         false => PoolKind::Once,
     };
     let (mut failed, mut failure, mut replays) = (Vec::new(), NO_BACKEND, 0);
+    let admitted = record.admitted();
     let canary = sample.as_ref().is_some_and(|it| it.is_canary);
     for attempt in 0..MAX_ATTEMPTS {
         let Some((index, backend)) = route.pick(&failed, canary) else { break };
@@ -110,7 +111,7 @@ async fn send_with_retries(
             entry.backend = Some(backend.address);
         }
         let lease = record.lease.insert(Lease::new(backend, record.client.worker, kind));
-        let reused = attempt == 0 && lease.reuse(record.started);
+        let reused = attempt == 0 && lease.reuse(admitted);
         if !reused {
             failed.push(index);
             Box::pin(lease.connect()).await;

@@ -40,6 +40,12 @@ pub(super) enum Verdict {
     Denied(Response<Incoming>),
 }
 
+/// The route of an authentication service.
+pub(super) fn route_of<'a>(table: &'a Table, auth: &ForwardAuth) -> Option<&'a Arc<Route>> {
+    let path = auth.target.split(['?', '#']).next()?;
+    table.routes(&auth.name).iter().find(|route| route.matches(path))
+}
+
 impl AuthRequest {
     /// Builds the request. `original` must have its forwarded headers set and its target not yet rewritten.
     pub(super) fn new(
@@ -51,7 +57,7 @@ impl AuthRequest {
     ) -> Result<Self, Failure> {
         let mut request = Request::get(&auth.target).body(RequestBody::default()).map_err(|_| NOT_SERVED)?;
         let path = request.uri().path();
-        let route = table.routes(&auth.name).iter().find(|it| it.matches(path)).ok_or(NOT_SERVED)?.clone();
+        let route = route_of(table, auth).ok_or(NOT_SERVED)?.clone();
         // Its responses reach the client, so its own rules must admit the client.
         if let Some(guard) = route.guards.select(path)? {
             guard.admit(origin)?;

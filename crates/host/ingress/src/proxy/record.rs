@@ -58,6 +58,8 @@ pub(super) struct Record {
     /// The client's address, also behind a trusted proxy.
     pub(super) origin: IpAddr,
     pub(super) started: Instant,
+    /// When its wait in a gap ended, if it was held.
+    pub(super) released: Option<Instant>,
     pub(super) log: Option<Box<Entry>>,
     pub(super) lease: Option<Lease>,
     counters: Option<Arc<Shard>>,
@@ -72,12 +74,18 @@ impl Record {
             client: client.clone(),
             origin,
             started: Instant::now(),
+            released: None,
             log,
             lease: None,
             counters: None,
             status: CLIENT_CLOSED,
             bytes: 0,
         }
+    }
+
+    /// When its timeout begins. A wait in a gap is not the replica's time.
+    pub(super) fn admitted(&self) -> Instant {
+        self.released.unwrap_or(self.started)
     }
 
     pub(super) fn set_service(&mut self, service: &Arc<str>, counters: &Counters) {
@@ -100,7 +108,9 @@ impl Drop for Record {
     fn drop(&mut self) {
         self.client.finished.fetch_add(1, Relaxed);
         let duration_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(0);
-        if let Some(counters) = &self.counters {
+        // Behind an unread body, a client's leaving shows only after the gap, where it would count against the new release.
+        let left_in_gap = self.released.is_some() && self.status == CLIENT_CLOSED;
+        if let Some(counters) = self.counters.as_ref().filter(|_| !left_in_gap) {
             counters.requests.fetch_add(1, Relaxed);
             counters.bytes_out.fetch_add(self.bytes, Relaxed);
             counters.duration_us.fetch_add(duration_us, Relaxed);

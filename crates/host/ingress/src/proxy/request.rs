@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use http::header::{
@@ -12,13 +14,16 @@ use http::header::{
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
+use tokio::time::timeout;
 
-use super::access_log::{AccessLog, Entry};
+use super::access_log::Entry;
 use super::basic_auth;
 use super::body::RequestBody;
 use super::client::Client;
+use super::connection::Server;
 use super::forward::{self, Failure, TOO_LARGE};
-use super::forward_auth::{AuthRequest, Verdict};
+use super::forward_auth::{self, AuthRequest, Verdict};
+use super::gap::{Gap, MAX_TURN};
 use super::guard::Guard;
 use super::headers::{self, ForwardedClient};
 use super::record::{Record, ResponseBody};
@@ -38,6 +43,12 @@ const UNSUPPORTED: Failure = Failure(StatusCode::NOT_IMPLEMENTED, "unsupported m
 
 type Reply = Response<Either<Incoming, Full<Bytes>>>;
 
+enum Decision {
+    Act(Action),
+    /// The request is unchanged, and is decided again after the gap.
+    Hold(Arc<Gap>),
+}
+
 enum Action {
     Forward(Arc<Route>),
     /// Forward after authentication.
@@ -55,27 +66,29 @@ struct Checks {
 }
 
 pub(super) fn handle(
-    table: &Table,
-    log: &Arc<AccessLog>,
+    server: &Arc<Server>,
     client: &Arc<Client>,
     mut request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
-    let origin = ForwardedClient::resolve(table, client, request.headers());
-    let mut record =
-        Record::new(client, origin.ip, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
+    let table = server.table.load();
+    let origin = ForwardedClient::resolve(&table, client, request.headers());
+    let mut record = Record::new(
+        client,
+        origin.ip,
+        table.access_log.then(|| Entry::new(&server.log, origin.ip, &request)),
+    );
     let mut guard = None;
-    let action = decide(table, origin, &mut request, &mut record, &mut guard);
+    let decision = decide(&table, origin, &mut request, &mut record, &mut guard);
+    let server = server.clone();
     // In HTTP/2, hyper would send a body in response to HEAD.
     let head = request.method() == Method::HEAD;
     let text = move |status, body| text(status, if head { String::new() } else { body });
     async move {
-        let response = match action {
-            Ok(Action::Forward(route)) => send(&route, request, &mut record).await,
-            Ok(Action::Authenticate(route, checks)) => {
-                Box::pin(authenticate(&route, *checks, request, &mut record)).await
+        let response = match decision {
+            Ok(Decision::Act(action)) => act(action, request, &mut record).await,
+            Ok(Decision::Hold(gap)) => {
+                Box::pin(hold(&server, gap, origin, request, &mut record, &mut guard)).await
             }
-            Ok(Action::Redirect(location)) => Ok(redirect(StatusCode::PERMANENT_REDIRECT, location)),
-            Ok(Action::Challenge(key_authorization)) => Ok(text(StatusCode::OK, key_authorization)),
             Err(failure) => Err(failure),
         };
         let mut response = response.unwrap_or_else(|Failure(status, reason)| {
@@ -96,8 +109,44 @@ pub(super) fn handle(
     }
 }
 
+async fn act(action: Action, request: Request<Incoming>, record: &mut Record) -> Result<Reply, Failure> {
+    match action {
+        Action::Forward(route) => send(&route, request, record).await,
+        Action::Authenticate(route, checks) => Box::pin(authenticate(&route, *checks, request, record)).await,
+        Action::Redirect(location) => Ok(redirect(StatusCode::PERMANENT_REDIRECT, location)),
+        Action::Challenge(_) if request.method() == Method::HEAD => Ok(text(StatusCode::OK, String::new())),
+        Action::Challenge(key_authorization) => Ok(text(StatusCode::OK, key_authorization)),
+    }
+}
+
+/// Waits for the end of a gap. The request then gets the route and the access rules of that time.
+async fn hold(
+    server: &Server,
+    mut gap: Arc<Gap>,
+    origin: ForwardedClient,
+    mut request: Request<Incoming>,
+    record: &mut Record,
+    guard: &mut Option<Arc<Guard>>,
+) -> Result<Reply, Failure> {
+    let (action, turn) = loop {
+        let turn = gap.wait(record.started, &server.held).await?;
+        record.released = Some(Instant::now());
+        let decision = decide(&server.table.load(), origin, &mut request, record, guard)?;
+        match decision {
+            Decision::Act(action) => break (action, turn),
+            Decision::Hold(next) => gap = next,
+        }
+    };
+    let mut response = pin!(act(action, request, record));
+    if let Ok(response) = timeout(MAX_TURN, &mut response).await {
+        return response;
+    }
+    drop(turn);
+    response.await
+}
+
 async fn send(route: &Route, request: Request<Incoming>, record: &mut Record) -> Result<Reply, Failure> {
-    let request = request.map(|body| RequestBody::new(body, route.domain.max_body_bytes, record.started));
+    let request = request.map(|body| RequestBody::new(body, route.domain.max_body_bytes, record.admitted()));
     match request.body().is_too_large() {
         true => Err(TOO_LARGE),
         false => forward::send(route, request, record).await.map(|it| it.map(Either::Left)),
@@ -148,11 +197,8 @@ fn decide(
     request: &mut Request<Incoming>,
     record: &mut Record,
     guard: &mut Option<Arc<Guard>>,
-) -> Result<Action, Failure> {
-    let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
-    if request.method() == Method::CONNECT
-        || codings.any(|it| !it.as_bytes().eq_ignore_ascii_case(b"chunked"))
-    {
+) -> Result<Decision, Failure> {
+    if !is_supported(request) {
         return Err(UNSUPPORTED);
     }
     let host = host(request).ok_or(BAD_HOST)?;
@@ -166,7 +212,7 @@ fn decide(
             || (routes.is_empty() && !table.thumbprint.is_empty()))
         && !(table.thumbprint.is_empty() && routes.iter().any(relays))
     {
-        return Ok(Action::Challenge(format!("{token}.{}", table.thumbprint)));
+        return Ok(Decision::Act(Action::Challenge(format!("{token}.{}", table.thumbprint))));
     }
     let route = routes.iter().find(|route| route.matches(path)).ok_or(NO_ROUTE)?;
     record.set_service(&route.service, &route.counters);
@@ -176,7 +222,8 @@ fn decide(
     *guard = route.guards.select(path)?.cloned();
     let redirect = |base: &str| {
         let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
-        format!("{base}{path}{query}").try_into().map(Action::Redirect).map_err(|_| BAD_PATH)
+        let location = HeaderValue::try_from(format!("{base}{path}{query}"));
+        location.map(|location| Decision::Act(Action::Redirect(location))).map_err(|_| BAD_PATH)
     };
     if let Some(guard) = guard {
         guard.admit(origin)?;
@@ -193,6 +240,9 @@ fn decide(
         let explicit = table.https_port != 443 && host.as_bytes().contains(&b':');
         let port = if explicit { format!(":{}", table.https_port) } else { String::new() };
         return redirect(&format!("https://{name}{port}"));
+    }
+    if let Some(gap) = gap_of(table, route, guard.as_deref()) {
+        return Ok(Decision::Hold(gap));
     }
     let upgrade = headers::upgrade_protocol(request.headers()).filter(|_| !route.domain.h2c);
     headers::set_forwarded(request.headers_mut(), &record.client, origin, &host);
@@ -218,7 +268,17 @@ fn decide(
         }
     };
     route.retarget(request, host).ok_or(BAD_PATH)?;
-    Ok(action)
+    Ok(Decision::Act(action))
+}
+
+fn is_supported(request: &Request<Incoming>) -> bool {
+    let mut codings = request.headers().get_all(TRANSFER_ENCODING).iter();
+    request.method() != Method::CONNECT && codings.all(|it| it.as_bytes().eq_ignore_ascii_case(b"chunked"))
+}
+
+/// The gap of a route, or of the service that must approve its requests.
+fn gap_of(table: &Table, route: &Route, guard: Option<&Guard>) -> Option<Arc<Gap>> {
+    route.gap.clone().or_else(|| forward_auth::route_of(table, guard?.forward_auth.as_ref()?)?.gap.clone())
 }
 
 /// The authority of the request target takes precedence over the header (RFC 9112, section 3.2.2).

@@ -22,6 +22,7 @@ use rustls::sign::CertifiedKey;
 use super::backend::Backend;
 use super::basic_auth::{HashLock, Verifier};
 use super::canary::Stage;
+use super::gap::Gap;
 use super::guard::Guards;
 use super::record::Counters;
 use super::{Config, headers, path};
@@ -41,6 +42,8 @@ pub(super) struct Table {
     /// By service and domain. A service keeps the counters of its former domains, so that its sums never fall.
     counters: BTreeMap<ServiceId, BTreeMap<String, Counters>>,
     pub(super) stages: BTreeMap<String, Arc<Stage>>,
+    /// By domain.
+    pub(super) gaps: BTreeMap<String, Arc<Gap>>,
     pub(super) thumbprint: String,
     pub(super) https_port: u16,
     pub(super) access_log: bool,
@@ -52,6 +55,7 @@ pub(super) struct Route {
     pub(super) counters: Counters,
     pub(super) guards: Guards,
     pub(super) stage: Option<Arc<Stage>>,
+    pub(super) gap: Option<Arc<Gap>>,
     /// Canary backends come last, starting at `first_canary`.
     backends: Vec<Arc<Backend>>,
     first_canary: usize,
@@ -88,6 +92,7 @@ impl Table {
             let inherit = || old.stages.get(&split.id).cloned().unwrap_or_else(|| Stage::new(split, workers));
             self.stages.entry(split.id.clone()).or_insert_with(inherit).clone()
         });
+        let gap = (route.hold && route.upstreams.is_empty()).then(|| self.gap(&route.domain, old));
         let (first_canary, next) = (route.upstreams.len(), Default::default());
         let inherit = || old.counters.get(&route.service_id).cloned().unwrap_or_default();
         let by_domain = self.counters.entry(route.service_id.clone()).or_insert_with(inherit);
@@ -102,10 +107,17 @@ impl Table {
             counters,
             guards,
             stage,
+            gap,
             backends,
             first_canary,
             next,
         }));
+    }
+
+    fn gap(&mut self, domain: &Domain, old: &Self) -> Arc<Gap> {
+        let key = domain.to_string();
+        let gap = old.gaps.get(&key).cloned().unwrap_or_else(|| Gap::new(domain));
+        self.gaps.entry(key).or_insert(gap).clone()
     }
 
     fn verifier(&mut self, hash: &Secret, old: &Self) -> Arc<Verifier> {

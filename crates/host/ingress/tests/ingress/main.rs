@@ -7,6 +7,7 @@ mod canary;
 mod certificates;
 mod dns;
 mod failures;
+mod gaps;
 mod protocols;
 mod routing;
 mod rules;

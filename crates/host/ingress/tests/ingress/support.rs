@@ -79,6 +79,7 @@ pub(crate) fn route(domain: Domain, upstreams: &[&Upstream]) -> HttpRoute {
         upstreams,
         rules: Vec::new(),
         canary: None,
+        hold: false,
     }
 }
 

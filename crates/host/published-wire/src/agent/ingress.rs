@@ -70,7 +70,15 @@ impl Fresh {
             let service_id: ServiceId = ids::local("routes.serviceId", &it.service_id)?;
             let route = |domain, upstreams| {
                 let (service_id, service) = (service_id.clone(), it.upstream_name.clone());
-                HttpRoute { domain, service_id, service, upstreams, rules: Vec::new(), canary: None }
+                HttpRoute {
+                    domain,
+                    service_id,
+                    service,
+                    upstreams,
+                    rules: Vec::new(),
+                    canary: None,
+                    hold: false,
+                }
             };
             // Only the primary host can answer a challenge.
             if let Some(primary) =

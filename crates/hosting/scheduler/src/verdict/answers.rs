@@ -39,6 +39,11 @@ fn sign(result: &ProbeResult) -> Sign {
     }
 }
 
+/// Whether a result is what a server gives while its app loads.
+pub(crate) fn is_still_starting(result: &ProbeResult) -> bool {
+    result.has_failed() && sign(result) == Sign::Start
+}
+
 /// The fault of an answer that is worse than `before`.
 pub(super) fn wrong_answer(answer: Answer<'_>, before: &Baseline) -> Fault {
     let mut evidence = answer.as_cause();

@@ -128,6 +128,11 @@ pub enum PlanWarning {
     ForeignAccessRules { service: String, domain: Domain },
     #[error("{service}: {domain}: its name already has access rules; see `muster domains rules list`")]
     InheritsAccessRules { service: String, domain: Domain },
+    #[error(
+        "{service}: the ingress on {host} cannot hold requests, so it answers 503 until the new replica is \
+         ready; upgrade its agent"
+    )]
+    RequestsNotHeld { service: String, host: String },
     #[error("{service}: no canary, because no domain leads to it")]
     CanaryWithoutDomain { service: String },
     #[error("{service}: no canary, because the old release has no healthy replica")]

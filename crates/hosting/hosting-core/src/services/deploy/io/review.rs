@@ -117,7 +117,16 @@ impl Services {
             Vec::new()
         };
         let hosts_without_canaries = self.ingress.hosts_without(ingress, |status| status.canaries.is_some());
-        Ok(IngressInputs { rows, claims, now: clock::wall(), all_hosts, conflicts, hosts_without_canaries })
+        let hosts_without_holds = self.ingress.hosts_without(ingress, |status| status.holds_requests);
+        Ok(IngressInputs {
+            rows,
+            claims,
+            now: clock::wall(),
+            all_hosts,
+            conflicts,
+            hosts_without_canaries,
+            hosts_without_holds,
+        })
     }
 
     async fn state_bytes(&self, hosts: Vec<HostId>) -> Result<BTreeMap<HostId, usize>, StoreError> {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use host_proto::desired::Domain;
 use hosting_model::hosting::ingress::{Claim, Settings, name_covers};
 use hosting_model::hosting::{Host, Risk, RiskKind, Service};
+use hosting_model::service::Order;
 use hosting_store::ingress::IngressRows;
 use model::WallTime;
 use scheduler::access::guard_to_follow;
 use scheduler::certificates::{best, lacks_wildcard, unobtainable};
 
 use crate::domains::conflicts::{IngressConflict, ingress_port};
-use crate::services::deploy::{DeploymentPlan, PlanRefusal, PlanWarning};
+use crate::services::deploy::{Change, DeploymentPlan, PlanRefusal, PlanWarning};
 
 pub(crate) struct IngressInputs<'a> {
     pub(crate) rows: &'a IngressRows,
@@ -24,6 +25,8 @@ pub(crate) struct IngressInputs<'a> {
     pub(crate) conflicts: Vec<IngressConflict>,
     /// The names of the ingress hosts that cannot split traffic.
     pub(crate) hosts_without_canaries: Vec<String>,
+    /// Those that cannot hold requests.
+    pub(crate) hosts_without_holds: Vec<String>,
 }
 
 /// A domain as it is served after the deployment.
@@ -92,6 +95,23 @@ pub(super) fn check(plan: &mut DeploymentPlan, inputs: &IngressInputs<'_>) {
     // The ingress needs its ports only while there is a domain.
     if !routes.is_empty() {
         refuse_port_conflicts(plan, inputs);
+    }
+    warn_of_gaps(plan, inputs);
+}
+
+/// Names the hosts that answer 503 between a service's only replica and its successor.
+fn warn_of_gaps(plan: &mut DeploymentPlan, inputs: &IngressInputs<'_>) {
+    for planned in plan.planned.iter().filter(|planned| planned.change == Change::Changed) {
+        let Some(release) = &planned.release else { continue };
+        let stops_first = planned.stop_first || release.spec.update.order == Order::StopFirst;
+        let has_domain = inputs.claims.iter().any(|claim| claim.service.id == planned.service.id);
+        if !stops_first || !has_domain || planned.after() != 1 {
+            continue;
+        }
+        for host in &inputs.hosts_without_holds {
+            let service = planned.service.name.clone();
+            plan.warnings.push(PlanWarning::RequestsNotHeld { service, host: host.clone() });
+        }
     }
 }
 
