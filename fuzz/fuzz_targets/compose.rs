@@ -17,7 +17,10 @@ fuzz_target!(|texts: (&str, &str)| {
     assert_ne!(compose::dockerfile::Dockerfile::parse(first).port, Some(0));
     let _ = compose::dockerfile::declared_arguments(first);
     let _ = compose::dotenv::parse_variables(second);
-    let env = BTreeMap::from([("A".to_owned(), "a$b".to_owned()), ("EMPTY".to_owned(), String::new())]);
+    let _ = compose::variables::has_only_references(second);
+    let env =
+        [("A", "a$b"), ("EMPTY", ""), ("B", second), (compose::variables::MANUAL_DOMAINS_VARIABLE, second)];
+    let env = BTreeMap::from(env.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let env_files = BTreeMap::from([("a.env".to_owned(), second.to_owned())]);
     let files = [SourceFile { name: "a", text: first }, SourceFile { name: "b", text: second }];
     let used = if second.is_empty() { &files[..1] } else { &files[..] };

@@ -25,6 +25,7 @@ pub(crate) fn is_credential(name: &str, value: &str) -> bool {
         return false;
     }
     name.eq_ignore_ascii_case("key")
+        || name.starts_with(compose::variables::GENERATED_PREFIX)
         || redact::names::is_secret(name)
         || redact::redact_message(value) != value
 }

@@ -33,12 +33,14 @@ pub(super) async fn create(
     let _project = forms.preconditions.lock(DEPLOY, &name).await;
     // A refusal removes the project, which must not take along a secret that someone has set meanwhile.
     let _secrets = forms.preconditions.lock(SET_SECRET, &name).await;
-    // Variables that the request does not have would be deployed with it. A database's password must stay, because a
-    // volume may have been set up with it.
+    // Variables that the request does not have would be deployed with it. A database's password and a generated value
+    // must stay, because a volume may have been set up with them.
     let kept = variable_names(&forms, &name).await?;
-    let is_password =
-        |name: &String| AppDatabase::all().any(|database| database.password_variable() == *name);
-    if is_in_use(&forms, &name).await? || !kept.iter().all(is_password) {
+    let is_generated = |name: &String| {
+        name.starts_with(compose::variables::GENERATED_PREFIX)
+            || AppDatabase::all().any(|database| database.password_variable() == *name)
+    };
+    if is_in_use(&forms, &name).await? || !kept.iter().all(is_generated) {
         return Err(ApiError::exists("name", "project or Git source").into());
     }
     new.variables.retain(|name, _| !kept.contains(name));
