@@ -72,6 +72,8 @@ class Cluster:
         """Requests a domain from a host's ingress over plain HTTP: status and body, or 0 and the error."""
         connection = http.client.HTTPConnection(domain)
         [tcp] = sockets.make(self.lab.wire.path)
+        # The ingress may hold a request for a minute.
+        tcp.settimeout(70)
         with tcp:
             try:
                 tcp.connect((host.ip, 80))

@@ -56,6 +56,10 @@ def behind_nginx_an_open_port_gets_no_visitor_before_it_answers(cluster):
     updates_without_a_failed_request(Site(cluster, "cold", behind_nginx=True), GOOD, NEXT.but(start_seconds=15, warm_up_seconds=8))
 
 
+def an_app_with_a_volume_stops_first_and_fails_no_request(cluster):
+    updates_without_a_failed_request(Site(cluster, "held", has_volume=True), GOOD, NEXT.but(start_seconds=3, while_starting="503"))
+
+
 def seconds_of_harm(site):
     """A release that fails half of its real pages rolls back. Returns the time from its first failed request to its last."""
     site.deploy(GOOD)
@@ -81,6 +85,7 @@ def test_a_release_is_compared_with_the_one_before_from_where_visitors_enter(wor
         behind_nginx_a_start_of_20_seconds_fails_no_request,
         behind_nginx_an_open_port_gets_no_visitor_before_it_answers,
         an_app_that_turns_200_into_403_is_rolled_back,
+        an_app_with_a_volume_stops_first_and_fails_no_request,
         a_release_that_fails_half_of_its_real_pages_is_rolled_back,
     )
 
