@@ -177,7 +177,7 @@ async fn send(ip: Ipv4Addr, probe: &DomainProbe) -> ProbeResult {
 /// With the ingress's headers, an app runs its own code instead of rejecting the name or redirecting to HTTPS.
 fn request(probe: &DomainProbe) -> Option<String> {
     let path = probe.path.as_ref()?;
-    let host = probe.domain.split('/').next()?.replace('*', "muster-probe");
+    let host = probe.host();
     if !path.bytes().chain(host.bytes()).all(|byte| byte.is_ascii_graphic()) {
         return None;
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use host_proto::desired::{Health, HealthCheck};
 use host_proto::id::ReplicaId;
+use host_proto::probe::{BEHIND, DomainProbe};
 use host_proto::report::HealthState;
 use host_proto::{DesiredState, Moment};
 use reconcile::probe::{Checked, Probe};
@@ -30,6 +31,15 @@ pub struct Target {
     pub run: (String, Option<String>),
     pub ip: Ipv4Addr,
     pub health: Health,
+    /// The name that the replica's visitors ask for.
+    pub domain: Option<String>,
+}
+
+impl Target {
+    /// Whether the results so far still count. A new domain must not take a healthy replica out of traffic.
+    fn continues(&self, other: &Self) -> bool {
+        self.run == other.run && self.ip == other.ip && self.health == other.health
+    }
 }
 
 /// Returns the running replicas whose health checks the agent runs.
@@ -51,10 +61,19 @@ pub fn targets(desired: &DesiredState, actual: &Actual) -> BTreeMap<ReplicaId, T
         if let Some(ip) = address.filter(|_| agent_checked && container.state == ContainerState::Running) {
             let started = container.details.as_ref().and_then(|details| details.started_at.clone());
             let run = (container.id.clone(), started);
-            targets.insert(spec.replica_id.clone(), Target { run, ip, health: spec.health.clone() });
+            let domain = domain_of(&desired.probes, &spec.replica_id, &spec.health.check);
+            targets.insert(spec.replica_id.clone(), Target { run, ip, health: spec.health.clone(), domain });
         }
     }
     targets
+}
+
+/// A domain that leads to the port of an HTTP check. Only the probes have it on every host, also if it was added by hand.
+fn domain_of(probes: &[DomainProbe], replica: &ReplicaId, check: &HealthCheck) -> Option<String> {
+    let HealthCheck::Http { port, .. } = check else { return None };
+    let mut own = probes.iter().filter(|probe| probe.replica_id == *replica && probe.port == *port);
+    // An internal probe ends with its deployment, so a check that needs its name would fail after the next restart.
+    own.find(|probe| !probe.domain.contains(BEHIND)).map(DomainProbe::host)
 }
 
 /// Handle to the health check task, which ends when this is dropped.
@@ -134,8 +153,10 @@ impl Task {
         self.probes.retain(|id, _| target_ids.contains(id));
         self.wrong_statuses.retain(|id, _| target_ids.contains(id));
         for (id, target) in targets {
-            let same = self.probes.get(&id).is_some_and(|(known, _)| *known == target);
-            if !same {
+            if let Some((known, _)) = self.probes.get_mut(&id).filter(|(known, _)| known.continues(&target)) {
+                // A replica loses its probes when it drains, but a rollback may need it healthy.
+                known.domain = target.domain.or(known.domain.take());
+            } else {
                 let probe = Probe::new(target.health.clone(), now);
                 self.wrong_statuses.remove(&id);
                 self.probes.insert(id, (target, probe));
@@ -161,7 +182,9 @@ impl Task {
     /// Ignores a result for an earlier run of the container.
     fn handle_result(&mut self, id: &ReplicaId, target: &Target, outcome: Outcome) {
         let now = self.now();
-        let Some((_, probe)) = self.probes.get_mut(id).filter(|(known, _)| known == target) else { return };
+        let Some((_, probe)) = self.probes.get_mut(id).filter(|(known, _)| known.continues(target)) else {
+            return;
+        };
         let has_new_state = probe.record_result(now, outcome == Outcome::Passed).is_some();
         // One failure of a healthy replica is no news.
         let has_new_status = match outcome {
@@ -194,11 +217,7 @@ async fn run_check(target: &Target) -> Outcome {
     match &target.health.check {
         HealthCheck::Tcp { port } if accepts_connection(target.ip, *port).await => Outcome::Passed,
         HealthCheck::Http { path, port, expect } => {
-            match http_status(SocketAddr::from((target.ip, *port)), path, &target.health).await {
-                Some(status) if is_expected(status, expect) => Outcome::Passed,
-                Some(status) => Outcome::WrongStatus(status),
-                None => Outcome::NoAnswer,
-            }
+            check_http(target, SocketAddr::from((target.ip, *port)), path, expect).await
         }
         HealthCheck::Tcp { .. }
         | HealthCheck::None
@@ -206,6 +225,26 @@ async fn run_check(target: &Target) -> Outcome {
         | HealthCheck::Exec { .. }
         | HealthCheck::Unknown => Outcome::NoAnswer,
     }
+}
+
+/// Asks for the replica's domain, because frameworks such as Django and Rails reject other names.
+async fn check_http(target: &Target, address: SocketAddr, path: &str, expect: &[u16]) -> Outcome {
+    let has_own_host = target.health.headers.keys().any(|name| name.eq_ignore_ascii_case("Host"));
+    let domain = target.domain.as_deref().filter(|_| !has_own_host);
+    let Some(status) = http_status(address, domain, path, &target.health).await else {
+        return Outcome::NoAnswer;
+    };
+    if is_expected(status, expect) {
+        return Outcome::Passed;
+    }
+    // A server with virtual hosts may have its health page only on the default one.
+    if domain.is_some() && status < 500 {
+        let by_address = http_status(address, None, path, &target.health).await;
+        if by_address.is_some_and(|status| is_expected(status, expect)) {
+            return Outcome::Passed;
+        }
+    }
+    Outcome::WrongStatus(status)
 }
 
 pub(crate) async fn accepts_connection(ip: Ipv4Addr, port: u16) -> bool {
@@ -217,13 +256,13 @@ fn is_expected(status: u16, expect: &[u16]) -> bool {
 }
 
 /// Sends a GET request and returns the status code. Only the first line is read, since the body may be large.
-async fn http_status(address: SocketAddr, path: &str, health: &Health) -> Option<u16> {
+async fn http_status(address: SocketAddr, domain: Option<&str>, path: &str, health: &Health) -> Option<u16> {
     let is_valid_path = path.starts_with('/') && path.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_valid_path {
         return None;
     }
     let mut stream = TcpStream::connect(address).await.ok()?;
-    let host = address.to_string();
+    let host = domain.map_or_else(|| address.to_string(), str::to_owned);
     let defaults =
         [("Host", host.as_str()), ("User-Agent", "muster"), ("Accept", "*/*"), ("Connection", "close")];
     let defaults = defaults
@@ -262,6 +301,7 @@ mod tests {
             run: (run.to_owned(), None),
             ip: Ipv4Addr::LOCALHOST,
             health: serde_json::from_str(&health).unwrap(),
+            domain: None,
         }
     }
 
@@ -293,11 +333,86 @@ mod tests {
             stream.read_to_string(&mut request).await.unwrap();
             request
         };
-        let (_, request) = tokio::join!(http_status(listener.local_addr().unwrap(), "/", &health), serve);
+        let (_, request) =
+            tokio::join!(http_status(listener.local_addr().unwrap(), None, "/", &health), serve);
         assert!(
             request.ends_with("Host: shop.test\r\nX-Probe: 1\r\n\r\n") && !request.contains("127.0.0.1"),
             "{request}"
         );
+    }
+
+    /// Answers 200 if the `Host` header starts with `allowed`, and 400 otherwise. Returns its port.
+    async fn server_for_host(allowed: &'static str) -> u16 {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = vec![0; 1000];
+                let read = stream.read(&mut request).await.unwrap_or_default();
+                let is_allowed =
+                    String::from_utf8_lossy(&request[..read]).contains(&format!("Host: {allowed}"));
+                let response =
+                    if is_allowed { "HTTP/1.1 200 OK\r\n\r\n" } else { "HTTP/1.1 400 Bad\r\n\r\n" };
+                let _ = stream.write_all(response.as_bytes()).await;
+            }
+        });
+        port
+    }
+
+    fn with_domain(port: u16, domain: &str) -> Target {
+        Target { domain: Some(domain.to_owned()), ..target(port, "one", "http") }
+    }
+
+    #[tokio::test]
+    async fn an_http_check_asks_for_the_domain_and_then_for_the_address() {
+        for (allowed, expected) in [
+            ("shop.test", Outcome::Passed),
+            ("127.0.0.1", Outcome::Passed),
+            ("other.test", Outcome::WrongStatus(400)),
+        ] {
+            let port = server_for_host(allowed).await;
+            assert_eq!(run_check(&with_domain(port, "shop.test")).await, expected, "{allowed}");
+        }
+    }
+
+    #[test]
+    fn the_domain_of_a_check_is_one_that_leads_to_its_port() {
+        let replica: ReplicaId = "rep_1".parse().unwrap();
+        let probes =
+            [("rep_2", "blog.test", 80), ("rep_1", "shop.test/@app:82", 82), ("rep_1", "shop.test/api", 80)];
+        let probes = probes.map(|(replica, domain, port)| DomainProbe {
+            replica_id: replica.parse().unwrap(),
+            domain: domain.to_owned(),
+            port,
+            path: None,
+            https: true,
+            round: None,
+        });
+        let domain = |port| domain_of(&probes, &replica, &target(port, "one", "http").health.check);
+        assert_eq!(domain(80).as_deref(), Some("shop.test"));
+        assert_eq!(domain(82), None);
+    }
+
+    #[test]
+    fn a_check_keeps_its_results_and_its_last_domain_when_domains_change() {
+        let id: ReplicaId = "rep_1".parse().unwrap();
+        let mut task = Task {
+            probes: BTreeMap::new(),
+            wrong_statuses: BTreeMap::new(),
+            in_flight: JoinSet::new(),
+            started: Instant::now(),
+            publish: watch::channel(HealthStates::new()).0,
+        };
+        let first = with_domain(80, "shop.test");
+        task.set_targets([(id.clone(), first.clone())].into());
+        for _ in 0..2 {
+            task.handle_result(&id, &first, Outcome::Passed);
+        }
+        for next in [with_domain(80, "new.test"), target(80, "one", "http")] {
+            task.set_targets([(id.clone(), next)].into());
+            let (known, probe) = &task.probes[&id];
+            assert_eq!((known.domain.as_deref(), probe.state()), (Some("new.test"), HealthState::Healthy));
+        }
     }
 
     #[tokio::test]
@@ -341,8 +456,8 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let at = listener.local_addr().unwrap();
             tokio::spawn(server(listener, response));
-            assert_eq!(http_status(at, "/health", &Health::default()).await, expected, "{response}");
-            assert_eq!(http_status(at, "/a b\r\nX: y", &Health::default()).await, None);
+            assert_eq!(http_status(at, None, "/health", &Health::default()).await, expected, "{response}");
+            assert_eq!(http_status(at, None, "/a b\r\nX: y", &Health::default()).await, None);
         }
         assert!(is_expected(302, &[]) && !is_expected(500, &[]) && is_expected(500, &[500]));
     }

@@ -13,6 +13,8 @@ use crate::id::ReplicaId;
 pub const FEATURE: &str = "domain_probes";
 /// Maximum number of probes of one replica.
 pub const MAX_PROBES: usize = 16;
+/// Separates a domain from the service behind it, in the name of an internal probe.
+pub const BEHIND: &str = "/@";
 /// Maximum number of listening sockets in a report.
 pub const MAX_LISTENERS: usize = 32;
 /// Maximum number of sockets that a diagnosis lists.
@@ -69,6 +71,11 @@ pub enum ProbeOutcome {
 }
 
 impl DomainProbe {
+    /// The `Host` header: the domain's name, or one that its wildcard matches.
+    pub fn host(&self) -> String {
+        self.domain.split('/').next().unwrap_or_default().replace('*', "muster-probe")
+    }
+
     pub fn result(&self, outcome: ProbeOutcome) -> ProbeResult {
         let round = self.round.clone();
         ProbeResult { domain: self.domain.clone(), port: self.port, outcome, status: None, round }

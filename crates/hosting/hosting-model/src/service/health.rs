@@ -34,7 +34,7 @@ pub enum Check {
         port: u16,
         /// Starts with a slash.
         path: String,
-        /// Defaults to the replica's address.
+        /// By default, the agent sends a domain that leads to the port, or the replica's address.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         host_header: Option<String>,
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use host_proto::probe::{DomainProbe, ProbeOutcome};
+use host_proto::probe::{BEHIND, DomainProbe, ProbeOutcome};
 use hosting_model::database::Database;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::{Check, Order};
@@ -18,8 +18,6 @@ use crate::watch::stores_data;
 
 /// Images that pass requests on. They find their app by name, so their Compose files often omit `depends_on`.
 const PROXY_IMAGES: [&str; 7] = ["caddy", "envoy", "haproxy", "httpd", "nginx", "openresty", "traefik"];
-/// Separates a domain from the service behind it, in the name of an internal probe.
-pub(super) const BEHIND: &str = "/@";
 /// The name for which a published port is asked.
 const LOCAL: &str = "localhost";
 const MAX_INTERNAL_PROBES: usize = 4;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use host_proto::desired::Domain;
 use host_proto::id::ServiceId;
-use host_proto::probe::{DomainProbe, MAX_PROBES, ProbeOutcome, ProbeResult, describe_closed_port};
+use host_proto::probe::{BEHIND, DomainProbe, MAX_PROBES, ProbeOutcome, ProbeResult, describe_closed_port};
 use host_proto::report::ReplicaState;
 use hosting_model::hosting::ingress::Rules;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
 use model::RunningTime;
 
-use super::fronts::{BEHIND, internal_probes, is_behind};
+use super::fronts::{internal_probes, is_behind};
 use crate::access::only_redirects;
 
 /// A project with what the ingress knows about its domains.
