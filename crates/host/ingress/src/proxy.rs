@@ -10,6 +10,7 @@ mod body;
 mod canary;
 mod client;
 mod connection;
+mod failing_paths;
 mod forward;
 mod forward_auth;
 mod gap;

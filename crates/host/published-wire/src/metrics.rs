@@ -69,6 +69,7 @@ impl Counters {
                 bytes_out,
                 duration_us,
                 domains: [].into(),
+                failing_paths: [].into(),
             });
         }
         *self = Self(next.clone(), now);

@@ -54,6 +54,8 @@ pub struct History {
     windows: Vec<Window>,
     /// The latest reports, one by one.
     reports: VecDeque<Window>,
+    /// The path that failed every time by the latest report with errors, and when that came.
+    failing_path: Option<(String, RunningTime)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -84,6 +86,16 @@ impl History {
             self.windows.remove(0);
         }
         self.windows.push(Window { reported_at: now, requests });
+    }
+
+    /// Notes what a report with errors says about the path that fails every time.
+    pub fn record_failing_path(&mut self, path: Option<String>, now: RunningTime) {
+        self.failing_path = path.map(|path| (path, now));
+    }
+
+    /// The method and path that have failed every time, if that was reported since `from`.
+    pub(crate) fn failing_path(&self, from: RunningTime) -> Option<&str> {
+        self.failing_path.as_ref().filter(|(_, at)| *at >= from).map(|(path, _)| path.as_str())
     }
 
     /// The windows that have no request from before `from`.

@@ -17,6 +17,8 @@ const MAX_CANARIES: usize = 1_000;
 const MAX_DOMAINS: usize = 1_000;
 /// Maximum length of a name with its path and port.
 const MAX_DOMAIN_BYTES: usize = 2_048;
+/// Maximum length of a failing path, in characters.
+const MAX_PATH_CHARS: usize = 200;
 /// Maximum length of a failure message, in characters.
 const MAX_REASON_CHARS: usize = 1_000;
 
@@ -122,6 +124,9 @@ pub struct ServiceTraffic {
     /// The same by name and path prefix, for the domains that have had requests. Empty from an older netd.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub domains: BTreeMap<String, DomainTraffic>,
+    /// By domain, a method and path such as `POST /orders/*` that the current replicas have failed every time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing_paths: BTreeMap<String, String>,
 }
 
 /// One domain's part of a [`ServiceTraffic`].
@@ -147,6 +152,7 @@ impl ServiceTraffic {
             bytes_out: domains.values().map(|traffic| traffic.bytes_out).sum(),
             duration_us: domains.values().map(|traffic| traffic.duration_us).sum(),
             domains,
+            failing_paths: BTreeMap::new(),
         }
     }
 }
@@ -156,6 +162,10 @@ impl Trim for ServiceTraffic {
         self.domains.retain(|domain, _| is_plausible_domain(domain));
         while self.domains.len() > MAX_DOMAINS {
             self.domains.pop_last();
+        }
+        self.failing_paths.retain(|domain, _| self.domains.contains_key(domain));
+        for path in self.failing_paths.values_mut() {
+            sanitize_line(path, MAX_PATH_CHARS);
         }
     }
 }

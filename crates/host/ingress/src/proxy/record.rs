@@ -9,13 +9,14 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use host_proto::message::DomainTraffic;
-use http::Response;
+use http::{Method, Request, Response, Uri};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use super::access_log::Entry;
 use super::backend::Lease;
 use super::client::Client;
+use super::failing_paths::FailingPaths;
 use crate::BoxError;
 
 /// Status logged when the client disconnects before the response, as in nginx.
@@ -63,6 +64,8 @@ pub(super) struct Record {
     pub(super) log: Option<Box<Entry>>,
     pub(super) lease: Option<Lease>,
     counters: Option<Arc<Shard>>,
+    /// Where its status is noted, with the method and the target that the client sent.
+    watched: Option<Box<(Arc<FailingPaths>, Method, Uri)>>,
     status: u16,
     bytes: u64,
 }
@@ -78,6 +81,7 @@ impl Record {
             log,
             lease: None,
             counters: None,
+            watched: None,
             status: CLIENT_CLOSED,
             bytes: 0,
         }
@@ -95,11 +99,22 @@ impl Record {
         }
     }
 
+    pub(super) fn watch_path(&mut self, paths: &Arc<FailingPaths>, request: &Request<Incoming>) {
+        if paths.is_watching(self.started) {
+            self.watched = Some(Box::new((paths.clone(), request.method().clone(), request.uri().clone())));
+        }
+    }
+
     pub(super) fn attach(
         mut self,
         response: Response<Either<Incoming, Full<Bytes>>>,
     ) -> Response<ResponseBody> {
         self.status = response.status().as_u16();
+        // Without a lease, no replica was tried.
+        if let Some(watched) = self.watched.take().filter(|_| self.lease.is_some()) {
+            let (paths, method, uri) = *watched;
+            paths.record(&method, uri.path(), response.status());
+        }
         response.map(|source| ResponseBody { source, record: self })
     }
 }

@@ -244,6 +244,7 @@ fn decide(
     if let Some(gap) = gap_of(table, route, guard.as_deref()) {
         return Ok(Decision::Hold(gap));
     }
+    record.watch_path(&route.failing_paths, request);
     let upgrade = headers::upgrade_protocol(request.headers()).filter(|_| !route.domain.h2c);
     headers::set_forwarded(request.headers_mut(), &record.client, origin, &host);
     if let Some(protocol) = upgrade {

@@ -22,6 +22,7 @@ use rustls::sign::CertifiedKey;
 use super::backend::Backend;
 use super::basic_auth::{HashLock, Verifier};
 use super::canary::Stage;
+use super::failing_paths::FailingPaths;
 use super::gap::Gap;
 use super::guard::Guards;
 use super::record::Counters;
@@ -44,6 +45,8 @@ pub(super) struct Table {
     pub(super) stages: BTreeMap<String, Arc<Stage>>,
     /// By domain.
     pub(super) gaps: BTreeMap<String, Arc<Gap>>,
+    /// By domain, with the upstreams that they are about.
+    failing_paths: BTreeMap<String, (Vec<Upstream>, Arc<FailingPaths>)>,
     pub(super) thumbprint: String,
     pub(super) https_port: u16,
     pub(super) access_log: bool,
@@ -56,6 +59,7 @@ pub(super) struct Route {
     pub(super) guards: Guards,
     pub(super) stage: Option<Arc<Stage>>,
     pub(super) gap: Option<Arc<Gap>>,
+    pub(super) failing_paths: Arc<FailingPaths>,
     /// Canary backends come last, starting at `first_canary`.
     backends: Vec<Arc<Backend>>,
     first_canary: usize,
@@ -93,6 +97,7 @@ impl Table {
             self.stages.entry(split.id.clone()).or_insert_with(inherit).clone()
         });
         let gap = (route.hold && route.upstreams.is_empty()).then(|| self.gap(&route.domain, old));
+        let failing_paths = self.failing_paths(route, old);
         let (first_canary, next) = (route.upstreams.len(), Default::default());
         let inherit = || old.counters.get(&route.service_id).cloned().unwrap_or_default();
         let by_domain = self.counters.entry(route.service_id.clone()).or_insert_with(inherit);
@@ -108,6 +113,7 @@ impl Table {
             guards,
             stage,
             gap,
+            failing_paths,
             backends,
             first_canary,
             next,
@@ -118,6 +124,15 @@ impl Table {
         let key = domain.to_string();
         let gap = old.gaps.get(&key).cloned().unwrap_or_else(|| Gap::new(domain));
         self.gaps.entry(key).or_insert(gap).clone()
+    }
+
+    /// Starts over when the replicas change, so that no release is blamed for a path of the one before.
+    fn failing_paths(&mut self, route: &HttpRoute, old: &Self) -> Arc<FailingPaths> {
+        let key = route.domain.to_string();
+        let kept = old.failing_paths.get(&key).filter(|(upstreams, _)| *upstreams == route.upstreams);
+        let paths = kept.map_or_else(FailingPaths::new, |(_, paths)| paths.clone());
+        self.failing_paths.insert(key, (route.upstreams.clone(), paths.clone()));
+        paths
     }
 
     fn verifier(&mut self, hash: &Secret, old: &Self) -> Arc<Verifier> {
@@ -149,7 +164,12 @@ impl Table {
         let mut traffic = Vec::new();
         for (service, by_domain) in &self.counters {
             let domains = by_domain.iter().map(|(domain, counters)| (domain.clone(), counters.total()));
-            traffic.push(ServiceTraffic::of_domains(service.clone(), domains.collect()));
+            let worst = |domain: &String| Some((domain.clone(), self.failing_paths.get(domain)?.1.worst()?));
+            let failing_paths = by_domain.keys().filter_map(worst).collect();
+            traffic.push(ServiceTraffic {
+                failing_paths,
+                ..ServiceTraffic::of_domains(service.clone(), domains.collect())
+            });
         }
         traffic
     }

@@ -118,3 +118,18 @@ async fn silent_backends_and_clients_time_out() {
         assert_eq!(read_all(fixture.open(partial).await).await, "");
     }
 }
+
+#[tokio::test]
+async fn a_path_that_fails_every_time_is_reported_until_its_replicas_change() {
+    let (_socket, dead) = refusing_backend();
+    let domain = Domain { strip_path: true, ..http_domain("a.test", "/shop") };
+    let mut fixture = Fixture::start(vec![route(domain, &[&dead])]).await;
+    for order in 1..=5 {
+        let path = format!("/shop/checkout/{order}?token=secret");
+        assert_contains(&fixture.get("a.test", &path, "").await, "HTTP/1.1 502");
+    }
+    fixture.reconfigure(|_| {}).await;
+    assert_eq!(fixture.proxy.status().traffic[0].failing_paths["a.test/shop"], "GET /shop/checkout/*");
+    fixture.reconfigure(|config| config.ingress.routes[0].upstreams = vec![echo("new")]).await;
+    assert!(fixture.proxy.status().traffic[0].failing_paths.is_empty());
+}

@@ -85,7 +85,11 @@ impl Traffic {
                     if counted.total < earlier.total && now.since(previous.at) < OVERTAKING {
                         counted = earlier;
                     }
-                    history.record(increase(earlier, counted), now);
+                    let new = increase(earlier, counted);
+                    history.record(new, now);
+                    if new.errors > 0 {
+                        history.record_failing_path(service.failing_paths.get(&domain).cloned(), now);
+                    }
                 }
                 reading.counters.entry(id.clone()).or_default().insert(domain, counted);
             }

@@ -51,6 +51,9 @@ impl<'a> Evidence<'a> {
         };
         let name = if domain == service.id.as_str() { &service.name } else { domain };
         let mut evidence = describe(name, new, before.requests);
+        if let Some(path) = history.and_then(|history| history.failing_path(self.from)) {
+            evidence.push_str(&format!("; `{path}` fails every time"));
+        }
         // Some servers answer 404 while their app loads, which no probe can tell from a root page of 404.
         if new.rejected == new.total && !backends.iter().any(|replica| replica.has_health_check()) {
             evidence.push_str("; if it was still starting, give it a health check");

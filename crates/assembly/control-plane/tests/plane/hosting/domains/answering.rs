@@ -73,17 +73,19 @@ impl Host {
         Self { observed, netd, outbox, counted: DomainTraffic::default(), metrics_sent: 0 }
     }
 
-    /// Lets one interval of metrics pass with 100 requests.
+    /// Lets one interval of metrics pass with 100 requests. Its errors are those of one page.
     async fn serve(&mut self, errors: u64) {
         sleep(host_proto::limits::METRICS_INTERVAL).await;
         self.counted.requests += 100;
         self.counted.errors += errors;
         self.metrics_sent += 1;
         let service = self.observed.lock().unwrap().last().replicas[0].service_id.clone();
+        let mut traffic = ServiceTraffic::of_domains(service, [(NAME.to_owned(), self.counted)].into());
+        traffic.failing_paths.insert(NAME.to_owned(), "POST /checkout".to_owned());
         let metrics = Metrics {
             seq: self.metrics_sent,
             engine: EngineMetrics { up: true, ..EngineMetrics::default() },
-            ingress: vec![ServiceTraffic::of_domains(service, [(NAME.to_owned(), self.counted)].into())],
+            ingress: vec![traffic],
             ..Metrics::default()
         };
         self.outbox.send(ToServer::Metrics(Box::new(metrics))).unwrap();
@@ -186,8 +188,14 @@ async fn a_deployment_is_rolled_back_only_once_the_ingress_has_its_route() {
     let host = Host::join(&server, &api).await;
     let stop_first = |tag| web(tag, "port: 3000").replace("15s", "10s, update_order: stop_first");
     deploy_ok(&api, &stop_first("1")).await;
-    host.netd.send_replace(Netd::Stuck);
     let id = start(&api, &stop_first("bad")).await;
+    // The old replica stops only once the ingress has released it.
+    until_async("the old replica to be removed", async || {
+        let observed = host.observed.lock().unwrap();
+        observed.last().replicas.iter().all(|replica| replica.image.reference.ends_with(":bad"))
+    })
+    .await;
+    host.netd.send_replace(Netd::Stuck);
     until_response_contains(&api, &page(&id), "rolling back").await;
     sleep(Duration::from_secs(20)).await;
     assert_eq!(api.call("GET", &page(&id), None).await.1["state"], "rolling back");
@@ -240,6 +248,7 @@ async fn errors_that_only_visitors_get_alert_and_roll_the_release_back() {
     assert_eq!(item["condition"]["detail"], "120 of the last 200 requests failed");
     host.serve(60).await;
     until_response_contains(&api, &page(&id), "180 of 300 requests for shop.test failed").await;
+    until_response_contains(&api, &page(&id), "`POST /checkout` fails every time").await;
     assert_eq!(api.outcome(&id).await.state, "rolled back");
     views_recover(&server, &operator, Rule::DomainFailing, SUBJECT, &["/domains"]).await;
     server.stop().await;
