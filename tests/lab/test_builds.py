@@ -99,6 +99,22 @@ def test_no_project_gets_a_cached_layer_with_the_secret_of_another(world, engine
 secrets: {{token: {{file: token.txt}}}}"""
         one.plane.deployed(name, text, {**FILES, "Dockerfile": dockerfile, "token.txt": name})
         equal(wait_for("the page", lambda port=port: one.page(port), 30), name, "the secret in the image")
+    a_build_is_killed_first_and_the_images_user_writes_to_new_volumes(one)
+
+
+def a_build_is_killed_first_and_the_images_user_writes_to_new_volumes(one):
+    dockerfile = """FROM lab/web:v1
+RUN --mount=type=cache,target=/cache for i in $(seq 600); do grep -qx 1000 /proc/self/oom_score_adj && exit 0; sleep 0.1; done; exit 1
+RUN mkdir -p /seeded/avatars
+USER nobody
+CMD ["sleep", "86400"]
+"""
+    text = """services: {web: {build: ., volumes: ["uploads:/uploads", "seeded:/seeded"], stop_grace_period: 0s}}
+volumes: {uploads: {}, seeded: {}}"""
+    one.plane.deployed("user", text, {**FILES, "Dockerfile": dockerfile})
+    script = "touch /uploads/a /seeded/avatars/b && stat -c %U /uploads/a /seeded/avatars/b"
+    owners = one.host.run("docker", "exec", one.one("user", "web")["Id"], "sh", "-c", script)[1].split()
+    equal(owners, ["nobody", "nobody"], "the owners of new files")
 
 
 @full_only

@@ -29,8 +29,6 @@ use crate::options::{Options, create_private_dir};
 const RECORD_RETENTION: Duration = Duration::from_hours(8 * 24);
 /// Interval between log messages of a task.
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum number of concurrent builds.
-const MAX_CONCURRENT_BUILDS: usize = 2;
 
 /// Dependencies shared by all tasks.
 #[derive(Clone)]
@@ -114,7 +112,7 @@ pub(crate) fn start(context: TaskContext) -> mpsc::UnboundedSender<ToAgent> {
 
 async fn serve(context: TaskContext, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
     let root = context.options.data_dir.join("tasks");
-    let builds = Arc::new(Semaphore::new(MAX_CONCURRENT_BUILDS));
+    let builds = Arc::new(Semaphore::new(build::max_concurrent(host_drivers::metrics::memory_total())));
     let mut tasks: HashMap<TaskId, Entry> = HashMap::new();
     while let Some(request) = requests.recv().await {
         let (id, offset, timeout_ms) = match &request {

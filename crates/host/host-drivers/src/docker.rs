@@ -2,6 +2,7 @@
 //! Every call has a timeout, and every error keeps the engine's message.
 
 mod apply;
+pub mod build_steps;
 mod completion;
 mod connect;
 mod create;
@@ -21,6 +22,7 @@ mod markers;
 mod network;
 mod observe;
 mod origin;
+mod owners;
 mod pull;
 mod renamed;
 mod spec;

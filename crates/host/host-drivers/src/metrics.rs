@@ -1,7 +1,7 @@
 //! Host, agent and replica metrics (REQ-8), read from the kernel's files because the engine's statistics take two
 //! samples per container. Values that cannot be read are zero.
 
-mod cgroup;
+pub(crate) mod cgroup;
 mod net;
 
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ pub fn host(paths: &[&Path]) -> HostMetrics {
 }
 
 /// Returns the total memory in bytes.
-pub(crate) fn memory_total() -> u64 {
+pub fn memory_total() -> u64 {
     Meminfo::from_file("/proc/meminfo").map_or(0, |it| it.mem_total)
 }
 

@@ -1,7 +1,7 @@
 //! Keeps uploaded files in volumes: downloads their blobs, then merges the archives with what containers wrote.
 
 mod merge;
-mod tree;
+pub(crate) mod tree;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -13,6 +13,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use host_drivers::docker::BuiltInRegistry as _;
+use host_drivers::docker::build_steps::{BuildSteps, oom_kills};
 use host_drivers::uploads::BlobSource as _;
 use host_proto::desired::{RegistryAuth, is_sha256, registry_of};
 use host_proto::task::{BUILT_IN_REGISTRY, Build, Outcome, QuotingFailure, RESULT_WAIT, Source, is_remote};
@@ -44,6 +45,14 @@ const NETWORK_ERRORS: [&str; 10] = [
     "503 ",
     "504 ",
 ];
+
+/// The memory of a host that runs two builds at once. One build of a JavaScript app can take 2 to 4 GiB, and the kernel of
+/// an 8 GB machine reports a little less than that.
+const LARGE_HOST_BYTES: u64 = 7 << 30;
+
+pub(super) const fn max_concurrent(memory_bytes: u64) -> usize {
+    if memory_bytes < LARGE_HOST_BYTES { 1 } else { 2 }
+}
 
 pub(super) async fn run(task: &Task, build: &Build, slots: &Semaphore) -> Outcome {
     if slots.available_permits() == 0 {
@@ -123,7 +132,7 @@ async fn build_and_push(
     arguments.extend([format!("--tag={image}"), "--".to_owned(), context]);
     task.context
         .collector
-        .track_build(&task.engine().await, docker.run("build", &arguments, QuotingFailure::Build))
+        .track_build(&task.engine().await, build_at_low_priority(&docker, &arguments))
         .await?;
     let pushed =
         push(&docker, &image, if is_built_in { RESULT_WAIT } else { EXTERNAL_PUSH_RETRY_PERIOD }).await;
@@ -133,6 +142,25 @@ async fn build_and_push(
     let pushed = pushed.map_err(|error| io::Error::other(format!("{error}{hint}")))?;
     let digest = pushed.split(' ').find(|it| it.strip_prefix("sha256:").is_some_and(is_sha256));
     digest.map(str::to_owned).ok_or_else(|| io::Error::other("docker push did not report a digest"))
+}
+
+async fn build_at_low_priority(docker: &Docker<'_>, arguments: &[String]) -> io::Result<()> {
+    let engine = docker.task.engine().await.info().await.map_err(|error| io::Error::other(error.text))?;
+    let steps = BuildSteps::of_engine(Path::new(&engine.facts.root_dir));
+    let kills_before = oom_kills();
+    let built = tokio::select! {
+        built = docker.run("build", arguments, QuotingFailure::Build) => built,
+        never = steps.keep_low() => match never {},
+    };
+    match built {
+        Ok(_) => Ok(()),
+        // The build's own output says only that a command ended with 137.
+        Err(error) if oom_kills() > kills_before => Err(io::Error::other(format!(
+            "the kernel killed a process on the build's host for lack of memory, and builds go first; add memory or \
+             swap, or choose another host with x-muster.build.host; {error}"
+        ))),
+        Err(error) => Err(error),
+    }
 }
 
 /// Pushes an image, and retries while the registry cannot be reached: a dropped link must not lose the build.
@@ -323,5 +351,15 @@ impl<'a> Docker<'a> {
             true => Ok(last),
             false => Err(io::Error::other(failure.text("", &last))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::max_concurrent;
+
+    #[test]
+    fn a_small_host_runs_one_build_at_a_time() {
+        assert_eq!([0, 4_000_000_000, 7_900_000_000].map(max_concurrent), [1, 1, 2]);
     }
 }

@@ -129,6 +129,8 @@ impl Engine {
             spec::request(&self.options, self.api, desired, spec, image).map_err(refused)?;
         Self::adapt_to_image(&config, spec, &mut body);
         self.resolve_volumes(desired, spec, &mut body).await?;
+        // The engine fills an empty volume from the image when it creates the container.
+        let new_volumes = self.new_volumes(desired, spec, &config).await;
         let options = CreateContainerOptions {
             name: Some(spec.name.clone()),
             platform: spec.engine.platform.clone().unwrap_or_default(),
@@ -138,6 +140,12 @@ impl Engine {
         if !created.warnings.is_empty() {
             self.warnings()
                 .insert(created.id.clone(), format!("Docker warns: {}", created.warnings.join(" ")));
+        }
+        if let Some(volumes) = new_volumes
+            && let Err(error) = self.give_to_user(&created.id, volumes).await
+        {
+            let warning = format!("its user may be unable to write to a new volume: {error}");
+            self.warnings().insert(created.id.clone(), warning);
         }
         for (network, endpoint) in extra_networks {
             if let Err(error) = self.attach(&created.id, &network, endpoint).await {

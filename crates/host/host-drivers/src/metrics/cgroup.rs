@@ -35,8 +35,7 @@ pub(super) fn read(root: &Path, groups: &str, container: &str) -> Option<Usage> 
             pids: v1("pids").map_or(0, |pids| read_number(&pids.join("pids.current"))),
         }),
         None => {
-            let path = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
-            let dir = root.join(path.trim_start_matches('/'));
+            let dir = dir_v2(root, groups)?;
             Some(Usage {
                 cpu_us: sum_fields(&dir.join("cpu.stat"), &["usage_usec"]),
                 memory_bytes: read_number(&dir.join("memory.current"))
@@ -50,7 +49,7 @@ pub(super) fn read(root: &Path, groups: &str, container: &str) -> Option<Usage> 
 
 /// Returns a controller's v1 directory. For `4:cpu,cpuacct:/docker/ab`, the system may mount it under the combined or
 /// the single name.
-fn dir_v1(root: &Path, groups: &str, controller: &str) -> Option<PathBuf> {
+pub(crate) fn dir_v1(root: &Path, groups: &str, controller: &str) -> Option<PathBuf> {
     let (names, path) = groups.lines().find_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (names, path) = (parts.next()?, parts.next()?);
@@ -58,6 +57,11 @@ fn dir_v1(root: &Path, groups: &str, controller: &str) -> Option<PathBuf> {
     })?;
     let path = path.trim_start_matches('/');
     [names, controller].iter().map(|mounted| root.join(mounted).join(path)).find(|dir| dir.is_dir())
+}
+
+pub(crate) fn dir_v2(root: &Path, groups: &str) -> Option<PathBuf> {
+    let path = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
+    Some(root.join(path.trim_start_matches('/')))
 }
 
 fn read_number(path: &Path) -> u64 {

@@ -10,10 +10,10 @@ use nix::fcntl::OFlag;
 
 /// An open directory. Renaming or replacing it afterwards does not redirect its paths.
 #[derive(Debug)]
-pub(super) struct Dir(pub(super) File);
+pub(crate) struct Dir(pub(crate) File);
 
 impl Dir {
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         OpenOptions::new()
             .read(true)
             .custom_flags((OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW).bits())
@@ -22,7 +22,7 @@ impl Dir {
     }
 
     /// The path of an entry. It is valid while this value lives, for calls that do not follow a final link.
-    pub(super) fn entry(&self, name: impl AsRef<Path>) -> PathBuf {
+    pub(crate) fn entry(&self, name: impl AsRef<Path>) -> PathBuf {
         Path::new(&format!("/proc/self/fd/{}", self.0.as_raw_fd())).join(name)
     }
 
