@@ -1,10 +1,11 @@
-<!-- Changes the app's port and service in a Git source, and removes databases and volumes that it adds to each commit. -->
+<!-- Changes the app's port, service and commands in a Git source, and removes databases and volumes that it adds to each commit. -->
 <script lang="ts">
   import { untrack } from 'svelte';
   import { appOf, formOf } from '../lib/apps';
   import { sources, type Source } from '../lib/sources';
   import { visible } from '../lib/text';
   import AppFields from './AppFields.svelte';
+  import BuildFields from './BuildFields.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
 
   const { source, ondone, onclose }: { source: Source; ondone: () => void; onclose: () => void } = $props();
@@ -24,5 +25,6 @@
   <AppFields bind:form offered={databases} />
   {#each paths as path (path)}<label><input type="checkbox" value={path} bind:group={volumes} /> <bdi>Volume at {visible(path)}</bdi></label>{/each}
   <label>App service <input class="field" bind:value={form.service} placeholder="web, or the only one that is built" autocapitalize="none" /></label>
+  <BuildFields bind:form />
   {#if databases.length + paths.length > 0}<p class="muted">Removing a database or a volume waits for approval, and keeps its data.</p>{/if}
 </ConfirmDialog>

@@ -4,7 +4,7 @@
   import { session } from '../lib/session.svelte';
   import { awaitsCi, branchWords, phaseMark, sources, type Source } from '../lib/sources';
   import { Submission } from '../lib/submission.svelte';
-  import { oneLine } from '../lib/text';
+  import { oneLine, visible } from '../lib/text';
   import AppDialog from './AppDialog.svelte';
   import ApproveCommitDialog from './ApproveCommitDialog.svelte';
   import CommitChecks from './CommitChecks.svelte';
@@ -45,6 +45,7 @@
 <div class="repository">
   <KeyValues facts={[{ name: 'URL', value: address }, { name: 'Branch', value: path ? `${branch}, in ${path}` : branch }, { name: 'Latest commit', value: commit }, ...details]} />
   {#if branchWords(source)}<p class="muted small"><bdi>{branchWords(source)}</bdi></p>{/if}
+  {#if source.proposal?.length}<pre class="mono small" aria-label="Detected app">{source.proposal.map(visible).join('\n')}</pre>{/if}
   {#each source.warnings as warning, at (at)}<p class="muted small"><bdi><Prose text={oneLine(warning, 600)} /></bdi></p>{/each}
   <Fault what="Could not start the sync" error={syncing.error} />
   {#if saved?.secret}<WebhookSecret source={saved.source} secret={saved.secret} onclose={() => (saved = null)} />
@@ -74,4 +75,5 @@
 
 <style>
   .repository { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 1fr); overflow-wrap: anywhere; }
+  pre { margin: 0; white-space: pre-wrap; }
 </style>

@@ -23,14 +23,24 @@ export interface AppForm {
   password: string;
   databases: string[];
   target: string;
+  /** The other services that get the databases' variables. No field edits them. */
+  clients: string[];
+  runtimeVersion: string;
+  buildCommand: string;
+  startCommand: string;
 }
 
 export const formOf = (app?: App | null): AppForm => ({
   service: app?.service ?? '', port: app?.port ?? null, domain: app?.domain ?? '', user: 'admin', password: '', databases: [...(app?.databases ?? [])], target: app?.backup_target ?? 'server',
+  clients: app?.database_clients ?? [], runtimeVersion: app?.runtime_version ?? '', buildCommand: app?.build_command ?? '', startCommand: app?.start_command ?? '',
 });
 
-export const appOf = ({ service, port, domain, databases, target }: AppForm): App => ({
+export const appOf = ({ service, port, domain, databases, target, clients, runtimeVersion, buildCommand, startCommand }: AppForm): App => ({
   service: service.trim() || null, port, domain: domain.trim() || null, databases, backup_target: target === 'server' ? null : target,
+  ...(clients.length > 0 && { database_clients: clients }),
+  ...(runtimeVersion.trim() !== '' && { runtime_version: runtimeVersion.trim() }),
+  ...(buildCommand.trim() !== '' && { build_command: buildCommand.trim() }),
+  ...(startCommand.trim() !== '' && { start_command: startCommand.trim() }),
 });
 
 /** Stores nothing: the generated `passwords` go to `createProject` as variables. */

@@ -3,6 +3,7 @@
   import { Container, FileCode, GitBranch } from 'lucide';
   import AppFields from '../components/AppFields.svelte';
   import AppPreview from '../components/AppPreview.svelte';
+  import BuildFields from '../components/BuildFields.svelte';
   import CodeEditor from '../components/CodeEditor.svelte';
   import DomainAccess from '../components/DomainAccess.svelte';
   import ForgeFields from '../components/ForgeFields.svelte';
@@ -119,7 +120,7 @@
         </div>
         {#if kind === 'repository'}
           <label>Repository URL <input class="field" required bind:value={git.url} placeholder="https://git.example.net/acme/shop.git" autocapitalize="none" spellcheck="false" /></label>
-          <p class="muted small">It needs a Dockerfile or a Compose file. Whoever can push to the branch can deploy.</p>
+          <p class="muted small">Without a Compose file or a Dockerfile, Muster detects the app, with its workers and databases. Whoever can push to the branch can deploy.</p>
           {#if ssh}
             <label>Private deploy key <textarea class="field mono" rows="2" required data-secret bind:value={git.key} spellcheck="false"></textarea></label>
             <label>Host keys (known_hosts) <textarea class="field mono" rows="2" required bind:value={git.knownHosts} spellcheck="false"></textarea></label>
@@ -158,6 +159,7 @@
                   <label>Access token <input class="field" type="password" bind:value={git.token} placeholder="none for a public repository" autocomplete="new-password" /></label>
                   <label>CA certificate of a private server (PEM) <textarea class="field mono" rows="1" bind:value={git.ca} spellcheck="false"></textarea></label>
                 {/if}
+                <BuildFields bind:form />
                 <ForgeFields bind:form={forge} url={git.url} />
               {/if}
               <label>App service <input class="field" bind:value={form.service} placeholder="web, or the only one that is built" autocapitalize="none" /></label>

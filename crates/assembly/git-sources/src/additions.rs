@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use hosting::services::apps;
 use hosting_api::services::apps::{Added, Additions};
+use hosting_core::services::deploy::stored_choices;
 use model::Role;
 use serde_json::json;
 use server_base::http::caller::Caller;
@@ -26,7 +27,7 @@ pub(super) async fn add(
 ) -> Result<Json<Added>, ApiError> {
     caller.require(Role::Operator)?;
     let is_empty = additions.databases.is_empty() && additions.volumes.is_empty();
-    require(!is_empty, "databases", "name a database or a volume")?;
+    require(!is_empty || additions.service.is_some(), "databases", "name a database or a volume")?;
     apps::require_not_rolled_back(&sources.store, &project, &additions).await?;
     let _settings_guard = sources.shared.settings_lock.lock().await;
     let mut warnings = Vec::from_iter(additions.volumes.iter().map(|path| {
@@ -47,21 +48,31 @@ pub(super) async fn add(
     let extensions = &mut source.extensions;
     let app = &mut extensions.app;
     let has_additions = app.domain.is_some() || !app.databases.is_empty() || !extensions.volumes.is_empty();
-    // Naming a service would move the earlier additions to it.
-    if let Some(asked) = &additions.service
-        && (has_additions || app.service.is_some())
-        && app.service.as_deref().unwrap_or("web") != asked
-    {
+    let is_proposed = stored_choices(&sources.store, &project).await?.proposal.is_some();
+    // Naming the app's service would move the earlier additions to it, or rename a generated one.
+    let is_settled = has_additions || is_proposed || app.service.is_some();
+    let is_other = |asked: &&String| is_settled && app.service.as_deref().unwrap_or("web") != asked.as_str();
+    let client = additions.service.as_ref().filter(is_other);
+    if let Some(asked) = client.filter(|_| !additions.volumes.is_empty()) {
         let text = format!(
-            "the source adds to one service only; name none, or give {asked} its own in the Compose file"
+            "the source adds volumes to one service only; name none, or give {asked} its own in the Compose file"
         );
         return Err(ApiError::conflict(text));
     }
-    // With several services, it must be clear which one gets them. Otherwise every commit would fail.
-    if source.running.has_services && !has_additions && app.service.is_none() {
+    require(
+        !is_empty || is_proposed || !app.databases.is_empty(),
+        "databases",
+        "name a database or a volume",
+    )?;
+    // The service must exist, and with several, it must be clear which one is meant. Otherwise every commit would fail.
+    if source.running.has_services && (client.is_some() || (!has_additions && app.service.is_none())) {
         apps::files_with(&sources.store, &project, additions.clone()).await?;
     }
-    app.service = app.service.take().or(additions.service.clone());
+    match client {
+        Some(client) if !app.database_clients.contains(client) => app.database_clients.push(client.clone()),
+        Some(_) => {}
+        None => app.service = app.service.take().or(additions.service.clone()),
+    }
     for (list, new) in
         [(&mut app.databases, &additions.databases), (&mut extensions.volumes, &additions.volumes)]
     {

@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_base::blobs::BlobList;
-use bundle::{Blobs, COMMIT_VARIABLE, Options, Origin};
+use bundle::{AppSettings, Blobs, COMMIT_VARIABLE, Options, Origin};
 use hosting_api::adoption::Adoption;
 use store::StoreError;
 
-use hosting_api::services::source::{Commit, ProjectVariableList, Push};
+use hosting_api::services::source::{Commit, ProjectVariableList, Push, StoredChoices};
 use hosting_api::services::{Deploy, Deployment};
-use hosting_core::services::deploy::{DeployError, DeploymentPlan, PlanRefusal, ScopeRefusal, render};
+use hosting_core::services::deploy::{
+    DeployError, DeploymentPlan, PlanRefusal, ScopeRefusal, new_databases, render, stored_choices,
+};
 use hosting_model::hosting::{DeploymentState, ProjectKind, Replica, Risk, RiskKind, TaskKind};
 use hosting_model::states::{DeployedState, OverrideKind};
 use hosting_store::tasks::TaskFilter;
@@ -39,6 +41,8 @@ pub(super) struct Packed {
     /// The project's variables.
     variables: BTreeMap<String, String>,
     warnings: Vec<String>,
+    /// The parts of an app without a Compose file, with their reasons.
+    proposal: Vec<String>,
 }
 
 impl Packed {
@@ -78,7 +82,29 @@ impl From<Unreadable> for SyncError {
     }
 }
 
-async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) -> Result<Packed, Unreadable> {
+/// What was chosen for a project. Until it has run, those of its `production` count, so that both build the same image.
+async fn choices(
+    api: &LocalApi,
+    project: &str,
+    production: Option<&str>,
+) -> Result<StoredChoices, SyncError> {
+    let store = &api.hosting.services.store;
+    let mut choices = stored_choices(store, project).await?;
+    if let Some(production) = production.filter(|_| !choices.is_deployed) {
+        choices = stored_choices(store, production).await?;
+    }
+    // A source adds only what its own settings name.
+    choices.added_databases.clear();
+    Ok(choices)
+}
+
+async fn read(
+    api: &LocalApi,
+    source: &StoredSource,
+    checkout: Arc<Checkout>,
+    production: Option<&str>,
+) -> Result<Packed, Unreadable> {
+    let choices = choices(api, source.project(), production).await?;
     let (base, settings) = (format!("/projects/{}", source.project()), source.settings.clone());
     let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
     let variables =
@@ -96,7 +122,7 @@ async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) ->
     };
     let packed = server_base::tasks::blocking(move || {
         let root = format!("{}/", checkout.root.display());
-        pack(&checkout, &settings.path, &options, variables, &adoption.paths)
+        pack(&checkout, &settings.path, &options, variables, choices, &adoption.paths)
             .map_err(|error| Unreadable::new(&error, &root))
     });
     packed.await.map_err(temporary)?
@@ -109,7 +135,7 @@ pub(super) async fn plan_for(
     checkout: Arc<Checkout>,
 ) -> Result<Vec<String>, SyncError> {
     let api = api.with_rights(source.scope.clone(), &[])?;
-    let mut request = Deploy { keep_host_access: true, ..read(&api, source, checkout).await?.request };
+    let mut request = Deploy { keep_host_access: true, ..read(&api, source, checkout, None).await?.request };
     let (plan, host_access) =
         api.hosting.plan_unattended(&api.caller, source.project(), &mut request).await?;
     let plan = plan.to_api();
@@ -123,7 +149,7 @@ pub(super) async fn describe_applied(task: &SourceTask, git: Git<'_>, tip: &Tip)
     let SourceTask { sources, api, source, .. } = task;
     let _permit = sources.shared.checkouts.acquire().await.ok()?;
     let checkout = git.check_out(tip).await.ok().filter(|checkout| checkout.commit == tip.commit)?;
-    let request = read(api, source, Arc::new(checkout)).await.ok()?.effective();
+    let request = read(api, source, Arc::new(checkout), None).await.ok()?.effective();
     let deployment = source.attempts.current.deployment.clone();
     AppliedServices::new(&sources.sealer, source.project(), &request, deployment).ok()
 }
@@ -135,15 +161,44 @@ pub(super) async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Optio
     }
 }
 
-/// Packs and plans the project, and stores its blobs if it may be deployed. `None` if there is nothing to deploy.
-pub(super) async fn prepare(work: &mut Work<'_>) -> Result<Option<Packed>, SyncError> {
-    let mut packed = match read(&work.api, work.source, work.checkout.clone()).await {
-        Err(Unreadable { error, unset }) if work.source.is_preview() => {
+/// Packs the attempt's commit, and gives its new databases their passwords.
+async fn read_with_passwords(work: &mut Work<'_>) -> Result<Packed, SyncError> {
+    let (sources, source) = (work.sources, work.source);
+    let parent =
+        source.preview.as_ref().map(|preview| &preview.parent).or(source.extensions.staging_of.as_ref());
+    let production = match parent {
+        Some(parent) => sources.find(parent).await?.and_then(|parent| parent.settings.project),
+        None => None,
+    };
+    let packed = match read(&work.api, source, work.checkout.clone(), production.as_deref()).await {
+        Err(Unreadable { error, unset }) if source.is_preview() => {
             previews::require_variables(work, unset).await?;
             return Err(error);
         }
         packed => packed?,
     };
+    let databases = new_databases(&sources.store, source.project(), &packed.effective()).await?;
+    if databases.is_empty() {
+        return Ok(packed);
+    }
+    let settings = AppSettings { databases, ..AppSettings::default() };
+    hosting::services::apps::generate_passwords(
+        &sources.store,
+        &work.api.caller,
+        source.project(),
+        &settings,
+    )
+    .await
+    .map_err(|error| temporary(error.detail()))?;
+    // Its own passwords must not outdate the attempt. Reading again takes in whatever else has changed meanwhile.
+    work.attempts.current.variables = sources.variables_hash(&source.settings).await?;
+    Ok(read(&work.api, source, work.checkout.clone(), production.as_deref()).await?)
+}
+
+/// Packs and plans the project, and stores its blobs if it may be deployed. `None` if there is nothing to deploy.
+pub(super) async fn prepare(work: &mut Work<'_>) -> Result<Option<Packed>, SyncError> {
+    let mut packed = Box::pin(read_with_passwords(work)).await?;
+    work.attempts.current.proposal.clone_from(&packed.proposal);
     packed.request.message = work.checkout.message();
     packed.request.keep_host_access = true;
     if !compare(work, &mut packed).await? {
@@ -333,12 +388,14 @@ fn pack(
     path: &str,
     options: &Options,
     variables: BTreeMap<String, String>,
+    choices: StoredChoices,
     adopted: &[String],
 ) -> Result<Packed, bundle::Error> {
     let (origin, start) = (Origin::Checkout(checkout.root.clone()), checkout.root.join(path));
     let mut available = variables.clone();
     available.entry(COMMIT_VARIABLE.to_owned()).or_insert_with(|| checkout.commit.clone());
-    let sources = bundle::Project::open(&origin, &start, options)?.read(available)?;
+    let sources = bundle::Project::open(&origin, &start, options)?.with_choices(choices).read(available)?;
+    let proposal = sources.proposal.as_ref().map(|proposal| proposal.text.clone()).unwrap_or_default();
     let in_place = sources.in_place(adopted);
     let warnings = sources.warnings.clone();
     let (mut request, blobs) = sources.pack(&origin, options, &in_place)?;
@@ -346,7 +403,7 @@ fn pack(
         request.variables.insert(COMMIT_VARIABLE.to_owned(), checkout.commit.clone());
     }
     let commit = Commit { id: checkout.commit.clone(), subject: checkout.subject.clone() };
-    Ok(Packed { commit, request, overridden: BTreeSet::new(), blobs, variables, warnings })
+    Ok(Packed { commit, request, overridden: BTreeSet::new(), blobs, variables, warnings, proposal })
 }
 
 fn mentions_commit(request: &Deploy) -> bool {

@@ -243,6 +243,7 @@ pub(super) fn describe(sources: &Sources, caller: &Caller, source: &StoredSource
         let outage = source.suspension().or(source.attempts.unreachable.clone());
         response.reasons = outage.map_or(attempt.reasons(), |reason| vec![reason]);
         response.reasons.extend(source.running.differences(name));
+        response.proposal = attempt.proposal.clone();
         response.warnings = attempt.warnings.clone();
         response.warnings.extend(is_frozen.then(|| FROZEN.to_owned()));
         response.warnings.extend(activity.preview_warnings.clone());

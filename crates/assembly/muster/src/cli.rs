@@ -119,9 +119,9 @@ pub(crate) enum Command {
     Hosts(HostsArgs),
     /// Inspect and configure the encrypted network between hosts
     Mesh(mesh::MeshArgs),
-    /// Deploy a Compose project
+    /// Deploy a Compose project, or the app in this directory
     Deploy(DeployArgs),
-    /// Write a Compose file for the Dockerfile in this directory
+    /// Write the Dockerfile and the Compose file of the app in this directory
     Init(hosting_cli::args::apps::InitArgs),
     /// Show the plan for a Compose project
     Diff(DiffArgs),

@@ -58,7 +58,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Mesh(args) => hosting_cli::command::mesh(args, global),
         Command::Deploy(args) => hosting_cli::command::deploy(args, global),
         Command::Adopt(args) => hosting_cli::command::adopt(args, global),
-        Command::Init(args) => hosting_cli::command::init(args),
+        Command::Init(args) => hosting_cli::command::init(args, global),
         Command::Diff(args) => hosting_cli::command::diff(args, global),
         Command::Deployments(args) => hosting_cli::command::deployments(args, global),
         Command::Previews(args) => hosting_cli::command::previews(args, global),

@@ -49,11 +49,11 @@ pub(crate) fn dockerfile(origin: &Origin, project: &Path, build: &compose::Build
     (build.dockerfile_inline.is_none() && !is_remote(&build.context)).then(|| path.components().collect())
 }
 
-/// Reads the Dockerfile of a directory, if it has one.
-pub fn read_dockerfile(origin: &Origin, directory: &Path) -> Result<Option<Dockerfile>, Error> {
+/// The text of a directory's Dockerfile, if it has one.
+pub(crate) fn read_dockerfile(origin: &Origin, directory: &Path) -> Result<Option<String>, Error> {
     let mut paths = ["Dockerfile", "dockerfile"].into_iter().map(|it| directory.join(it));
     let text = paths.find(|it| origin.has_file(it)).map(|it| read_text(origin, &it)).transpose();
-    Ok(text.map_err(|error| Error::new(Kind::Content, error.to_string()))?.as_deref().map(Dockerfile::parse))
+    text.map_err(|error| Error::new(Kind::Content, error.to_string()))
 }
 
 /// The port in a service's Dockerfile. Packing the build reports a file that cannot be read.
@@ -71,14 +71,19 @@ pub(crate) fn dockerfile_of(
 }
 
 impl Packer {
+    /// `generated` has the Dockerfile, if the context has none.
     pub(crate) fn add(
         &mut self,
         origin: &Origin,
         project: &Path,
         build: &compose::Build,
+        generated: Option<&detect::Proposal>,
     ) -> io::Result<BuildFiles> {
         let mut files = BuildFiles::default();
-        let dockerfile = dockerfile(origin, project, build);
+        let dockerfile = dockerfile(origin, project, build).filter(|_| generated.is_none());
+        if let Some(generated) = generated {
+            files.dockerfile.clone_from(&generated.dockerfile);
+        }
         if let Some(path) = &dockerfile {
             files.dockerfile = read_text(origin, path)?;
         }
@@ -91,8 +96,9 @@ impl Packer {
                 .map(|it| it.with_added_extension("dockerignore"));
             let ignore_file =
                 dockerfile_ignore.chain([root.join(".dockerignore")]).find(|it| origin.has_file(it));
-            let rules =
+            let mut rules =
                 ignore_file.as_deref().map(|it| read_text(origin, it)).transpose()?.unwrap_or_default();
+            rules.extend(generated.iter().flat_map(|it| &it.ignore).map(|line| format!("\n{line}")));
             let key = (root.canonicalize().map_err(with_path(&root))?, rules);
             if !self.packed.contains_key(&key) {
                 let ignore = Ignore::parse(&key.1)
@@ -236,6 +242,7 @@ mod tests {
                 &Origin::Local(|_| {}),
                 root,
                 &compose::Build { context: ".".to_owned(), ..Default::default() },
+                None,
             )
             .unwrap();
         (files.contexts["."].clone(), packer.blobs)

@@ -1,6 +1,7 @@
 //! Reads Compose files and exactly the variables and files that they reference. Nothing else is read or sent.
 
 mod mounts;
+mod proposed;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,13 +10,15 @@ use std::path::{Component, Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use compose::app::{ENV_FILE_STAND_IN, GENERATED_FILE, OVERRIDE_FILE, Workload};
+use compose::app::{ENV_FILE_STAND_IN, OVERRIDE_FILE, Settings};
 use compose::{Input, Lookup, ReferenceKind, SecretSource, SourceFile, dotenv};
 use host_proto::task::is_remote;
+use hosting_api::services::source::StoredChoices;
 use hosting_api::services::{Deploy, TextFile};
+use hosting_model::database::AppDatabase;
 
 use crate::uploads::Owner;
-use crate::{Error, Kind, Options, Origin, build_context};
+use crate::{Error, Kind, Options, Origin, Proposal, build_context};
 
 /// Default file names, in Docker Compose's order of precedence.
 pub const DEFAULT_FILE_NAMES: [&str; 4] =
@@ -27,17 +30,6 @@ const OVERRIDE_FILE_NAMES: [&str; 4] = [
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
-/// Files that show what a directory without a Dockerfile holds.
-const LANGUAGE_FILES: [(&str, &str); 8] = [
-    ("composer.json", "PHP"),
-    ("Gemfile", "Ruby"),
-    ("pyproject.toml", "Python"),
-    ("requirements.txt", "Python"),
-    ("go.mod", "Go"),
-    ("Cargo.toml", "Rust"),
-    ("pom.xml", "Java"),
-    ("package.json", "Node.js"),
-];
 /// The server's size limit for a secret or config.
 const MAX_CONTENT_BYTES: u64 = 512 << 10;
 
@@ -48,6 +40,8 @@ pub struct Sources {
     pub binds: BTreeSet<String>,
     /// What the generated files assume or leave out.
     pub warnings: Vec<String>,
+    /// The app that was proposed, if the project has no Compose file.
+    pub proposal: Option<Proposal>,
     pub(crate) deploy: Deploy,
     pub(crate) directory: PathBuf,
     /// The services that are built.
@@ -60,14 +54,20 @@ pub struct Sources {
 pub struct Project<'a> {
     options: &'a Options,
     variables: Variables<'a>,
+    /// Empty until it is read, if it has none of its own.
     files: Vec<TextFile>,
+    /// Whether the files were not named, and lie in `start`.
+    is_found_at_start: bool,
+    start: PathBuf,
     directory: PathBuf,
+    /// The name that was asked for, or that it had before its files were replaced.
+    name: Option<String>,
+    choices: StoredChoices,
     warnings: Vec<String>,
 }
 
 impl<'a> Project<'a> {
-    /// Reads the Compose files and `.env`. If the options name no files, searches from `start`, and failing
-    /// that generates a file for the Dockerfile there.
+    /// Reads the Compose files and `.env`. If the options name no files, searches from `start`.
     pub fn open(origin: &'a Origin, start: &Path, options: &'a Options) -> Result<Self, Error> {
         let mut variables = Variables {
             origin,
@@ -75,26 +75,29 @@ impl<'a> Project<'a> {
             stored: BTreeMap::new(),
             shortened: BTreeMap::new(),
             used: RefCell::default(),
+            is_for_proposal: false,
         };
         // The first env file can choose the Compose files, whose directory can have a `.env` of its own.
         let first = if options.files.is_empty() { start.to_owned() } else { directory_of(&options.files) };
         variables.load(options, &first)?;
         let paths = compose_files(start, options, &variables)?;
-        let project = if paths.is_empty() {
-            let dockerfile = build_context::read_dockerfile(origin, start)?;
-            let workload = Workload::Build(dockerfile.ok_or_else(|| nothing_to_deploy(origin, start))?);
-            let generated = options.app.service_file(&workload);
-            let files = vec![TextFile { name: GENERATED_FILE.to_owned(), text: generated.text }];
-            Self { options, variables, files, directory: first, warnings: generated.warnings }
-        } else {
-            let directory = directory_of(&paths);
-            if directory != first {
-                variables.load(options, &directory)?;
-            }
-            let files = paths.iter().map(|path| read_compose_file(origin, path)).collect::<Result<_, _>>()?;
-            Self { options, variables, files, directory, warnings: Vec::new() }
+        let directory = if paths.is_empty() { first.clone() } else { directory_of(&paths) };
+        if directory != first {
+            variables.load(options, &directory)?;
+        }
+        let is_named = !options.files.is_empty() || variables.setting("COMPOSE_FILE").is_some();
+        let project = Self {
+            options,
+            files: paths.iter().map(|path| read_compose_file(origin, path)).collect::<Result<_, _>>()?,
+            is_found_at_start: !is_named && directory == start,
+            start: start.to_owned(),
+            directory,
+            name: options.project.clone().or_else(|| variables.setting("COMPOSE_PROJECT_NAME")),
+            choices: StoredChoices::default(),
+            variables,
+            warnings: Vec::new(),
         };
-        if let Some(name) = project.requested_name().filter(|name| !hosting_model::service::is_name(name)) {
+        if let Some(name) = project.name.as_ref().filter(|name| !hosting_model::service::is_name(name)) {
             return Err(Error::new(Kind::Usage, format!("--project: invalid project name {name:?}"))
                 .hint("Use at most 55 lowercase letters and digits, with _ and - allowed in between."));
         }
@@ -104,19 +107,31 @@ impl<'a> Project<'a> {
     /// The project's name, if it has one.
     pub fn name(&self) -> Option<String> {
         let reader = self.reader();
-        self.requested_name()
-            .or_else(|| reader.with_input(None, compose::declared_name))
-            .or_else(|| reader.name_of_directory())
+        self.name.clone().or_else(|| reader.declared_name()).or_else(|| reader.name_of_directory())
+    }
+
+    /// Lets a proposal start from what the project runs. Without this, the project counts as new.
+    #[must_use]
+    pub fn with_choices(self, choices: StoredChoices) -> Self {
+        Self { choices, ..self }
+    }
+
+    /// Whether the directory's `.env` or the environment sets a variable.
+    pub fn sets_locally(&self, name: &str) -> bool {
+        self.variables.peek(name).is_some()
     }
 
     /// Interprets the files. `stored` are the project's variables on the server, which override all others and are
     /// not sent.
     pub fn read(mut self, stored: BTreeMap<String, String>) -> Result<Sources, Error> {
         self.variables.stored = stored;
+        let proposal = self.propose()?;
+        self.stand_in_for_passwords();
+        let additions = self.additions(proposal.as_ref());
         let mut reader = self.reader();
         // A name in the files is left to the loader, which reports an invalid one with its line.
-        let is_declared = || reader.with_input(None, compose::declared_name).is_some();
-        let project = self.requested_name().or_else(|| reader.name_of_directory().filter(|_| !is_declared()));
+        let is_declared = || reader.declared_name().is_some();
+        let project = self.name.clone().or_else(|| reader.name_of_directory().filter(|_| !is_declared()));
         let stored_profiles = self.variables.stored.get("COMPOSE_PROFILES").cloned();
         if self.options.profile.is_empty()
             && let Some(list) = self.variables.setting("COMPOSE_PROFILES").or(stored_profiles)
@@ -124,10 +139,14 @@ impl<'a> Project<'a> {
             reader.profiles = reader.profiles_from_env(project.as_deref(), &list);
         }
         reader.profiles.extend(self.options.is_preview.then(|| compose::PREVIEW_PROFILE.to_owned()));
+        // Its comment names the variables that the files require, which the errors below have only as text.
+        if self.options.is_preview {
+            reader.with_input(project.as_deref(), compose::references)?;
+        }
         let image_port =
             |service: &_| build_context::port_of(self.variables.origin, &self.directory, service);
         let added = reader
-            .with_input(project.as_deref(), |input| self.options.app.override_file(input, image_port))
+            .with_input(project.as_deref(), |input| additions.override_file(input, image_port))
             .map_err(|text| Error::new(Kind::Content, text))?;
         let mut files = self.files.clone();
         if !added.text.is_empty() {
@@ -140,14 +159,32 @@ impl<'a> Project<'a> {
         if !copy.text.is_empty() {
             files.push(TextFile { name: OVERRIDE_FILE.to_owned(), text: copy.text });
         }
-        let sources = ProjectReader { files: &files, ..reader }.finish(project.as_deref(), self.options)?;
+        let mut sources =
+            ProjectReader { files: &files, ..reader }.finish(project.as_deref(), self.options)?;
         let mut warnings = [self.warnings.clone(), added.warnings, sources.warnings.clone()].concat();
         warnings.extend(self.variables.shortened.values().cloned());
-        Ok(Sources { warnings, ..sources })
+        sources.deploy.proposal = proposal.as_ref().map(|proposal| proposal.record.text());
+        Ok(Sources { warnings, proposal, ..sources })
     }
 
-    fn requested_name(&self) -> Option<String> {
-        self.options.project.clone().or_else(|| self.variables.setting("COMPOSE_PROJECT_NAME"))
+    /// The server generates the password of a database that is new, and refuses the request otherwise.
+    fn stand_in_for_passwords(&mut self) {
+        for database in AppDatabase::all() {
+            let (name, reference) = (database.password_variable(), database.password_reference());
+            if self.files.iter().any(|file| file.text.contains(&reference)) && !self.sets_locally(&name) {
+                self.variables.stored.entry(name).or_insert_with(|| "placeholder".to_owned());
+            }
+        }
+    }
+
+    /// The settings without the databases and volumes that the proposed app has anyway.
+    fn additions(&self, proposal: Option<&Proposal>) -> Settings {
+        let mut settings = self.options.app.clone();
+        if let Some(proposed) = proposal.map(|proposal| &proposal.record.proposed) {
+            settings.databases.retain(|database| proposed.added.contains(database.name()));
+            settings.volumes.retain(|path| proposed.app.volumes.iter().all(|volume| volume.path != *path));
+        }
+        settings
     }
 
     fn reader(&self) -> ProjectReader<'_> {
@@ -193,26 +230,6 @@ fn find_default_files(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Err
         prefix.push("..");
     }
     Ok(Vec::new())
-}
-
-fn nothing_to_deploy(origin: &Origin, start: &Path) -> Error {
-    let missing = |place: &str| format!("no {} found in {place}, and no Dockerfile", DEFAULT_FILE_NAMES[0]);
-    let language = LANGUAGE_FILES.iter().find(|(name, _)| origin.has_file(&start.join(name)));
-    let advice = language.map(|(_, language)| {
-        format!("a {language} app needs a Dockerfile; \"Generated services\" in the manual has an example")
-    });
-    if let Origin::Checkout(_) = origin {
-        let advice = advice.unwrap_or_else(|| "commit one, or set the source's --path or --file".to_owned());
-        return Error::new(
-            Kind::NotFound,
-            format!("{}; {advice}", missing(&format!("/{}", origin.display_path(start)))),
-        );
-    }
-    let hint = advice.map_or_else(
-        || "Specify the Compose file with --file, or write one with muster init --image IMAGE.".to_owned(),
-        |advice| format!("Such {advice}."),
-    );
-    Error::new(Kind::NotFound, missing("this directory or its parents")).hint(hint)
 }
 
 /// The project directory, against which paths in Compose files are resolved.
@@ -267,6 +284,8 @@ struct Variables<'a> {
     shortened: BTreeMap<String, String>,
     /// Names that were looked up. Only these are sent.
     used: RefCell<BTreeSet<String>>,
+    /// Whether only `stored` counts. The other values are for development, and no file of the user's asks for them.
+    is_for_proposal: bool,
 }
 
 impl Variables<'_> {
@@ -288,6 +307,9 @@ impl Variables<'_> {
     }
 
     fn peek(&self, name: &str) -> Option<String> {
+        if self.is_for_proposal {
+            return None;
+        }
         self.origin.variable(name).or_else(|| self.from_files.get(name).cloned())
     }
 
@@ -433,6 +455,7 @@ impl ProjectReader<'_> {
         Ok(Sources {
             project: parsed.name,
             warnings: self.mount_warnings(&parsed.services, &options.app.volumes),
+            proposal: None,
             deploy,
             directory: self.texts.directory.to_owned(),
             binds,
@@ -486,6 +509,13 @@ impl ProjectReader<'_> {
             self.texts.origin.warn(&format!("COMPOSE_PROFILES: no service has the profile {name}"));
         }
         known.into_iter().map(str::to_owned).collect()
+    }
+
+    fn declared_name(&self) -> Option<String> {
+        if self.files.is_empty() {
+            return None;
+        }
+        self.with_input(None, compose::declared_name)
     }
 
     fn name_of_directory(&self) -> Option<String> {

@@ -1,22 +1,25 @@
 //! Reads a Compose project from a directory into a deploy request and its blobs, for the CLI and for Git sources.
 //! [`Project::open`] finds the files, [`Project::read`] gathers what they refer to, and [`Sources::pack`] packs bind
-//! mounts and build contexts. Every path passes through an [`Origin`].
+//! mounts and build contexts. A directory without a Compose file gets one from a [`Proposer`]. Every path passes through an
+//! [`Origin`].
 
 mod build_context;
 mod files;
 mod origin;
+mod proposal;
+mod tree;
 mod uploads;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-pub use build_context::read_dockerfile;
 pub use compose::app::{COMMIT_VARIABLE, Settings as AppSettings};
 pub use files::{DEFAULT_FILE_NAMES, Project, Sources};
 use hosting_api::services::Deploy;
 use hosting_model::service::bind;
 pub use origin::Origin;
+pub use proposal::{Proposal, Proposer};
 
 // Hosts download the blobs that the API accepted.
 const _: () = assert!(api_base::blobs::MAX_BLOB == host_proto::limits::MAX_BLOB);
@@ -43,7 +46,7 @@ pub struct Options {
     pub build: bool,
     /// Build no service that has `image:`.
     pub no_build: bool,
-    /// What to add to the files. Only a Git source has any.
+    /// What to add to the files, and how to build an app that has none.
     pub app: compose::app::Settings,
 }
 
@@ -123,9 +126,10 @@ impl Sources {
         let mut request = self.deploy;
         request.uploads = uploads;
         request.upload_files = files;
+        let generated = self.proposal.as_ref().and_then(Proposal::generated);
         let mut packer = build_context::Packer::default();
         for (service, build) in self.builds {
-            let files = packer.add(origin, &self.directory, &build).map_err(|error| {
+            let files = packer.add(origin, &self.directory, &build, generated).map_err(|error| {
                 Error::new(Kind::Content, format!("cannot read the build context of {service}: {error}"))
             })?;
             let inputs = request.build.get_or_insert_default();

@@ -1,17 +1,24 @@
-//! Writes Compose files for people who have none: a service for a Dockerfile or an image, and an override file that
-//! adds a domain, databases and volumes to any project. Everything after this module treats them as ordinary files.
+//! Writes Compose files for people who have none: the services of a proposed app, a Dockerfile or an image, and an
+//! override file that adds a domain, databases and volumes to any project. Everything after this module treats them as
+//! ordinary files.
 
 mod copy;
+mod describe;
+mod proposed;
+mod proposed_file;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+pub use detect::VARIABLES_SECRET;
 use hosting_model::ImageRef;
-use hosting_model::database::AppDatabase;
+use hosting_model::database::{AppDatabase, Database};
 use hosting_model::service::{domain, is_resource_name};
 use serde_json::{Value, json};
 
-use super::dockerfile::{Dockerfile, port_of_web_server};
+pub use self::proposed::{BuildSettings, Circumstances, Detection, Inputs, Proposed, Record};
+pub use self::proposed_file::Purpose;
+use super::dockerfile::port_of_web_server;
 use super::environment::EnvFiles;
 use super::problem::Problems;
 use super::{Input, Service, Severity, project};
@@ -45,13 +52,10 @@ pub struct Settings {
     pub volumes: Vec<String>,
     /// Whether another project runs the same files; see [`Settings::copy_file`].
     pub is_copy: bool,
-}
-
-/// What a generated service runs.
-#[derive(Debug, Clone)]
-pub enum Workload {
-    Build(Dockerfile),
-    Image(ImageRef),
+    /// The other services that get the connection variables.
+    pub database_clients: Vec<String>,
+    /// How to build and start an app that has no Compose file.
+    pub build: BuildSettings,
 }
 
 /// A generated file.
@@ -74,6 +78,31 @@ struct Lines {
 }
 
 impl Lines {
+    /// Gives it a database's URL, and lets it wait for that database.
+    fn connect(&mut self, database: AppDatabase) {
+        self.environment.push(database.connection());
+        self.wait_for(database.name());
+    }
+
+    fn wait_for(&mut self, service: &str) {
+        self.depends_on.push(format!("{}: {{condition: service_healthy}}", key(service)));
+    }
+
+    fn text(&self, service: &str) -> String {
+        let mut text = format!("  {}:\n", key(service));
+        text.extend(self.keys.iter().map(|key| format!("    {key}\n")));
+        for (key, entries) in [
+            ("environment", &self.environment),
+            ("depends_on", &self.depends_on),
+            ("x-muster", &self.extension),
+        ] {
+            text.extend(
+                (!entries.is_empty()).then(|| format!("    {key}:\n      {}\n", entries.join("\n      "))),
+            );
+        }
+        text
+    }
+
     /// Mounts a volume at each path, and names it after the service and the path.
     fn mount_volumes<'a>(&mut self, service: &str, paths: impl IntoIterator<Item = &'a String>) {
         let mut mounts = Vec::new();
@@ -115,9 +144,9 @@ impl Settings {
         if self.port == Some(0) {
             return Err("the port must be between 1 and 65535".to_owned());
         }
-        if let Some(name) =
-            self.service.iter().chain(&self.backup_target).find(|name| !is_resource_name(name))
-        {
+        self.build.validate()?;
+        let mut names = self.service.iter().chain(&self.backup_target).chain(&self.database_clients);
+        if let Some(name) = names.find(|name| !is_resource_name(name)) {
             return Err(format!(
                 "invalid name \"{name:.40}\"; use letters, digits, dots, underscores and hyphens"
             ));
@@ -144,25 +173,19 @@ impl Settings {
         Ok(())
     }
 
-    /// A whole project in one file.
-    pub fn project_file(&self, workload: &Workload) -> Generated {
-        let (mut lines, warnings) = self.workload_lines(workload);
-        let mut paths: BTreeSet<&String> = self.volumes.iter().collect();
-        if let Workload::Build(dockerfile) = workload {
-            paths.extend(&dockerfile.volumes);
-        }
-        lines.mount_volumes(SERVICE, paths);
+    /// A whole project for an image, in one file.
+    pub fn image_file(&self, image: &ImageRef) -> Generated {
+        let image = image.to_string();
+        let (mut lines, warnings) = self.service_lines(port_of_web_server(&image), false);
+        lines.keys.insert(0, format!("image: {}", quote(&json!(image))));
+        lines.mount_volumes(SERVICE, BTreeSet::from_iter(&self.volumes));
         lines
             .extension
             .extend(self.domain.iter().map(|domain| format!("domains: {}", quote(&json!(domain)))));
-        Generated { text: self.write(self.service_name(), lines, &self.databases, &[]), warnings }
-    }
-
-    /// The service alone, to be followed by [`Self::override_file`]. It is generated for every deployment, so its volumes
-    /// stay anonymous: naming them would take a running app off its data.
-    pub fn service_file(&self, workload: &Workload) -> Generated {
-        let (lines, warnings) = self.workload_lines(workload);
-        Generated { text: self.write(self.service_name(), lines, &[], &[]), warnings }
+        for database in &self.databases {
+            lines.connect(*database);
+        }
+        Generated { text: self.write(&[(self.service_name(), lines)], &self.databases, &[]), warnings }
     }
 
     /// A file that adds the domain, the databases and the volumes to the files of `input`. `image_port` finds the port of
@@ -203,34 +226,70 @@ impl Settings {
         lines
             .extension
             .extend(self.domains_of(app, image_port)?.map(|domains| format!("domains: {}", quote(&domains))));
-        let networks = app.spec.shared.networks.iter().filter(|network| !network.external);
-        let networks: Vec<&str> = networks.map(|network| network.name.as_str()).collect();
-        if networks.is_empty() && !added.is_empty() {
-            return Err(format!(
-                "{} is on no network of its project, so it cannot reach a database",
-                app.name
-            ));
+        let mut networks = own_networks(app, &added)?;
+        for database in &added {
+            lines.connect(*database);
         }
         let is_empty = lines.extension.is_empty() && lines.volumes.is_empty() && added.is_empty();
-        let text = if is_empty { String::new() } else { self.write(&app.name, lines, &added, &networks) };
+        let mut changed = vec![(app.name.as_str(), lines)];
+        // A client that the files lack may be in a profile that is not enabled.
+        let is_client =
+            |service: &&Service| service.name != app.name && self.database_clients.contains(&service.name);
+        for client in services.iter().filter(is_client).filter(|_| !added.is_empty()) {
+            let reached = own_networks(client, &added)?;
+            if !reached.iter().any(|network| networks.contains(network)) {
+                networks.extend(reached);
+            }
+            let mut lines = Lines::default();
+            for database in &added {
+                lines.connect(*database);
+            }
+            changed.push((client.name.as_str(), lines));
+        }
+        let text = if is_empty { String::new() } else { self.write(&changed, &added, &networks) };
         Ok(Generated { text, warnings })
+    }
+
+    /// A file that connects the service to these databases, which an override file among those of `input` has added.
+    pub fn client_file(&self, input: &Input<'_>, databases: &[AppDatabase]) -> Result<Generated, String> {
+        let services = services_of(input)?;
+        let client = self.choose_service(&services)?;
+        let reached = own_networks(client, databases)?;
+        let mut lines = Lines::default();
+        let mut servers = Vec::new();
+        for database in databases {
+            let Some(server) = services.iter().find(|service| service.name == database.name()) else {
+                continue;
+            };
+            if server.name == client.name {
+                return Err(format!("{} is the database itself; name a service that uses it", client.name));
+            }
+            let waits = client.spec.depends_on.iter().any(|dependency| dependency.service == server.name);
+            if waits && client.spec.container.env.contains_key(database.url_variable) {
+                continue;
+            }
+            let mut networks = own_networks(server, databases)?;
+            if !reached.iter().any(|network| networks.contains(network)) {
+                networks.extend(&reached);
+                let keys = vec![format!("networks: {}", quote(&json!(networks)))];
+                servers.push((database.name(), Lines { keys, ..Lines::default() }));
+            }
+            lines.connect(*database);
+        }
+        if lines.environment.is_empty() {
+            return Ok(Generated::default());
+        }
+        servers.insert(0, (client.name.as_str(), lines));
+        Ok(Generated { text: self.write(&servers, &[], &[]), warnings: Vec::new() })
     }
 
     fn service_name(&self) -> &str {
         self.service.as_deref().unwrap_or(SERVICE)
     }
 
-    fn workload_lines(&self, workload: &Workload) -> (Lines, Vec<String>) {
-        let (source, detected, has_health_check) = match workload {
-            Workload::Build(dockerfile) => {
-                ("build: .".to_owned(), dockerfile.port, dockerfile.has_health_check)
-            }
-            Workload::Image(image) => {
-                let image = image.to_string();
-                (format!("image: {}", quote(&json!(image))), port_of_web_server(&image), false)
-            }
-        };
-        let mut lines = Lines { keys: vec![source], ..Lines::default() };
+    /// The lines of a service that may serve HTTP, apart from what it runs. `detected` is the port that its image names.
+    fn service_lines(&self, detected: Option<u16>, has_health_check: bool) -> (Lines, Vec<String>) {
+        let mut lines = Lines::default();
         lines.extension.push("project_variables: true".to_owned());
         // Any image may have a `VOLUME`, also from its base.
         lines.extension.push(format!("backup: {}", self.backup()));
@@ -296,22 +355,15 @@ impl Settings {
         Ok(Some(own.chain([json!({ "name": new.to_string(), "port": new.port })]).collect()))
     }
 
-    fn write(&self, service: &str, mut lines: Lines, databases: &[AppDatabase], networks: &[&str]) -> String {
-        for database in databases {
-            lines.environment.push(database.connection());
-            lines.depends_on.push(format!("{}: {{condition: service_healthy}}", database.name()));
-        }
-        let is_plain = service == SERVICE;
-        let mut text =
-            format!("services:\n  {}:\n", if is_plain { service.to_owned() } else { quote(&json!(service)) });
-        text.extend(lines.keys.iter().map(|key| format!("    {key}\n")));
-        let Lines { environment, depends_on, extension, mut volumes, .. } = lines;
-        for (key, entries) in
-            [("environment", environment), ("depends_on", depends_on), ("x-muster", extension)]
-        {
-            text.extend(
-                (!entries.is_empty()).then(|| format!("    {key}:\n      {}\n", entries.join("\n      "))),
-            );
+    /// The services, followed by the databases that this file defines.
+    fn write(&self, services: &[(&str, Lines)], databases: &[AppDatabase], networks: &[&str]) -> String {
+        let blocks: Vec<String> = services.iter().map(|(name, lines)| lines.text(name)).collect();
+        let mut text = format!("services:\n{}", blocks.join("\n"));
+        let mut volumes: Vec<String> = Vec::new();
+        for volume in services.iter().flat_map(|(_, lines)| &lines.volumes) {
+            if !volumes.contains(volume) {
+                volumes.push(volume.clone());
+            }
         }
         text.extend(databases.iter().map(|database| self.database_service(*database, networks)));
         volumes.extend(databases.iter().map(|database| format!("{}-data", database.name())));
@@ -321,10 +373,7 @@ impl Settings {
         }
         if !databases.is_empty() {
             text.push_str("\nsecrets:\n");
-            let secret = |database: &AppDatabase| {
-                format!("  {}-password: {{environment: {}}}\n", database.name(), database.password_variable())
-            };
-            text.extend(databases.iter().map(secret));
+            text.extend(databases.iter().copied().map(password_secret));
         }
         text
     }
@@ -350,6 +399,35 @@ impl Settings {
              secrets: [{name}-password]\n{networks}    x-muster:\n      backup: {backup}\n"
         )
     }
+}
+
+/// Whether a file that was written here has a database's service.
+pub fn defines(text: &str, database: AppDatabase) -> bool {
+    text.contains(&password_secret(database))
+}
+
+fn password_secret(database: AppDatabase) -> String {
+    format!("  {}-password: {{environment: {}}}\n", database.name(), database.password_variable())
+}
+
+/// Whether the files are valid and run nothing but databases, as those for a developer's machine often do.
+pub fn has_only_databases(input: &Input<'_>) -> bool {
+    let is_database =
+        |service: &Service| service.build.is_none() && Database::of(&service.spec.container).is_some();
+    services_of(input).is_ok_and(|services| !services.is_empty() && services.iter().all(is_database))
+}
+
+/// The project's own networks that a service is on. It needs one to reach any of `databases`.
+fn own_networks<'a>(service: &'a Service, databases: &[AppDatabase]) -> Result<Vec<&'a str>, String> {
+    let networks = service.spec.shared.networks.iter().filter(|network| !network.external);
+    let networks: Vec<&str> = networks.map(|network| network.name.as_str()).collect();
+    if networks.is_empty() && !databases.is_empty() {
+        return Err(format!(
+            "{} is on no network of its project, so it cannot reach a database",
+            service.name
+        ));
+    }
+    Ok(networks)
 }
 
 /// The services of a project whose env files need not be at hand.
@@ -384,6 +462,15 @@ fn is_mount_point(path: &str) -> bool {
     let is_plain =
         path.len() <= 255 && !path.contains(|character: char| character == ':' || character.is_control());
     is_plain && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_segment))
+}
+
+/// A name as the key of a mapping, in quotes unless YAML reads it as text.
+fn key(name: &str) -> String {
+    const NOT_TEXT: [&str; 9] = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
+    let is_plain = name.starts_with(|first: char| first.is_ascii_alphabetic())
+        && name.chars().all(|character| character.is_ascii_alphanumeric() || matches!(character, '_' | '-'))
+        && !NOT_TEXT.contains(&name.to_ascii_lowercase().as_str());
+    if is_plain { name.to_owned() } else { quote(&json!(name)) }
 }
 
 /// JSON is YAML. Doubling `$` keeps Compose from reading a variable.

@@ -84,6 +84,9 @@ pub struct Deploy {
     /// Start from the stored source. Variables and the contents of files in this request override stored ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redeploy: Option<crate::services::source::Redeploy>,
+    /// What was chosen for a directory without a Compose file, as `muster deploy` writes it. It is only stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposal: Option<String>,
     /// Set by a Git source, in the server.
     #[serde(skip)]
     pub push: Option<source::Push>,

@@ -6,6 +6,7 @@ mod platforms;
 pub(crate) mod resolve;
 mod scope;
 pub(crate) mod tarball;
+mod variables;
 
 use std::collections::BTreeMap;
 
@@ -65,9 +66,9 @@ async fn start(
     let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
     let entry = caller.entry("project.set-variables", format!("project/{project}"));
     services.save_generated(&project, &deployment, entry).await?;
-    let body = Deploy { variables: deployment.variables.clone(), ..deployment.intent.effective() };
+    let mut body = Deploy { variables: deployment.variables.clone(), ..deployment.intent.effective() };
     let is_trusted = context.is_trusted_build(&caller, &project).await?;
-    for needed in needed {
+    for mut needed in needed {
         if needed.task.is_some() || needed.image().is_some() {
             builds.extend(needed.task.map(|task| task.id));
             continue;
@@ -90,6 +91,7 @@ async fn start(
             needed.recipe.platform.as_deref(),
         )
         .await?;
+        variables::offer(&mut needed, &deployment.compose, &mut body);
         let names = [project.as_str(), &needed.service, &needed.fingerprint];
         let mut task = Task::new(tasks::new_id()?, TaskKind::Build, names, &caller.name(), clock::now());
         task.host_id = Some(host.id.clone());

@@ -48,6 +48,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .merge(with_plan(routes!(actions::stop)))
         .merge(with_plan(routes!(actions::start)))
         .routes(routes!(project_source::show))
+        .routes(routes!(project_source::choices))
         .routes(routes!(project_source::parse_variables))
         .routes(routes!(project_source::variables, project_source::change_variables))
         .routes(routes!(service_logs::show))

@@ -432,6 +432,7 @@ fn sources() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("POST", "/projects/{project}/additions", Operator, json!({ "volumes": ["/data"] })),
         ("POST", "/projects/{project}/app-files", Operator, json!({ "image": "web:1" })),
         ("GET", "/projects/{project}/source", Operator, Value::Null),
+        ("GET", "/projects/{project}/choices", Operator, Value::Null),
         ("GET", "/projects/{project}/variables", Viewer, Value::Null),
         ("PATCH", "/projects/{project}/variables", Operator, json!({ "variables": { "A": "b" } })),
         ("GET", "/previews", Viewer, Value::Null),

@@ -3,7 +3,7 @@
 use hosting_model::database::AppDatabase;
 
 use super::*;
-use crate::app::{Generated, Settings, Workload};
+use crate::app::{Generated, Proposed, Purpose, Settings};
 use crate::dockerfile::Dockerfile;
 
 fn with_input<T>(texts: &[&str], callback: impl FnOnce(&Input<'_>) -> T) -> T {
@@ -21,6 +21,18 @@ fn load(texts: &[&str]) -> BTreeMap<String, Service> {
 
 fn override_of(settings: &Settings, text: &str) -> Result<Generated, String> {
     with_input(&[text], |input| settings.override_file(input, |_| Some(4000)))
+}
+
+fn from_dockerfile(text: &str) -> Proposed {
+    let Dockerfile { port, has_health_check, volumes, .. } = Dockerfile::parse(text);
+    Proposed { port, has_health_check, image_volumes: volumes, ..Proposed::default() }
+}
+
+fn file_to_keep(settings: &Settings, proposed: &Proposed) -> Generated {
+    let none = std::collections::BTreeSet::new();
+    settings
+        .proposed_file(proposed, Purpose::Keep { is_deployed: false, local: &none, stored: &none })
+        .unwrap()
 }
 
 fn with_postgres() -> Settings {
@@ -85,7 +97,7 @@ fn the_port_is_the_one_that_the_last_stage_serves() {
 #[test]
 fn a_port_is_published_only_without_a_domain_and_checked_only_without_a_healthcheck() {
     let web = |settings: &Settings, dockerfile| {
-        let file = settings.project_file(&Workload::Build(Dockerfile::parse(dockerfile)));
+        let file = file_to_keep(settings, &from_dockerfile(dockerfile));
         (load(&[&file.text]).remove("web").unwrap().spec, file.warnings.len())
     };
     let (open, _) = web(&Settings::default(), "FROM a\nEXPOSE 3000 9229");
@@ -121,7 +133,7 @@ fn each_database_has_a_secret_a_check_a_volume_a_backup_and_a_connection_variabl
             backup_target: Some("s3".to_owned()),
             ..Settings::default()
         };
-        let services = load(&[&settings.project_file(&Workload::Image("nginx".parse().unwrap())).text]);
+        let services = load(&[&settings.image_file(&"nginx".parse().unwrap()).text]);
         assert_eq!(services["web"].spec.container.env[variable], url);
         let spec = &services[database.name()].spec;
         assert!(spec.container.mounts.iter().any(|it| it.target == directory));
@@ -152,13 +164,60 @@ fn an_override_file_keeps_the_domains_of_the_app_and_joins_its_networks() {
 }
 
 #[test]
+fn another_service_gets_an_added_database_on_a_network_that_it_is_on() {
+    let own = "{networks: {back: }, services: {web: {build: .}, worker: {build: ., networks: [back]}, cache: {image: c}}}";
+    let with_client =
+        Settings { database_clients: vec!["worker".to_owned(), "seed".to_owned()], ..with_postgres() };
+    let at_once = override_of(&with_client, own).unwrap().text;
+    let first = override_of(&with_postgres(), own).unwrap().text;
+    let worker = Settings { service: Some("worker".to_owned()), ..Settings::default() };
+    let later =
+        with_input(&[own, &first], |input| worker.client_file(input, &with_client.databases)).unwrap().text;
+    for services in [load(&[own, &at_once]), load(&[own, &first, &later])] {
+        let has_url = |name: &str| services[name].spec.container.env.contains_key("DATABASE_URL");
+        assert!(has_url("web") && has_url("worker") && !has_url("cache"));
+        assert_eq!(
+            (services["worker"].spec.depends_on.len(), services["postgres"].spec.shared.networks.len()),
+            (1, 2)
+        );
+    }
+}
+
+#[test]
+fn a_repositorys_text_stays_text_and_only_public_variables_reach_the_build() {
+    let variable =
+        |name: &str, value| detect::Variable { name: name.to_owned(), value, reason: detect::Reason::Option };
+    let texts = ["$HOME: \"a\" #b", "${A}}\nb: c"];
+    let command = detect::Command(texts.map(str::to_owned).to_vec());
+    let mut proposed = from_dockerfile("FROM a\nEXPOSE 3000");
+    proposed
+        .app
+        .workers
+        .insert("true".to_owned(), detect::Process { command, reason: detect::Reason::Option });
+    proposed.app.variables = vec![
+        variable("FIRST", detect::Value::Fixed(texts[0].to_owned())),
+        variable("SECOND", detect::Value::Fixed(texts[1].to_owned())),
+        variable("VITE_URL", detect::Value::OwnUrl),
+    ];
+    proposed.build_arguments = vec!["VITE_URL".to_owned()];
+    let services = load(&[&file_to_keep(&with_postgres(), &proposed).text]);
+    let worker = &services["true"];
+    let container = &worker.spec.container;
+    assert_eq!(container.command.as_deref().unwrap(), texts);
+    assert_eq!([container.env["FIRST"].as_str(), container.env["SECOND"].as_str()], texts);
+    let arguments = &worker.build.as_ref().unwrap().recipe.args;
+    assert_eq!((arguments.len(), arguments["VITE_URL"].expose()), (1, "https://shop.test"));
+}
+
+#[test]
 fn init_skips_mail_ports_and_names_volumes_but_a_generated_service_keeps_its_own() {
     let text = "FROM a\nVOLUME /build\nFROM b\nENV D=/data\nEXPOSE 1025 1110 8025\nVOLUME [\"$D/\", \"/a b\"]\nVOLUME /a/b";
-    let workload = Workload::Build(Dockerfile::parse(text));
-    let spec = &load(&[&with_postgres().project_file(&workload).text])["web"].spec;
+    let proposed = from_dockerfile(text);
+    let spec = &load(&[&file_to_keep(&with_postgres(), &proposed).text])["web"].spec;
     assert_eq!(spec.domains[0].port, 8025);
     assert_eq!(Vec::from_iter(spec.volumes()), ["web-a-b", "web-a-b_1", "web-data"]);
-    assert!(load(&[&Settings::default().service_file(&workload).text])["web"].spec.volumes().is_empty());
+    let generated = Settings::default().proposed_file(&proposed, Purpose::Deployment).unwrap();
+    assert!(load(&[&generated.text])["web"].spec.volumes().is_empty());
 }
 
 #[test]

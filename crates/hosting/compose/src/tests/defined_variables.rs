@@ -4,7 +4,7 @@ use hosting_model::database::{Database, Engine};
 use hosting_model::service::domain;
 
 use super::*;
-use crate::app::{Settings, Workload};
+use crate::app::Settings;
 use crate::variables::{MANUAL_DOMAINS_VARIABLE, has_only_references, manual_domains_value};
 
 /// A worker whose variable `V` is `value`, beside the service `my-web` with these domains.
@@ -49,7 +49,7 @@ fn any_service_gets_the_parts_of_an_added_database() {
 fn mongodb_can_be_added() {
     let mut settings = Settings::default();
     settings.add_database("mongodb").unwrap();
-    let text = settings.project_file(&Workload::Image("nginx".parse().unwrap())).text;
+    let text = settings.image_file(&"nginx".parse().unwrap()).text;
     let project = Fixture::env(&[("MUSTER_MONGODB_PASSWORD", "pw")]).parse(&[&text]).unwrap();
     let [database, web] = &project.services[..] else { panic!("{text}") };
     assert_eq!(web.spec.container.env["MONGODB_URI"], "mongodb://app:pw@mongodb:27017/app?authSource=admin");

@@ -16,7 +16,7 @@ use super::Client;
 use crate::adoption::{Adoption, ComposeProjectList};
 use crate::hosts::{ChangeHost, CreatedJoinToken, Host, HostList, HostLog, JoinTokenList, NewJoinToken};
 use crate::services::image_updates::ImageUpdateList;
-use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList};
+use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList, StoredChoices};
 use crate::services::telemetry::{AppTelemetry, SetAppTelemetry};
 use crate::services::{
     Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
@@ -198,6 +198,11 @@ impl Client {
     ) -> Result<ProjectSource, ClientError> {
         let path = project_path(project) + "/source";
         self.get(&with_query(&path, &[("deployment", deployment.map(str::to_owned))])).await
+    }
+
+    /// `GET /projects/{project}/choices`.
+    pub async fn stored_choices(&self, project: &str) -> Result<StoredChoices, ClientError> {
+        self.get(&(project_path(project) + "/choices")).await
     }
 
     /// `GET /projects/{project}/variables`.

@@ -23,6 +23,18 @@ pub struct App {
     pub databases: Vec<String>,
     /// The target of their backups. Default: `server`.
     pub backup_target: Option<String>,
+    /// The other services that get the connection variables.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub database_clients: Vec<String>,
+    /// Without a Dockerfile, the version of the language's runtime, such as `22`. Default: detected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runtime_version: Option<String>,
+    /// Without a Dockerfile, the shell command that builds the app. Default: detected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build_command: Option<String>,
+    /// Without a Compose file, the shell command that starts the web process. Default: detected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_command: Option<String>,
 }
 
 /// Body of `POST /projects/{project}/app-files`. It has either `image` or `files`.
@@ -111,7 +123,8 @@ pub struct SourceDomain {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Additions {
-    /// The service that gets the connection variables and the volumes. Default: `web`, or the only likely one.
+    /// The service that gets the connection variables and the volumes. Default: `web`, or the only likely one. Given
+    /// alone, it gets the variables of the databases that were added before.
     pub service: Option<String>,
     /// As in `App`.
     pub databases: Vec<String>,

@@ -171,6 +171,9 @@ pub struct Source {
     pub reasons: Vec<String>,
     /// Warnings about the commit. Empty for viewers.
     pub warnings: Vec<String>,
+    /// For a commit without a Compose file, a summary of the app and a line for each part, with its reason. Empty for viewers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proposal: Vec<String>,
     /// The deployment that the commit started.
     #[schema(required)]
     pub deployment: Option<String>,

@@ -33,6 +33,18 @@ pub struct ProjectSource {
     pub omitted: Vec<String>,
 }
 
+/// Response of `GET /projects/{project}/choices`: what a client needs to propose an app for a directory without a Compose file.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StoredChoices {
+    /// Whether a deployment of it has taken effect.
+    pub is_deployed: bool,
+    /// The `proposal` of the request that it runs.
+    #[schema(required)]
+    pub proposal: Option<String>,
+    /// The databases that were added to its files on the server.
+    pub added_databases: Vec<String>,
+}
+
 /// Deploys a project's stored source instead of uploaded files, with its uploads, built images and host access.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -154,4 +166,12 @@ macro_rules! opaque_debug {
     )+};
 }
 
-opaque_debug!(ProjectSource, Redeploy, ChangeVariables, ProjectVariable, VariablesText, ParsedVariables);
+opaque_debug!(
+    ProjectSource,
+    StoredChoices,
+    Redeploy,
+    ChangeVariables,
+    ProjectVariable,
+    VariablesText,
+    ParsedVariables
+);

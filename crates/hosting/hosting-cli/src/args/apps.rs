@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, Args};
 use cli_base::args::{Connection, Output};
+use compose::app::BuildSettings;
 use hosting_model::database::AppDatabase;
 
 use super::deploy::DeployWaitArgs;
@@ -32,6 +33,27 @@ pub(crate) struct AppFlags {
     pub(crate) service: Option<String>,
 }
 
+/// Flags that replace Muster's guesses about an app without a Compose file. Each is stored with the project.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
+pub(crate) struct BuildFlags {
+    /// Version of the language's runtime for an app without a Dockerfile, such as 22 or 3.13, or none
+    #[arg(long, value_name = "VERSION")]
+    pub(crate) runtime_version: Option<String>,
+    /// Shell command that builds an app without a Dockerfile, or none
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) build_command: Option<String>,
+    /// Shell command that starts the web process of an app without a Compose file, or none
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) start_command: Option<String>,
+}
+
+impl BuildFlags {
+    pub(crate) fn settings(self, directory: Option<String>) -> BuildSettings {
+        let Self { runtime_version, build_command, start_command } = self;
+        BuildSettings { directory, runtime_version, build_command, start_command }
+    }
+}
+
 /// `muster projects add`.
 #[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("addition").required(true).multiple(true))]
@@ -45,8 +67,8 @@ pub(crate) struct ProjectsAdd {
     /// Keep this directory of the app's container in a volume, with a daily backup (repeatable)
     #[arg(long, value_name = "PATH", group = "addition")]
     pub(crate) volume: Vec<String>,
-    /// Service that gets the connection variable and the volumes [default: web]
-    #[arg(long, value_name = "NAME")]
+    /// Service that gets the connection variable and the volumes; alone, that of each added database [default: web]
+    #[arg(long, value_name = "NAME", group = "addition")]
     pub(crate) service: Option<String>,
     /// Do not ask for confirmation
     #[arg(long, short)]
@@ -65,11 +87,21 @@ pub struct InitArgs {
     /// Directory to write compose.yaml in
     #[arg(value_name = "DIRECTORY", default_value = ".")]
     pub(crate) directory: PathBuf,
-    /// Run this image instead of building the directory's Dockerfile
-    #[arg(long, value_name = "IMAGE")]
+    /// Run this image instead of building the directory
+    #[arg(long, value_name = "IMAGE", conflicts_with_all = ["path", "BuildFlags"])]
     pub(crate) image: Option<String>,
+    /// Project whose stored choices the files keep [default: the directory's name]
+    #[arg(long, short = 'p', value_name = "NAME")]
+    pub(crate) project: Option<String>,
+    /// The app's directory in a repository with several, or none
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) path: Option<String>,
     #[command(flatten)]
     pub(crate) app: AppFlags,
+    #[command(flatten)]
+    pub(crate) build: BuildFlags,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
 }
 
 fn database_names() -> PossibleValuesParser {

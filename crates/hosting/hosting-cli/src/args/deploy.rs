@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cli_base::args::{ConfirmFlags, Connection, Output};
 
+use super::apps::BuildFlags;
 use crate::complete::{ResourceKind, names};
 
 /// Flags that select, load and build a Compose project.
@@ -44,6 +45,11 @@ pub(crate) struct ComposeArgs {
     /// Build again, with the latest base images
     #[arg(long)]
     pub(crate) pull: bool,
+    /// The app's directory in a repository with several and no Compose file, or none
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) path: Option<String>,
+    #[command(flatten)]
+    pub(crate) build_flags: BuildFlags,
 }
 
 /// Flags that control waiting for a deployment. Waiting is the default.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cli_base::args::{ConfirmFlags, Connection, Output};
 
-use super::apps::AppFlags;
+use super::apps::{AppFlags, BuildFlags};
 use super::deploy::DeployWaitArgs;
 
 /// `muster sources`.
@@ -173,7 +173,7 @@ pub(crate) struct SourcesSet {
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) path: Option<String>,
     /// The directory holds agent configurations, listed in muster.yaml, instead of a Compose project
-    #[arg(long, conflicts_with_all = ["project", "files", "profile", "AppFlags"])]
+    #[arg(long, conflicts_with_all = ["project", "files", "profile", "AppFlags", "BuildFlags"])]
     pub(crate) configs: bool,
     /// Project to deploy [default: the source's name]
     #[arg(long, short = 'p', value_name = "NAME")]
@@ -186,6 +186,8 @@ pub(crate) struct SourcesSet {
     pub(crate) profile: Vec<String>,
     #[command(flatten)]
     pub(crate) app: AppFlags,
+    #[command(flatten)]
+    pub(crate) build: BuildFlags,
     #[command(flatten)]
     pub(crate) forge_flags: ForgeFlags,
     #[command(flatten)]

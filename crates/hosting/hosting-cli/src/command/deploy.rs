@@ -12,12 +12,21 @@ use cli_base::runtime::runtime;
 use compose::app::GENERATED_FILE;
 use hosting_api::Client;
 use hosting_api::adoption::Adopt;
+use hosting_api::services::source::StoredChoices;
 use hosting_api::services::{Deploy, Plan};
 use hosting_model::hosting::RiskKind;
 
 use super::{builds, deployments, plans, rehearsals, timeout, uploads, wait_limit};
 use crate::args::deploy::{AdoptArgs, ComposeArgs, DeployArgs, DeployWaitArgs, DiffArgs};
 use crate::client;
+
+/// What Muster proposes for a directory without a Compose file. It heads the plan.
+#[derive(Default)]
+struct Preface {
+    lines: Vec<String>,
+    /// Whether it has a guess that nobody has confirmed.
+    is_new: bool,
+}
 
 /// Deploys Compose files.
 pub fn deploy(args: DeployArgs, global: &Global) -> Result<(), Failure> {
@@ -40,27 +49,33 @@ pub fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
 async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -> Result<(), Failure> {
     timeout(&args.wait_args)?;
     let client = client(&args.connection, global)?;
-    let (project, mut deploy, blobs) = build_request(&client, &args.compose, adopt).await?;
+    let (project, (mut deploy, blobs), preface) = build_request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
     if args.rehearse {
         return rehearse(&client, &project, (deploy, blobs), &args.wait_args, args.output.format).await;
     }
-    plan_and_deploy(
-        &client,
-        &project,
-        (deploy, blobs),
-        args.confirmation,
-        &args.wait_args,
-        args.output.format,
-    )
-    .await
+    let (request, format) = ((deploy, blobs), args.output.format);
+    deploy_with_preface(&client, &project, request, &preface, args.confirmation, &args.wait_args, format)
+        .await
 }
 
 /// Plans a request, asks for confirmation, uploads and builds what it needs, and follows its deployment.
 pub(super) async fn plan_and_deploy(
     client: &Client,
     project: &str,
+    request: (Deploy, Blobs),
+    confirmation: ConfirmFlags,
+    wait_args: &DeployWaitArgs,
+    format: Format,
+) -> Result<(), Failure> {
+    deploy_with_preface(client, project, request, &Preface::default(), confirmation, wait_args, format).await
+}
+
+async fn deploy_with_preface(
+    client: &Client,
+    project: &str,
     (mut deploy, blobs): (Deploy, Blobs),
+    preface: &Preface,
     confirmation: ConfirmFlags,
     wait_args: &DeployWaitArgs,
     format: Format,
@@ -69,7 +84,7 @@ pub(super) async fn plan_and_deploy(
     let plan = fetch_plan(client, project, &deploy).await?;
     if !plan.refusals.is_empty() {
         if confirmation.dry_run {
-            print_plan(format, &plan)?;
+            print_plan(format, &plan, preface)?;
         }
         return Err(refusal_failure(&plan));
     }
@@ -92,8 +107,9 @@ pub(super) async fn plan_and_deploy(
     }
     // Without changes, the result says all that the plan would.
     let is_silent = is_unchanged && (confirmation.yes || sets_variables) && !confirmation.dry_run;
-    let confirmation = cli_base::confirmation::unless_harmless(confirmation, plan.is_harmless);
-    if !is_silent && !plans::confirm(confirmation, format, &plan, &plan_text(&plan))? {
+    let confirmation =
+        cli_base::confirmation::unless_harmless(confirmation, plan.is_harmless && !preface.is_new);
+    if !is_silent && !plans::confirm(confirmation, format, &plan, &plan_text(&plan, preface))? {
         return Ok(());
     }
     // A recovered server may lack the files of a project that has not changed.
@@ -128,15 +144,16 @@ pub(super) async fn rehearse(
     if !plan.refusals.is_empty() {
         return Err(refusal_failure(&plan));
     }
+    let text = plan_text(&plan, &Preface::default());
     if plan.services.iter().all(|service| service.change == "unchanged") {
-        return output::value(format, &None::<Plan>, || plan_text(&plan), Vec::new);
+        return output::value(format, &None::<Plan>, || text, Vec::new);
     }
     // A rehearsal asks nothing, but the image that it builds is kept.
     if let Some(risk) = plan.risks.iter().find(|risk| risk.kind == RiskKind::SecretInImage.as_str()) {
         return Err(Failure::new(Kind::Conflict, sanitize(&risk.text))
             .hint("To accept that, deploy without --rehearse."));
     }
-    output::note(&plan_text(&plan));
+    output::note(&text);
     uploads::send(client, blobs).await?;
     if deploy.build.is_some() || deploy.redeploy.is_some() {
         builds::build_images(client, project, &mut deploy, timeout(wait_args)?).await?;
@@ -147,20 +164,21 @@ pub(super) async fn rehearse(
 
 async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let (project, deploy, _) = build_request(&client, &args.compose, None).await?;
+    let (project, (deploy, _), preface) = build_request(&client, &args.compose, None).await?;
     let plan = fetch_plan(&client, &project, &deploy).await?;
-    print_plan(args.output.format, &plan)?;
+    print_plan(args.output.format, &plan, &preface)?;
     if plan.refusals.is_empty() { Ok(()) } else { Err(refusal_failure(&plan)) }
 }
 
-/// Returns the project's name, the deploy request, and the blobs that it references.
+/// Returns the project's name, the deploy request with the blobs that it references, and any proposal.
 async fn build_request(
     client: &Client,
     args: &ComposeArgs,
     adopt: Option<Adopt>,
-) -> Result<(String, Deploy, Blobs), Failure> {
+) -> Result<(String, (Deploy, Blobs), Preface), Failure> {
     let ComposeArgs { files, project, env_file, profile, no_upload, build, no_build, .. } = args.clone();
-    let app = compose::app::Settings::default();
+    let build_settings = args.build_flags.clone().settings(args.path.clone());
+    let app = compose::app::Settings { build: build_settings, ..Default::default() };
     let options = bundle::Options {
         files,
         project,
@@ -173,17 +191,9 @@ async fn build_request(
         is_preview: false,
     };
     let origin = bundle::Origin::Local(|text| output::warning(&sanitize(text)));
-    let opened = bundle::Project::open(&origin, Path::new("."), &options).map_err(bundle_failure)?;
-    // A new project has no stored variables. Any other error recurs when planning, after errors in
-    // the files are reported.
-    let stored = match opened.name() {
-        Some(name) => client.project_variables(&name).await.unwrap_or_default().items,
-        None => Vec::new(),
-    };
-    let sources = opened
-        .read(stored.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())
-        .map_err(bundle_failure)?;
+    let sources = read_sources(client, &origin, &options, adopt.is_some()).await?;
     sources.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
+    let preface = sources.proposal.as_ref().map(|it| Preface { lines: it.text.clone(), is_new: it.is_new });
     let project = sources.project.clone();
     // Absent for a new project.
     let adoption = match sources.binds.is_empty() || adopt.is_some() {
@@ -205,7 +215,7 @@ async fn build_request(
     if adoption.is_none() {
         request.upload_files.clear();
     }
-    if request.files.iter().any(|it| it.name == GENERATED_FILE) {
+    if preface.as_ref().is_some_and(|it| it.lines.is_empty()) {
         output::note(
             "No Compose file: using the Dockerfile. To change its settings, write one with muster init.",
         );
@@ -217,7 +227,34 @@ async fn build_request(
         inputs.no_cache = args.no_cache;
         inputs.pull = args.pull;
     }
-    Ok((project, request, blobs))
+    Ok((project, (request, blobs), preface.unwrap_or_default()))
+}
+
+/// Reads this directory, with what the server has stored for its project.
+async fn read_sources(
+    client: &Client,
+    origin: &bundle::Origin,
+    options: &bundle::Options,
+    is_adoption: bool,
+) -> Result<bundle::Sources, Failure> {
+    let opened = bundle::Project::open(origin, Path::new("."), options).map_err(bundle_failure)?;
+    let name = opened.name();
+    // A new project has no stored variables. Any other error recurs when planning, after errors in
+    // the files are reported.
+    let mut stored = match &name {
+        Some(name) => super::optional(client.project_variables(name).await),
+        None => Ok(None),
+    };
+    let mut choices = StoredChoices::default();
+    if let Some(name) = name.as_ref().filter(|_| opened.may_propose()) {
+        // A proposal without these would lack what the project runs.
+        stored = Ok(stored?);
+        choices = super::optional(client.stored_choices(name).await)?.unwrap_or_default();
+    }
+    choices.is_deployed |= is_adoption;
+    let stored = stored.unwrap_or_default().unwrap_or_default().items;
+    let variables = stored.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
+    opened.with_choices(choices).read(variables).map_err(bundle_failure)
 }
 
 /// Problems in the Compose files go to standard error, as compilers write them.
@@ -274,21 +311,27 @@ async fn fetch_plan(client: &Client, project: &str, deploy: &Deploy) -> Result<P
     Ok(plan)
 }
 
-fn print_plan(format: Format, plan: &Plan) -> Result<(), Failure> {
+fn print_plan(format: Format, plan: &Plan, preface: &Preface) -> Result<(), Failure> {
     // A request that is rejected outright has no plan to show.
     if format == Format::Table && plan.text.is_empty() && !plan.refusals.is_empty() {
         return Ok(());
     }
     let changed = plan.services.iter().filter(|service| service.change != "unchanged");
-    output::value(format, plan, || plan_text(plan), || changed.map(|service| service.name.clone()).collect())
+    output::value(
+        format,
+        plan,
+        || plan_text(plan, preface),
+        || changed.map(|service| service.name.clone()).collect(),
+    )
 }
 
-fn plan_text(plan: &Plan) -> String {
+fn plan_text(plan: &Plan, preface: &Preface) -> String {
     let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
     if is_unchanged && plan.refusals.is_empty() {
         return format!("project/{} is up to date: nothing to do", sanitize(&plan.project));
     }
-    plans::text(plan)
+    let lines = preface.lines.iter().map(|line| sanitize(line));
+    lines.chain([plans::text(plan)]).collect::<Vec<_>>().join("\n")
 }
 
 fn refusal_failure(plan: &Plan) -> Failure {

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 pub(super) use self::control::offer_pause;
 use super::projects::source::changes;
 use super::{key_value_lines, optional, or_dash, wait_limit};
-use crate::args::apps::AppFlags;
+use crate::args::apps::{AppFlags, BuildFlags};
 use crate::args::deploy::VariableArgs;
 use crate::args::sources::{ForgeFlags, NamedSource, SourcesArgs, SourcesSet, SourcesStage, SourcesVerb};
 use crate::client;
@@ -188,12 +188,12 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
     if args.forge_flags != ForgeFlags::default() {
         new.forge = Some(changed_forge(forge, args.forge_flags));
     }
-    if args.app != AppFlags::default() {
+    if args.app != AppFlags::default() || args.build != BuildFlags::default() {
         let project = new.settings.project.as_ref().unwrap_or(&name);
         let old = old.filter(|it| it.settings.project.as_ref() == Some(project));
         let volumes = old.as_ref().map(|old| old.volumes.clone()).unwrap_or_default();
         new.volumes = (!args.app.volume.is_empty()).then(|| changed_list(volumes, &args.app.volume));
-        new.app = Some(changed_app(old.and_then(|it| it.app).unwrap_or_default(), args.app));
+        new.app = Some(changed_app(old.and_then(|it| it.app).unwrap_or_default(), args.app, args.build));
     }
     save(&client, &name, &new, output.format).await
 }
@@ -308,13 +308,18 @@ fn changed_list(mut list: Vec<String>, items: &[String]) -> Vec<String> {
 }
 
 /// An omitted flag keeps its value.
-fn changed_app(app: App, flags: AppFlags) -> App {
+fn changed_app(app: App, flags: AppFlags, build: BuildFlags) -> App {
+    let changed = |given: Option<String>, old: Option<String>| given.or(old).filter(|it| it != "none");
     App {
         service: flags.service.or(app.service),
         port: flags.port.or(app.port),
-        domain: flags.domain.or(app.domain).filter(|it| it != "none"),
+        domain: changed(flags.domain, app.domain),
         databases: changed_list(app.databases, &flags.database),
         backup_target: flags.backup_target.or(app.backup_target),
+        database_clients: app.database_clients,
+        runtime_version: changed(build.runtime_version, app.runtime_version),
+        build_command: changed(build.build_command, app.build_command),
+        start_command: changed(build.start_command, app.start_command),
     }
 }
 
@@ -462,7 +467,8 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
         lines.extend(source.assignments.iter().map(|it| ("assignment", sanitize(it))));
         lines.extend(source.reasons.iter().map(|it| ("reason", sanitize(it))));
         lines.extend(source.warnings.iter().map(|it| ("warning", sanitize(it))));
-        [vec![key_value_lines(&lines)], conditions::lines(&source.conditions)].concat().join("\n")
+        let proposal = source.proposal.iter().map(|line| sanitize(line)).collect();
+        [vec![key_value_lines(&lines)], proposal, conditions::lines(&source.conditions)].concat().join("\n")
     };
     output::value(format, source, text, || vec![source.name.clone()])
 }

@@ -21,7 +21,8 @@ pub(super) fn local_project() -> Option<&'static str> {
     let read = || {
         let origin = bundle::Origin::Local(|_| {});
         let options = bundle::Options::default();
-        bundle::Project::open(&origin, Path::new("."), &options).ok()?.name()
+        let project = bundle::Project::open(&origin, Path::new("."), &options).ok()?;
+        project.name().filter(|_| project.exists())
     };
     NAME.get_or_init(read).as_deref()
 }
@@ -31,7 +32,7 @@ pub(super) fn project_or_local(given: Option<&str>) -> Result<&str, Failure> {
         return Ok(name);
     }
     local_project().ok_or_else(|| {
-        Failure::usage("no project is given, and there is no readable Compose file or Dockerfile here")
+        Failure::usage("no project is given, and there is no readable Compose file, Dockerfile or app here")
             .hint("Name the project; see muster projects list.")
     })
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
-use compose::app::{OVERRIDE_FILE, Settings, Workload};
+use compose::app::{BuildSettings, GENERATED_FILE, OVERRIDE_FILE, Purpose, Record, Settings, defines};
 use host_proto::id::ProjectId;
-use hosting_api::services::TextFile;
 use hosting_api::services::apps::{Added, Additions, App, AppFiles, NewApp};
+use hosting_api::services::{Deploy, TextFile};
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::deploy::{ValidatedDeployment, current_request, origin};
 use hosting_model::ImageRef;
@@ -26,8 +26,20 @@ use crate::context::Context;
 
 /// Validates an app.
 pub fn settings(app: &App, volumes: &[String]) -> Result<Settings, String> {
-    let App { service, port, domain, databases, backup_target } = app.clone();
-    let mut settings = Settings { service, port, domain, backup_target, ..Settings::default() };
+    let App {
+        service,
+        port,
+        domain,
+        databases,
+        backup_target,
+        database_clients,
+        runtime_version,
+        build_command,
+        start_command,
+    } = app.clone();
+    let build = BuildSettings { directory: None, runtime_version, build_command, start_command };
+    let mut settings =
+        Settings { service, port, domain, backup_target, database_clients, build, ..Settings::default() };
     settings.volumes = volumes.iter().map(|path| path.strip_suffix('/').unwrap_or(path).to_owned()).collect();
     settings.volumes.dedup();
     databases.iter().try_for_each(|database| settings.add_database(database))?;
@@ -112,35 +124,77 @@ pub async fn require_not_rolled_back(
 pub async fn files_with(store: &Store, project: &str, additions: Additions) -> Result<Added, ApiError> {
     let invalid = |text: String| ApiError::unprocessable(None, text);
     let Additions { service, databases, volumes } = additions;
-    let settings = settings(&App { service, databases, ..App::default() }, &volumes).map_err(invalid)?;
+    let mut settings = settings(&App { service, databases, ..App::default() }, &volumes).map_err(invalid)?;
     let request = current_request(store, project).await?;
-    let is_added =
-        |database: &AppDatabase| request.files.iter().any(|file| file.text.contains(&database.connection()));
+    let mentions = |text: &str| request.files.iter().any(|file| file.text.contains(text));
     let mut together = settings.clone();
-    together
-        .databases
-        .extend(AppDatabase::all().filter(|it| is_added(it) && !settings.databases.contains(it)));
+    together.databases.extend(
+        AppDatabase::all().filter(|it| mentions(&it.connection()) && !settings.databases.contains(it)),
+    );
     together.validate().map_err(invalid)?;
-    let generated = {
-        let sources: Vec<_> = request
-            .files
-            .iter()
-            .map(|file| compose::SourceFile { name: &file.name, text: &file.text })
-            .collect();
-        let input = compose::Input {
-            files: &sources,
-            env: &request.variables,
-            profiles: &request.profiles,
-            project: Some(project),
-            env_files: &request.env_files,
-        };
-        settings.override_file(&input, |_| None).map_err(invalid)?
-    };
-    let mut files = request.files;
-    if !generated.text.is_empty() {
-        files.push(TextFile { name: OVERRIDE_FILE.to_owned(), text: generated.text });
+    // The databases that Muster has added before, and that the named service is to reach too.
+    let is_defined = |database| request.files.iter().any(|file| defines(&file.text, database));
+    let names_nothing = settings.databases.is_empty() && settings.volumes.is_empty();
+    let is_asked = |database: &AppDatabase| names_nothing || settings.databases.contains(database);
+    let mut existing = Vec::from_iter(AppDatabase::all().filter(|it| is_defined(*it)).filter(is_asked));
+    if settings.service.is_none() {
+        existing.clear();
     }
+    if names_nothing && existing.is_empty() {
+        return Err(invalid(format!("no database was added to {project}; name one")));
+    }
+    settings.databases.retain(|database| !existing.contains(database));
+    let generated =
+        with_input(project, &request, &request.profiles, |input| settings.override_file(input, |_| None));
+    let generated = generated.map_err(invalid)?;
+    let mut texts = vec![generated.text];
+    if !existing.is_empty() {
+        // A service that seeds previews is in a profile that production lacks.
+        let mut profiles = request.profiles.clone();
+        profiles.push(compose::PREVIEW_PROFILE.to_owned());
+        let client = with_input(project, &request, &profiles, |input| settings.client_file(input, &existing));
+        texts.push(client.map_err(invalid)?.text);
+    }
+    let mut files = with_connected_workers(request, &settings.databases).map_err(invalid)?;
+    texts.retain(|text| !text.is_empty());
+    files.extend(texts.into_iter().map(|text| TextFile { name: OVERRIDE_FILE.to_owned(), text }));
     Ok(Added { source: None, files, warnings: generated.warnings })
+}
+
+fn with_input<T>(
+    project: &str,
+    request: &Deploy,
+    profiles: &[String],
+    callback: impl FnOnce(&compose::Input<'_>) -> T,
+) -> T {
+    let files: Vec<_> =
+        request.files.iter().map(|file| compose::SourceFile { name: &file.name, text: &file.text }).collect();
+    callback(&compose::Input {
+        files: &files,
+        env: &request.variables,
+        profiles,
+        project: Some(project),
+        env_files: &request.env_files,
+    })
+}
+
+/// The request's files, in which the workers of a proposed app get the URLs of these new databases. An override file that
+/// named them would not outlast their removal.
+fn with_connected_workers(request: Deploy, databases: &[AppDatabase]) -> Result<Vec<TextFile>, String> {
+    let mut files = request.files;
+    let generated = files.iter_mut().find(|file| file.name == GENERATED_FILE);
+    let (Some(file), Some(record)) = (generated, &request.proposal) else { return Ok(files) };
+    let mut proposed = Record::parse(record)?.proposed;
+    let new: Vec<&AppDatabase> = databases.iter().filter(|it| !defines(&file.text, **it)).collect();
+    if new.is_empty() || proposed.app.workers.is_empty() {
+        return Ok(files);
+    }
+    // The record knows only those that were added before its deployment.
+    let earlier =
+        AppDatabase::all().filter(|it| file.text.contains(&it.connection()) && !defines(&file.text, *it));
+    proposed.added.extend(earlier.chain(new.into_iter().copied()).map(|database| database.name().to_owned()));
+    file.text = Settings::default().proposed_file(&proposed, Purpose::Deployment)?.text;
+    Ok(files)
 }
 
 /// Returns the Compose files for an image, or adds to given ones, and stores the passwords of new databases as project
@@ -166,7 +220,7 @@ pub(super) async fn write(
         Some(image) if files.is_empty() => {
             let image =
                 image.trim().parse::<ImageRef>().map_err(|error| invalid("image", error.to_string()))?;
-            ("compose.yaml", settings.project_file(&Workload::Image(image)))
+            ("compose.yaml", settings.image_file(&image))
         }
         None if !files.is_empty() => {
             let sources: Vec<_> =

@@ -6,10 +6,11 @@ use axum::http::StatusCode;
 use host_proto::id::ProjectId;
 use hosting_api::services::Deploy;
 use hosting_api::services::source::{
-    ChangeVariables, ParsedVariables, ProjectSource, ProjectVariable, ProjectVariableList, VariablesText,
+    ChangeVariables, ParsedVariables, ProjectSource, ProjectVariable, ProjectVariableList, StoredChoices,
+    VariablesText,
 };
 use hosting_core::services::allocate::{random, unsigned_millis};
-use hosting_core::services::deploy::PendingCommit;
+use hosting_core::services::deploy::{PendingCommit, stored_choices};
 use hosting_store::project_sources::VariableChanges;
 use model::Role;
 use serde_json::json;
@@ -41,6 +42,21 @@ pub(super) async fn show(
     let entry = caller.entry("project.export", format!("project/{project}"));
     context.store.record_action(entry.with(None, Some(json!({ "deployment": source.deployment })))).await?;
     Ok(Json(source))
+}
+
+/// Returns what was chosen for a project without a Compose file, for its next deployment to start from. Requires the
+/// operator role.
+#[utoipa::path(get, path = "/projects/{project}/choices", operation_id = "show_project_choices", tag = "services",
+    params(("project" = String, Path, description = "The project's name.")),
+    responses((status = OK, description = "The choices.", body = StoredChoices)))]
+pub(super) async fn choices(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(project): PathParam,
+) -> Result<Json<StoredChoices>, ApiError> {
+    caller.require(Role::Operator)?;
+    let project = find(&context, &project).await?.project.name;
+    Ok(Json(stored_choices(&context.store, &project).await?))
 }
 
 /// Lists the variables of a project. Their values require the operator role.

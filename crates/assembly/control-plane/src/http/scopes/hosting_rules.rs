@@ -87,6 +87,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("PUT DELETE", "/projects/{project}/secrets/{name}", InScope(Project)),
     ("POST", "/projects/{project}/services/{service}/runs", InScope(Project)),
     ("GET", "/projects/{project}/source", InScope(Project)),
+    ("GET", "/projects/{project}/choices", InScope(Project)),
     ("GET", "/projects/{project}/variables", InScope(Project)),
     // A Git source would deploy the new values without a scope. A redeployment checks them against the caller's scope.
     ("PATCH", "/projects/{project}/variables", Unscoped),

@@ -3,7 +3,8 @@
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-use super::{Repository, TOKEN, assert_outcome, compose, set_source, sync};
+use super::newest_commit::builder_whose_first_build_hangs;
+use super::{Repository, TOKEN, assert_outcome, compose, set_source, sync, until_phase};
 use crate::fixture::{TestServer, simulate};
 use crate::hosting::domains::IngressHost;
 use crate::hosting::hosts::{Api, RunningHost, deploy_ok};
@@ -129,5 +130,74 @@ async fn an_addition_that_fits_several_services_is_refused_and_not_kept() {
     let (status, refusal) = add(&api, json!({ "volumes": ["/data"] })).await;
     assert!(status == 422 && refusal.to_string().contains("--service: one, two"), "{refusal}");
     assert_eq!(add(&api, json!({ "volumes": ["/data"], "service": "two" })).await.0, StatusCode::OK);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_worker_gets_the_database_that_a_source_adds() {
+    simulate();
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (_, _, host) = api.live_host("h1").await;
+    let file = compose("web:1", "") + "  worker: {image: 'worker:1'}";
+    let commit = repository.commit(&[("app/compose.yaml", &file)]);
+    set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &commit, "synced", "").await;
+    for body in
+        [json!({ "databases": ["postgres"] }), json!({ "databases": ["postgres"], "service": "worker" })]
+    {
+        let (status, added) = add(&api, body).await;
+        assert_eq!(status, StatusCode::OK, "{added}");
+        assert_outcome(&api, &commit, "synced", "").await;
+    }
+    assert_eq!(add(&api, json!({ "service": "wroker" })).await.0, StatusCode::UNPROCESSABLE_ENTITY);
+    let replicas = host.observed.lock().unwrap().last().replicas.clone();
+    let connected = replicas.iter().filter(|replica| replica.env.contains_key("DATABASE_URL"));
+    let mut images: Vec<_> = connected.map(|replica| replica.image.reference.as_str()).collect();
+    images.sort_unstable();
+    images.dedup();
+    assert_eq!(images, ["docker.io/library/web:1", "docker.io/library/worker:1"]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_bare_repository_is_built_once_with_its_reasons_shown_and_its_password_made() {
+    simulate();
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = builder_whose_first_build_hangs(&server, &api).await;
+    let commit = repository.commit(&[
+        ("app/package.json", r#"{"dependencies": {"express": "5", "pg": "8"}, "scripts": {"build": "tsc"}}"#),
+        ("app/Procfile", "web: node server.js\nworker: node worker.js\nrelease: node migrate.js\n"),
+    ]);
+    set_source(&api, &repository, "project").await;
+    let source = until_phase(&api, &commit, "building").await;
+    assert!(source["proposal"].to_string().contains("pg is a dependency"), "{source}");
+    let (_, variables) = api.call("GET", "/projects/shop/variables", None).await;
+    assert!(variables.to_string().contains("MUSTER_POSTGRES_PASSWORD"), "{variables}");
+    testkit::until_async("the build", async || !host.observed.lock().unwrap().builds.is_empty()).await;
+    let builds = host.observed.lock().unwrap().builds.clone();
+    assert_eq!(builds.len(), 1);
+    assert!(builds[0].recipe.args.is_empty() && builds[0].secrets.contains_key("variables"));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_new_database_gets_a_generated_password() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    let file = compose("web:1", "environment: {URL: '${MUSTER_VALKEY_PASSWORD:?}'}")
+        + "  valkey: {image: 'cache:1'}";
+    deploy_ok(&api, &file).await;
+    let unset = json!({ "variables": { "MUSTER_VALKEY_PASSWORD": null } });
+    assert!(api.call("PATCH", "/projects/shop/variables", Some(unset)).await.0.is_success());
+    let body = json!({ "files": [{ "name": "compose.yaml", "text": file }] });
+    let (status, refusal) = api.call("POST", "/projects/shop/plan", Some(body)).await;
+    assert!(status == 422 && refusal.to_string().contains("must be set"), "{refusal}");
     server.stop().await;
 }

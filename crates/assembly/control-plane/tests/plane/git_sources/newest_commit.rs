@@ -149,7 +149,7 @@ async fn the_projects_variables_stand_in_for_an_env_file_that_git_ignores() {
     let (_, _, host) = api.live_host("h1").await;
     let commit = repository.commit(&[("app/package.json", "{}")]);
     set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &commit, "failed", "a Node.js app needs a Dockerfile").await;
+    assert_outcome(&api, &commit, "failed", "found no command that starts the app").await;
 
     let file = compose("web:1", "env_file: .env") + "  other: {image: 'other:1'}";
     let commit = repository.commit(&[("app/compose.yaml", &file)]);

@@ -176,7 +176,10 @@ pub(super) async fn add(args: ProjectsAdd, global: &Global) -> Result<(), Failur
     }
     let request = Deploy {
         files: added.files,
-        message: format!("add {}", [additions.databases, additions.volumes].concat().join(", ")),
+        message: match [additions.databases, additions.volumes].concat().as_slice() {
+            [] => format!("connect {}", additions.service.unwrap_or_default()),
+            names => format!("add {}", names.join(", ")),
+        },
         redeploy: Some(Redeploy::default()),
         ..Deploy::default()
     };

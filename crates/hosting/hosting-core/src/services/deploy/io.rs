@@ -12,7 +12,7 @@ mod rolled_back;
 
 use host_proto::id::{ReleaseId, ServiceId};
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
-pub use intent::{current_request, origin};
+pub use intent::{current_request, new_databases, origin, stored_choices};
 pub use rolled_back::stays_rolled_back;
 use server_base::clock;
 use store::StoreError;

@@ -67,6 +67,8 @@ pub(crate) fn validate_deployment(
         intent.edited_variables = rejected::differing(&previous.project_variables, &intent.project_variables);
     }
     let kind = super::preview::kind_to_deploy(project, inputs.snapshot)?;
+    let databases = generated::new_databases(&intent.request, &previous.request, &saved, inputs.snapshot);
+    generated::add_passwords(&mut intent, &databases, inputs.random)?;
     generated::fill(kind, project, &mut intent, &saved, inputs.random)?;
     let pending = inputs.pending_commit.as_ref();
     let resolution = resolve_commit(project, body, pending, &previous, &mut intent, &mut warnings);

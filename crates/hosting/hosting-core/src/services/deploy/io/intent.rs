@@ -2,19 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use compose::app::{GENERATED_FILE, OVERRIDE_FILE, defines};
 use compose::variables::manual_domains_value;
 use host_proto::id::ProjectId;
 use hosting_api::services::Deploy;
-use hosting_api::services::source::{ProjectOrigin, ProjectSource};
+use hosting_api::services::source::{ProjectOrigin, ProjectSource, StoredChoices};
+use hosting_model::database::AppDatabase;
 use hosting_model::hosting::{Deployment, DeploymentId, ProjectSnapshot};
 use hosting_store::Store;
 use hosting_store::project_sources::{StoredSource, VariableChanges};
 use store::{AuditEntry, StoreError};
 
 use super::id_generator;
-use super::rolled_back::values;
+use super::rolled_back::{running_intent, values};
 use crate::services::Services;
 use crate::services::allocate::random;
+use crate::services::deploy::generated;
 use crate::services::deploy::intent::{self, MAX_HISTORY, Variables, is_edit};
 use crate::services::deploy::overrides::legacy::{self, LegacyHistory};
 use crate::services::deploy::overrides::{self, DecisionInputs};
@@ -33,6 +36,44 @@ pub async fn current_request(store: &Store, project: &str) -> Result<Deploy, Dep
     let snapshot = store.project(project).await?.ok_or_else(|| DeployError::no_project(project))?;
     let intent = current_intent(store, &snapshot).await?;
     Ok(intent.ok_or_else(|| DeployError::not_deployed(project))?.effective())
+}
+
+/// What the next proposal for a project starts from. A project that was removed, or never ran, starts anew.
+pub async fn stored_choices(store: &Store, project: &str) -> Result<StoredChoices, StoreError> {
+    if store.project(project).await?.is_none_or(|snapshot| is_removed(&snapshot)) {
+        return Ok(StoredChoices::default());
+    }
+    let Some(intent) = running_intent(store, project).await? else { return Ok(StoredChoices::default()) };
+    let request = &intent.request;
+    let is_added = |database: &AppDatabase| {
+        request.files.iter().any(|file| file.name == OVERRIDE_FILE && defines(&file.text, *database))
+    };
+    Ok(StoredChoices {
+        is_deployed: true,
+        proposal: request.proposal.clone().filter(|_| intent.has_file(GENERATED_FILE)),
+        added_databases: AppDatabase::all()
+            .filter(is_added)
+            .map(|database| database.name().to_owned())
+            .collect(),
+    })
+}
+
+/// The databases of a request that are new to its project, and have no password.
+pub async fn new_databases(
+    store: &Store,
+    project: &str,
+    request: &Deploy,
+) -> Result<Vec<AppDatabase>, StoreError> {
+    if !AppDatabase::all().any(|database| generated::needs_password(request, database)) {
+        return Ok(Vec::new());
+    }
+    let snapshot = store.project(project).await?;
+    let previous = match &snapshot {
+        Some(snapshot) => current_intent(store, snapshot).await?.unwrap_or_default(),
+        None => ProjectIntent::default(),
+    };
+    let saved = values(&store.project_variables(project.to_owned()).await?);
+    Ok(generated::new_databases(request, &previous.request, &saved, snapshot.as_ref()))
 }
 
 /// A project's current intent, unless it has none that can be deployed.

@@ -35,7 +35,10 @@ const fn is_rolled_back(deployment: &Deployment) -> bool {
 }
 
 /// A project's current intent, unless every deployment of it was rolled back.
-async fn running_intent(store: &Store, project: &str) -> Result<Option<ProjectIntent>, StoreError> {
+pub(super) async fn running_intent(
+    store: &Store,
+    project: &str,
+) -> Result<Option<ProjectIntent>, StoreError> {
     let Some(snapshot) = store.project(project).await? else { return Ok(None) };
     let Some(stored) = store.project_source(snapshot.project.id, None).await? else { return Ok(None) };
     if let Some(id) = stored.deployment
