@@ -454,7 +454,7 @@ impl ProjectReader<'_> {
             .collect();
         Ok(Sources {
             project: parsed.name,
-            warnings: self.mount_warnings(&parsed.services, &options.app.volumes),
+            warnings: self.ignored_mounts(&parsed.services),
             proposal: None,
             deploy,
             directory: self.texts.directory.to_owned(),

@@ -31,8 +31,6 @@ pub struct Dockerfile {
     pub has_health_check: bool,
     /// The argument of its last `USER`.
     pub user: Option<String>,
-    /// Whether it gives any file to another user.
-    pub has_chown: bool,
 }
 
 #[derive(Clone, Default)]
@@ -89,7 +87,6 @@ impl Dockerfile {
             volumes: stage.volumes,
             has_health_check: stage.has_health_check,
             user: stage.user,
-            has_chown: text.contains("chown") || text.contains("install -d"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a project's files say about its mounts: which will be empty or unwritable, and who must own the others.
+//! What a project's files say about its mounts: which will be empty, and who must own the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,8 @@ use crate::uploads::Owner;
 use crate::{Origin, build_context};
 
 impl ProjectReader<'_> {
-    /// `added` are the paths of the volumes that Muster adds to an app.
-    pub(super) fn mount_warnings(&self, services: &[compose::Service], added: &[String]) -> Vec<String> {
-        let mut warnings = self.unwritable_volumes(services, added);
-        warnings.extend(self.ignored_mounts(services));
-        warnings
-    }
-
     /// The read-only bind mounts that a checkout lacks and no service fills, such as that of an ignored `.env`.
-    fn ignored_mounts(&self, services: &[compose::Service]) -> Vec<String> {
+    pub(super) fn ignored_mounts(&self, services: &[compose::Service]) -> Vec<String> {
         let origin = self.texts.origin;
         let mounts = || services.iter().flat_map(|service| &service.spec.container.mounts);
         let is_written = |path: &str| {
@@ -36,35 +29,6 @@ impl ProjectReader<'_> {
             )
         };
         missing.into_iter().map(describe).collect()
-    }
-
-    /// A new volume belongs to whoever has its directory in the image, which is root unless the Dockerfile changes that.
-    fn unwritable_volumes(&self, services: &[compose::Service], added: &[String]) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for service in services {
-            for path in service
-                .spec
-                .container
-                .mounts
-                .iter()
-                .map(|mount| &mount.target)
-                .filter(|path| added.contains(path))
-            {
-                let dockerfile =
-                    build_context::dockerfile_of(self.texts.origin, self.texts.directory, service);
-                let user = dockerfile
-                    .filter(|dockerfile| !dockerfile.has_chown)
-                    .and_then(|dockerfile| dockerfile.user);
-                warnings.extend(user.filter(|user| Owner::parse(user).is_some()).map(|user| {
-                    format!(
-                        "{} cannot write to {path} as the user {user}; add this before USER in its Dockerfile: RUN mkdir -p {path} \
-                         && chown {user} {path}",
-                        service.name
-                    )
-                }));
-            }
-        }
-        warnings
     }
 
     pub(super) fn owners(&self, services: &[compose::Service]) -> BTreeMap<String, Owner> {
