@@ -1,6 +1,7 @@
 //! Builds an image with BuildKit, through the Docker CLI, and pushes it. A build that an agent restart interrupted
 //! starts again from its cached layers.
 
+mod diagnosis;
 mod tarball;
 
 use std::collections::BTreeMap;
@@ -338,10 +339,12 @@ impl<'a> Docker<'a> {
             self.command().arg(verb).args(arguments).stdout(writer.try_clone()?).stderr(writer).spawn()?;
         let mut output = BufReader::new(tokio::net::unix::pipe::Receiver::from_owned_fd(reader.into())?);
         let (mut line, mut last) = (Vec::new(), String::new());
+        let mut needs_database = false;
         while (&mut output).take(MAX_LINE).read_until(b'\n', &mut line).await? > 0 {
             let text = String::from_utf8_lossy(&line).into_owned();
             let text = self.secrets.iter().fold(text, |text, secret| text.replace(secret, "***"));
             self.task.log.write(&text);
+            needs_database |= failure == QuotingFailure::Build && diagnosis::is_database_error(&text);
             if !text.trim().is_empty() {
                 last = text.trim().to_owned();
             }
@@ -349,6 +352,10 @@ impl<'a> Docker<'a> {
         }
         match child.wait().await?.success() {
             true => Ok(last),
+            false if needs_database => {
+                self.task.log.line(diagnosis::NEEDS_DATABASE);
+                Err(io::Error::other(failure.text("", &format!("{}; {last}", diagnosis::NEEDS_DATABASE))))
+            }
             false => Err(io::Error::other(failure.text("", &last))),
         }
     }
