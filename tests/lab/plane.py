@@ -109,16 +109,16 @@ class Plane(Muster):
         """SHA-256 of the public key of its authority."""
         return public_key_pin(pathlib.Path(self.ca).read_bytes())
 
-    def tool(self, *argv, text=None, seconds=120):
+    def tool(self, *argv, text=None, seconds=120, cwd=None):
         """Runs `muster` as an operator: (exit code, output, what it said on standard error)."""
         done = subprocess.run(
             self.command(*argv), env={"PATH": "/usr/bin:/bin", **self.environment()}, input=text or "", text=True,
-            capture_output=True, timeout=seconds, cwd=self.world.folder,
+            capture_output=True, timeout=seconds, cwd=cwd or self.world.folder,
         )
         return done.returncode, done.stdout, done.stderr
 
-    def must(self, *argv, text=None, seconds=120):
-        code, out, err = self.tool(*argv, text=text, seconds=seconds)
+    def must(self, *argv, text=None, seconds=120, cwd=None):
+        code, out, err = self.tool(*argv, text=text, seconds=seconds, cwd=cwd)
         if code != 0:
             raise Failed(f"muster {' '.join(map(str, argv))} ended with {code}: {err.strip() or out.strip()}")
         return out
