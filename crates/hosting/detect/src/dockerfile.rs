@@ -118,9 +118,11 @@ impl Dockerfile {
         self.line(&format!("RUN apt-get update && {install} && rm -rf /var/lib/apt/lists/*"))
     }
 
-    /// Writes a small file into an existing directory.
+    /// Writes a small file into an existing directory. Each of its lines is a line of the Dockerfile, for people to read.
     pub(crate) fn write_file(&mut self, path: &str, text: &str) -> &mut Self {
-        self.run(&Command::new(["sh", "-c", "printf %s \"$2\" > \"$1\"", "sh", path, text]))
+        let lines: String = text.lines().map(|line| format!(", \\\n  {}", json!(line))).collect();
+        let script = json!("printf '%s\\n' \"$@\" > \"$0\"");
+        self.line(&format!("RUN [\"sh\", \"-c\", {script}, {}{lines}]", json!(path)))
     }
 
     pub(crate) fn stop_signal(&mut self, signal: &'static str) -> &mut Self {

@@ -81,6 +81,11 @@ impl<'a> Repo<'a> {
         (path.is_empty() || self.has_directory(directory)).then(|| Self { directory: path, ..self.clone() })
     }
 
+    /// A directory by its path from the tree's root.
+    pub(crate) fn at_root(&self, directory: &str) -> Self {
+        Self { directory: directory.to_owned(), ..self.clone() }
+    }
+
     /// A file's path from the tree's root, for messages and reasons.
     pub(crate) fn path(&self, path: &str) -> String {
         join(&self.directory, path).unwrap_or_else(|| path.to_owned())
