@@ -94,7 +94,8 @@ class Store:
 
     def add_tools(self, dockerfile: str, python: pathlib.Path | None) -> None:
         """Adds the packages that a Dockerfile installs by name. `python` is its runtime, if it has one."""
-        if packages := _named_after("apt-get install", dockerfile):
+        # Not those of a fallback inside a longer script, which most builds never need.
+        if packages := _named_after("RUN apt-get update && apt-get install", dockerfile):
             self.add_debian(*packages)
         if packages := _named_after("npm install (?:-g|--global)", dockerfile):
             with tempfile.TemporaryDirectory() as empty:
@@ -152,8 +153,9 @@ class Store:
         _run("apt-get", "install", "--yes", "--download-only", "--no-install-recommends", *options, *packages, cwd=folder)
         (folder / "Packages").write_text(_run("dpkg-scanpackages", ".", cwd=folder))
 
-    def add_go(self, directory: pathlib.Path) -> None:
-        _run("go", "mod", "download", cwd=directory, GOMODCACHE=str(self.folder / "go"), GOFLAGS="-modcacherw", GOTOOLCHAIN="local")
+    def add_go(self, runtime: pathlib.Path, directory: pathlib.Path) -> None:
+        env = {"GOMODCACHE": str(self.folder / "go"), "GOROOT": str(runtime / "go"), "GOTOOLCHAIN": "local"}
+        _run(runtime / "go/bin/go", "mod", "download", "-modcacherw", cwd=directory, **env)
 
     def add_maven(self, runtime: pathlib.Path, directory: pathlib.Path, *goals: str) -> None:
         """Builds the project, because plugins download more while they run."""
