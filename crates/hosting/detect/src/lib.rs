@@ -10,6 +10,7 @@ mod databases;
 mod dockerfile;
 mod env_example;
 mod go;
+mod hints;
 mod js_frameworks;
 mod next;
 mod node;

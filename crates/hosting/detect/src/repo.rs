@@ -86,6 +86,11 @@ impl<'a> Repo<'a> {
         Self { directory: directory.to_owned(), ..self.clone() }
     }
 
+    /// The same directory, with other options.
+    pub(crate) fn with_options<'b>(&'b self, options: &'b Options) -> Repo<'b> {
+        Repo { options, ..self.clone() }
+    }
+
     /// A file's path from the tree's root, for messages and reasons.
     pub(crate) fn path(&self, path: &str) -> String {
         join(&self.directory, path).unwrap_or_else(|| path.to_owned())
