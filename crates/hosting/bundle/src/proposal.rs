@@ -93,9 +93,9 @@ impl Proposer<'_> {
         let mut warnings = Vec::new();
         let mut record = self.find(settings, earlier, &mut warnings)?;
         if record.detection.is_none() {
-            let predates_proposals = self.choices.is_deployed && stored.is_none();
             let app = &mut record.proposed.app;
-            record.ignored = if predates_proposals { Some(app.clone()) } else { earlier.ignored.clone() };
+            record.ignored =
+                if self.predates_proposals() { Some(app.clone()) } else { earlier.ignored.clone() };
             if let Some(ignored) = &mut record.ignored {
                 leave_out_data(app, ignored);
                 if processes == Processes::AsDeployed {
@@ -140,13 +140,13 @@ impl Proposer<'_> {
             variables: self.variables.keys().filter(|name| !name.starts_with("MUSTER_")).cloned().collect(),
         };
         let mut record = Record { settings, ..Record::default() };
-        if self.with_own_dockerfile(&place, &options, &mut record, warnings)? {
+        if self.with_own_dockerfile(&place, &options, earlier, &mut record, warnings)? {
             return Ok(record);
         }
         let detection = self.detect(&place.tree, &options, earlier).map_err(|stop| self.stopped(&stop))?;
         // The one app of a monorepo can have a Dockerfile too.
         options.directory.clone_from(&detection.proposal.choices.directory);
-        if self.with_own_dockerfile(&place, &options, &mut record, warnings)? {
+        if self.with_own_dockerfile(&place, &options, earlier, &mut record, warnings)? {
             return Ok(record);
         }
         let found = &detection.proposal;
@@ -161,6 +161,11 @@ impl Proposer<'_> {
         };
         record.detection = Some(detection);
         Ok(record)
+    }
+
+    /// Whether the project runs without a stored proposal.
+    fn predates_proposals(&self) -> bool {
+        self.choices.is_deployed && self.choices.proposal.is_none()
     }
 
     /// A source's path can be a package of a workspace, whose root the build needs.
@@ -201,6 +206,7 @@ impl Proposer<'_> {
         &self,
         place: &Place<'_>,
         options: &detect::Options,
+        earlier: &Record,
         record: &mut Record,
         warnings: &mut Vec<String>,
     ) -> Result<bool, Error> {
@@ -214,8 +220,20 @@ impl Proposer<'_> {
                 "the Dockerfile decides the runtime's version and the build, not the settings".to_owned(),
             );
         }
-        let mut app =
-            detect::beside_dockerfile(&place.tree, options, &text).map_err(|stop| self.stopped(&stop))?;
+        let predates_proposals = self.predates_proposals() || earlier.ignored.is_some();
+        let mut app = match detect::beside_dockerfile(&place.tree, options, &text) {
+            Ok(app) => app,
+            // A file that the app has never depended on must not stop it.
+            Err(stop)
+                if predates_proposals
+                    && earlier.proposed.app == App::default()
+                    && options.start_command.is_none() =>
+            {
+                warnings.push(format!("only the Dockerfile is deployed, because {stop}"));
+                App::default()
+            }
+            Err(stop) => return Err(self.stopped(&stop)),
+        };
         let Dockerfile { port, exposed, has_health_check, volumes, .. } = Dockerfile::parse(&text);
         // The image's own volume holds the data there.
         app.volumes.retain(|volume| !volumes.contains(&volume.path));

@@ -163,6 +163,32 @@ fn a_database_and_a_volume_outlast_the_commit_that_no_longer_asks_for_them() {
 }
 
 #[test]
+fn a_secret_and_the_path_of_a_sqlite_file_outlast_the_example_that_named_them() {
+    let example = "SESSION_SECRET=\nDATABASE_URL=file:./app.db\n";
+    let mut site =
+        Site::new(&[("package.json", WITHOUT_DRIVER), ("Procfile", PROCFILE), (".env.example", example)]);
+    let before = site.deploy().unwrap();
+    site.write(".env.example", "");
+    let after = site.deploy().unwrap();
+    for name in ["SESSION_SECRET", "DATABASE_URL"] {
+        assert_eq!(
+            after.services["web"].spec.container.env[name],
+            before.services["web"].spec.container.env[name]
+        );
+    }
+}
+
+#[test]
+fn an_invalid_procfile_stops_a_new_app_but_not_one_that_never_used_it() {
+    let mut site = Site::new(&[("Procfile", "no process"), ("Dockerfile", DOCKERFILE)]);
+    assert!(site.deploy().err().unwrap().message.contains("Procfile is invalid"));
+    site.choices.is_deployed = true;
+    for _ in 0..2 {
+        assert!(site.deploy().unwrap().warnings.contains("Procfile is invalid"));
+    }
+}
+
+#[test]
 fn what_another_release_detected_stands_until_the_repository_changes() {
     let mut site = Site::new(&[("package.json", PACKAGE), ("Procfile", PROCFILE)]);
     site.deploy().unwrap();

@@ -149,6 +149,7 @@ impl Proposed {
             self.app.volumes.push(volume.clone());
         }
         self.app.volumes.sort_by(|first, second| first.path.cmp(&second.path));
+        self.keep_variables(&project.earlier.app);
         let databases = &self.app.databases;
         let is_connection = |name: &String| {
             databases.iter().any(|database| database.variables.contains_key(name))
@@ -156,6 +157,20 @@ impl Proposed {
         };
         self.app.variables.retain(|variable| !is_connection(&variable.name));
         warnings
+    }
+
+    /// Keeps the variables that data depends on: a secret may encrypt it, and a path leads to its volume.
+    fn keep_variables(&mut self, earlier: &App) {
+        for variable in &earlier.variables {
+            let is_for_data = match &variable.value {
+                Value::Generated => true,
+                Value::Fixed(text) => earlier.volumes.iter().any(|volume| text.contains(&volume.path)),
+                _ => false,
+            };
+            if is_for_data && self.app.variables.iter().all(|found| found.name != variable.name) {
+                self.app.variables.push(variable.clone());
+            }
+        }
     }
 
     fn merge_databases(&mut self, project: &Circumstances<'_>) -> Vec<String> {
