@@ -147,7 +147,7 @@ async fn the_projects_variables_stand_in_for_an_env_file_that_git_ignores() {
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
-    let commit = repository.commit(&[("app/package.json", "{}")]);
+    let commit = repository.commit(&[("app/package.json", r#"{"dependencies": {"express": "5"}}"#)]);
     set_source(&api, &repository, "project").await;
     assert_outcome(&api, &commit, "failed", "found no command that starts the app").await;
 
