@@ -259,10 +259,16 @@ impl Project {
         dockerfile.env("NODE_ENV", "production").workdir(&self.workdir());
     }
 
-    /// Adds the image's stage, with the packages for production and what the build has left.
-    pub(crate) fn runtime_with_packages(&self, repo: &Repo<'_>, dockerfile: &mut Dockerfile) {
+    /// Adds the image's stage, with the packages for production and what the build has left. `unused` has
+    /// patterns of packages that only the build loads.
+    pub(crate) fn runtime_with_packages(
+        &self,
+        repo: &Repo<'_>,
+        dockerfile: &mut Dockerfile,
+        unused: &[&str],
+    ) {
         self.export_build(repo, dockerfile);
-        self.packages_and_runtime(repo, dockerfile, &[]);
+        self.packages_and_runtime(repo, dockerfile, &[], unused);
         dockerfile.copy_from("build", "/output", APP);
     }
 
@@ -285,6 +291,7 @@ impl Project {
         repo: &Repo<'_>,
         dockerfile: &mut Dockerfile,
         commands: &[&Command],
+        unused: &[&str],
     ) {
         let programs = self.run_time_words(repo, commands);
         let kept = self.kept_packages(repo, &programs);
@@ -293,6 +300,11 @@ impl Project {
         if development.any(|name| !kept.contains(name)) {
             dockerfile.run(&edit_manifests(WITHOUT_DEVELOPMENT, kept, &self.manifests()));
             self.run_manager(&self.repo_of(repo, ""), dockerfile, &self.manager.prune());
+        }
+        for pattern in unused {
+            let path = format!("*/node_modules/{pattern}");
+            dockerfile
+                .run(&Command::new(["find", APP, "-path", &path, "-prune", "-exec", "rm", "-rf", "{}", "+"]));
         }
         if let Some(prisma) = self.prisma(repo).filter(|prisma| prisma.is_in_packages) {
             let schemas = split(&prisma.schema).0;

@@ -128,7 +128,15 @@ impl Manager {
     pub(super) fn set_up(&self, dockerfile: &mut Dockerfile) {
         let (package, settings): (&str, &[(&str, &str)]) = match self.kind {
             Kind::Npm => return,
-            Kind::Pnpm => ("pnpm", &[("pnpm_config_verify_deps_before_run", "false")]),
+            // A build that adds a package must use the installation's store. pnpm 11 reads its own prefix only.
+            Kind::Pnpm => (
+                "pnpm",
+                &[
+                    ("pnpm_config_verify_deps_before_run", "false"),
+                    ("npm_config_store_dir", PNPM_STORE),
+                    ("pnpm_config_store_dir", PNPM_STORE),
+                ],
+            ),
             Kind::Yarn => ("yarn", &[("YARN_IGNORE_ENGINES", "true")]),
             Kind::Berry => (
                 "@yarnpkg/cli-dist",

@@ -164,7 +164,7 @@ fn plan(repo: &Repo<'_>, project: &Project, start: Option<Start>) -> Result<Plan
         project.build(repo, &mut dockerfile, &[], fallback);
         project.export_build(repo, &mut dockerfile);
     }
-    project.packages_and_runtime(repo, &mut dockerfile, &web.iter().chain(&job).collect::<Vec<_>>());
+    project.packages_and_runtime(repo, &mut dockerfile, &web.iter().chain(&job).collect::<Vec<_>>(), &[]);
     dockerfile.env("HOST", "0.0.0.0");
     if is_built {
         dockerfile.copy_from("build", "/output", APP);
