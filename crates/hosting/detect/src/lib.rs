@@ -29,6 +29,8 @@ mod static_site;
 mod stop;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod unsupported;
 mod variables;

@@ -9,6 +9,8 @@ mod package;
 mod script;
 pub(crate) mod server;
 mod source;
+#[cfg(test)]
+mod tests;
 mod version;
 pub(crate) mod workspace;
 

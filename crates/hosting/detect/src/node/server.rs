@@ -30,7 +30,12 @@ impl Start {
 
     fn is_for_development(&self) -> bool {
         let program = self.program().split(' ').next().unwrap_or_default();
-        facts::DEVELOPMENT_TOOLS.contains(&program) || facts::SITE_TOOLS.contains(&program)
+        if facts::DEVELOPMENT_TOOLS.contains(&program) || facts::SITE_TOOLS.contains(&program) {
+            return true;
+        }
+        let asks_for_it =
+            |step: &Step| ["dev", "develop", "watch", "--watch"].iter().any(|word| step.has(word));
+        !self.runs_file() && self.steps.last().is_some_and(asks_for_it)
     }
 }
 
@@ -121,15 +126,16 @@ struct Phases {
     run: Vec<Step>,
 }
 
-fn phases(mut steps: Vec<Step>) -> Phases {
+/// `has_job` is whether the app has a job that could replace a migration meant for developers.
+fn phases(mut steps: Vec<Step>, has_job: bool) -> Phases {
     let mut phases = Phases::default();
     let last = steps.pop();
     for step in steps {
         if script::is_build(&step) {
             phases.build.push(step);
-        } else if script::is_migration(&step) {
+        } else if script::is_migration(&step) && migration::is_safe(std::slice::from_ref(&step)) {
             phases.migration.push(step);
-        } else {
+        } else if !(script::is_migration(&step) && has_job) {
             phases.run.push(step);
         }
     }
@@ -147,10 +153,9 @@ fn port_in(step: &Step) -> Option<u16> {
 fn plan(repo: &Repo<'_>, project: &Project, start: Option<Start>) -> Result<Plan, Stop> {
     let package = &project.package;
     let (steps, reason) = start.map_or((Vec::new(), Reason::Option), |start| (start.steps, start.reason));
-    let Phases { build, migration, run } = phases(steps);
+    let Phases { build, migration, run } = phases(steps, project.migration(repo).is_some());
     let web = (!run.is_empty()).then(|| script::join(&run));
-    let job = (!migration.is_empty() && migration::is_safe(&migration) && project.procfile.release.is_none())
-        .then(|| script::join(&migration));
+    let job = (!migration.is_empty() && project.procfile.release.is_none()).then(|| script::join(&migration));
     let entry = run.last().and_then(Step::file).unwrap_or_default();
 
     let is_compiled =
