@@ -4,7 +4,7 @@ use super::migration::Prisma;
 use super::{Project, facts, source};
 use crate::command::quote;
 use crate::databases::{self, DATA};
-use crate::dockerfile::USER;
+use crate::dockerfile::{APP, USER};
 use crate::env_example::{self, Example, Use};
 use crate::plan::Plan;
 use crate::repo::{Repo, join, split};
@@ -205,7 +205,7 @@ impl Project {
 /// Keeps a SQLite file whose path the code fixes on a volume. SQLite follows the link, and puts its journal beside the
 /// target. A file that the repository has becomes the volume's first content.
 fn link_sqlite(plan: &mut Plan, path: &str, reason: Reason) {
-    let name = path.trim_start_matches(crate::dockerfile::APP).trim_start_matches('/').replace('/', "-");
+    let name = path.strip_prefix(APP).unwrap_or(path).trim_start_matches('/').replace('/', "-");
     let target = quote(&format!("{DATA}/{name}"));
     let directory = quote(split(path).0);
     let path = quote(path);

@@ -79,8 +79,11 @@ fn is_site(repo: &Repo<'_>, project: &Project, first: Option<&Start>) -> bool {
     }
     let Some(start) = first else { return project.procfile.workers.is_empty() };
     let has_site_tool = facts::SITE_TOOLS.iter().chain(facts::APPS).any(|tool| project.package.has(tool));
-    let is_declared = start.reason == Reason::Option || start.reason == procfile::reason(repo);
-    let listens = project.sources(repo).listener().is_some() && matches!(start.reason, Reason::Script(_));
+    // A Procfile's `npm start` says no more than the script does.
+    let is_script = start.steps.last().is_some_and(|step| step.script.is_some());
+    let is_declared =
+        start.reason == Reason::Option || (start.reason == procfile::reason(repo) && !is_script);
+    let listens = is_script && project.sources(repo).listener().is_some();
     start.is_for_development() || (has_site_tool && !is_declared && !(listens && start.runs_file()))
 }
 
