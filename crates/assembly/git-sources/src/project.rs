@@ -64,8 +64,7 @@ struct Unreadable {
 impl Unreadable {
     /// `root` is the checkout's directory, which means nothing to a user.
     fn new(error: &bundle::Error, root: &str) -> Self {
-        let errors = error.problems.iter().filter(|problem| problem.severity == compose::Severity::Error);
-        let unset = errors.filter_map(|problem| problem.unset_variable.clone()).collect();
+        let unset = error.unset_variables.iter().cloned().collect();
         Self { error: SyncError::Permanent(error.to_string().replace(root, "")), unset }
     }
 }

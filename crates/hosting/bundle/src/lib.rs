@@ -72,11 +72,19 @@ pub struct Error {
     pub hint: Option<String>,
     /// Errors and warnings in the Compose files, if those are the cause.
     pub problems: Vec<compose::Problem>,
+    /// The variables that the files or the detected app require, if their lack is the cause.
+    pub unset_variables: Box<[String]>,
 }
 
 impl Error {
     fn new(kind: Kind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), hint: None, problems: Vec::new() }
+        Self {
+            kind,
+            message: message.into(),
+            hint: None,
+            problems: Vec::new(),
+            unset_variables: Box::default(),
+        }
     }
 
     fn hint(self, hint: impl Into<String>) -> Self {
@@ -91,8 +99,9 @@ impl Error {
 impl From<Vec<compose::Problem>> for Error {
     fn from(problems: Vec<compose::Problem>) -> Self {
         let errors = problems.iter().filter(|it| it.severity == compose::Severity::Error);
+        let unset_variables = errors.clone().filter_map(|it| it.unset_variable.clone()).collect();
         let message = errors.map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        Self { problems, ..Self::new(Kind::Content, message) }
+        Self { problems, unset_variables, ..Self::new(Kind::Content, message) }
     }
 }
 

@@ -1,5 +1,5 @@
 //! The variables and secrets of previews. A project has one set for all its previews, and none of production's values is in
-//! it. A preview that lacks one stops before it is built, and says what to set.
+//! it. A preview that is known to require one stops before it is built, and says what to set.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -161,7 +161,7 @@ pub(super) async fn copy_secrets(task: &SourceTask, production: &str) -> Result<
     Ok(())
 }
 
-/// Fails if a preview's request lacks an external secret, or a variable that production gives to the same services.
+/// Fails if a preview's request lacks an external secret. Any variable that the files do not require may be optional.
 pub(crate) async fn require_inputs(work: &Work<'_>, request: &Deploy) -> Result<(), SyncError> {
     let (sources, name) = (work.sources, work.source.project());
     // The plan reports why a request is invalid.
@@ -171,27 +171,10 @@ pub(crate) async fn require_inputs(work: &Work<'_>, request: &Deploy) -> Result<
     let stored = sources.secrets(name).await?;
     let mut secrets = validated.external_secrets();
     secrets.retain(|name| is_resource_name(name) && stored.iter().all(|secret| secret.name != *name));
-    let missing = sources.missing_preview_variables(owning_project(name)).await;
-    let mut variables = BTreeSet::from_iter(missing.map_err(|error| temporary(error.detail()))?);
-    let has_run = work.attempts.synced_commit().is_some();
-    variables.retain(|name| needs(&validated.compose, name, has_run));
-    report(work, variables, secrets).await
+    report(work, BTreeSet::new(), secrets).await
 }
 
-/// Whether the services would run without a variable that they get in production. A default in the files will do.
-fn needs(compose: &compose::Project, name: &str, has_run: bool) -> bool {
-    if compose.warnings.iter().any(|warning| warning.unset_variable.as_deref() == Some(name)) {
-        return true;
-    }
-    // A preview that runs has shown that it can do without.
-    if has_run {
-        return false;
-    }
-    let lacks = |service: &compose::Service| !service.spec.container.env.contains_key(name);
-    compose.services.iter().any(|service| service.project_variables && lacks(service))
-}
-
-/// For a commit whose files cannot be read: fails if that is because they require these variables.
+/// For a commit whose files cannot be read: fails if that is because they or the detected app require these variables.
 pub(crate) async fn require_variables(work: &Work<'_>, mut unset: BTreeSet<String>) -> Result<(), SyncError> {
     // Setting one of those is not the way to give it a value.
     unset.retain(|name| !is_defined_by_muster(name));
@@ -228,30 +211,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_preview_needs_a_variable_that_has_no_default_or_that_a_service_takes_unseen() {
-        for (keys, first, later) in [
-            ("environment: {KEY: '${KEY}'}", true, true),
-            ("environment: {KEY: '${KEY:-}'}", false, false),
-            ("environment: {OTHER: x}", false, false),
-            ("x-muster: {project_variables: true}", true, false),
-            ("x-muster: {project_variables: true}, environment: {KEY: '${KEY:-test}'}", false, false),
-        ] {
-            let text = format!("services: {{web: {{image: web, {keys}}}}}");
-            let (files, none) =
-                ([compose::SourceFile { name: "compose.yaml", text: &text }], Variables::new());
-            let input = compose::Input {
-                files: &files,
-                env: &none,
-                profiles: &[],
-                project: Some("shop"),
-                env_files: &none,
-            };
-            let project = compose::parse(&input).unwrap();
-            assert_eq!(
-                (needs(&project, "KEY", false), needs(&project, "KEY", true)),
-                (first, later),
-                "{keys}"
-            );
-        }
+    fn one_command_sets_all_variables_and_each_secret_has_its_own() {
+        let lack = Lack {
+            variables: vec!["A".to_owned(), "B".to_owned()],
+            secrets: vec!["token".to_owned()],
+            ..Lack::default()
+        };
+        assert_eq!(
+            lack.commands("shop"),
+            ["muster env set shop --previews A=VALUE B=VALUE", "muster secrets set shop/token --previews"]
+        );
+        assert!(Lack::default().commands("shop").is_empty());
     }
 }

@@ -20,8 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_mins(1);
 const REMOVAL_INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
 /// How often the last comment is tried, a minute apart.
 const COMMENT_ATTEMPTS: usize = 30;
-const NEEDED: &str = "Previews get none of production's values. Set these once for all previews, and this one starts by \
-                      itself. A variable that it does not need can be empty.";
+const NEEDED: &str = "Previews get none of production's values. Set these once for all previews, and this one starts by itself.";
 const SUSPECTED: &str = "It may need variables that only production has. To set them once for all previews:";
 
 /// Whether a parent still wants this preview.

@@ -98,13 +98,12 @@ impl Project<'_> {
         } else {
             name
         };
-        Err(Error::new(
-            Kind::Content,
-            format!(
-                "the app does not start without {}; run muster env set {project} {}",
-                named.join(", "),
-                values.join(" ")
-            ),
-        ))
+        let message = format!(
+            "the app does not start without {}; run muster env set {project} {}",
+            named.join(", "),
+            values.join(" ")
+        );
+        let unset_variables = missing.iter().map(|variable| variable.name.clone()).collect();
+        Err(Error { unset_variables, ..Error::new(Kind::Content, message) })
     }
 }

@@ -163,7 +163,7 @@ async fn on_gitlab_a_preview_gets_nothing_of_production_and_leaves_nothing() {
 
 #[tokio::test]
 async fn a_preview_says_what_it_lacks_and_all_previews_share_what_is_set_once() {
-    const APP: &str = "services: {web: {image: 'web:1', secrets: [token], \
+    const APP: &str = "services: {web: {image: 'web:1', secrets: [token], environment: {STRIPE_KEY: '${STRIPE_KEY:?}'}, \
         x-muster: {project_variables: true, domains: [{name: shop.test, port: 80}]}}}\n\
         secrets: {token: {external: true}}";
     simulate();
@@ -177,6 +177,8 @@ async fn a_preview_says_what_it_lacks_and_all_previews_share_what_is_set_once() 
     };
     set_secret("shop", "bGl2ZQ==").await;
     set_variable(&api, "STRIPE_KEY", "live").await;
+    // Nothing requires it, so no preview waits for it.
+    set_variable(&api, "SENTRY_DSN", "live").await;
     set_variable(&api, "APP_URL", "${MUSTER_WEB_URL}").await;
     set_variable(&api, "SECRET_KEY", "${MUSTER_GENERATED_SECRET_KEY}").await;
     let commit = forge.commit(&[("compose.yaml", APP)]);
@@ -184,9 +186,7 @@ async fn a_preview_says_what_it_lacks_and_all_previews_share_what_is_set_once() 
     assert_outcome(&api, &commit, "synced", "").await;
 
     forge.push_request(1, false, &[("compose.yaml", &APP.replace("web:1", "web:2"))]);
-    let commands =
-        "muster env set shop --previews STRIPE_KEY=VALUE\nmuster secrets set shop/token --previews\n";
-    until_comment(&forge, commands).await;
+    until_comment(&forge, "muster env set shop --previews STRIPE_KEY=VALUE\n").await;
     let deployments = api.call("GET", "/deployments", None).await.1.to_string();
     assert!(deployments.contains("shop") && !deployments.contains("--preview-"), "{deployments}");
 
