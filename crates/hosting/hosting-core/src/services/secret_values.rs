@@ -70,7 +70,7 @@ impl SecretValues {
     }
 
     /// Adds a variable, unless its value is plain.
-    pub(crate) fn add_variable(&mut self, name: &str, value: &str) {
+    pub fn add_variable(&mut self, name: &str, value: &str) {
         if is_credential(name, value) || (!is_public_name(name) && opaque_tokens(value).next().is_some()) {
             self.add_secret(value);
         }
@@ -104,6 +104,13 @@ impl SecretValues {
         let quoted = serde_json::Value::from(text).to_string();
         let escaped = quoted[1..quoted.len() - 1].to_owned();
         self.0.extend([text.to_owned(), escaped, percent_encode(text), STANDARD_NO_PAD.encode(text)]);
+    }
+
+    /// The texts that fit on a line, for a program that replaces one after the other. A text precedes its parts.
+    pub fn lines(&self) -> Vec<&str> {
+        let mut lines = Vec::from_iter(self.0.iter().map(String::as_str).filter(|text| !text.contains('\n')));
+        lines.sort_by_key(|line| std::cmp::Reverse(line.len()));
+        lines
     }
 
     pub fn mask(&self, text: &mut String) {
