@@ -47,8 +47,21 @@ fuzz_target!(|files: Vec<(u8, &[u8])>| {
     let tree = MemoryTree(files.into_iter().map(file).collect());
     let Ok(proposal) = detect::detect(&tree, &Options::default()) else { return };
     let text = proposal.dockerfile.replace("\\\n", "");
-    let known =
-        ["", "#", "FROM", "RUN", "COPY", "ENV", "ARG", "WORKDIR", "STOPSIGNAL", "EXPOSE", "USER", "CMD"];
+    let known = [
+        "",
+        "#",
+        "FROM",
+        "RUN",
+        "COPY",
+        "ENV",
+        "ARG",
+        "WORKDIR",
+        "STOPSIGNAL",
+        "EXPOSE",
+        "USER",
+        "ENTRYPOINT",
+        "CMD",
+    ];
     let instructions: Vec<&str> = text.lines().filter_map(|line| line.split(' ').next()).collect();
     assert!(instructions.iter().all(|instruction| known.contains(instruction)), "{text}");
     assert_eq!(

@@ -125,6 +125,10 @@ impl Dockerfile {
         self.line(&format!("RUN [\"sh\", \"-c\", {script}, {}{lines}]", json!(path)))
     }
 
+    pub(crate) fn entrypoint(&mut self, command: &Command) -> &mut Self {
+        self.line(&format!("ENTRYPOINT {}", exec_form(&command.0)))
+    }
+
     pub(crate) fn stop_signal(&mut self, signal: &'static str) -> &mut Self {
         self.line(&format!("STOPSIGNAL {signal}"))
     }

@@ -78,6 +78,10 @@ pub(crate) fn finish(repo: &Repo<'_>, stack: Stack, plan: Plan) -> Result<Propos
         example.add_variables(&mut app, &plan.workdir, &plan.uses);
     }
     drop_answered(repo, &mut app);
+    // The example of `.env` may have given the data a place.
+    if databases::uses_sqlite(&app) || databases::main_engine(&app).is_some() {
+        app.unkept_data = None;
+    }
     // A static site has no code that could use anything else.
     if stack == Stack::Static {
         app.databases.clear();
@@ -87,6 +91,11 @@ pub(crate) fn finish(repo: &Repo<'_>, stack: Stack, plan: Plan) -> Result<Propos
     let Some(main) = app.web.as_ref().or(app.workers.values().next()) else { return Err(plan.without_web) };
     let mut directories: Vec<&str> = plan.writable.iter().map(String::as_str).collect();
     directories.extend(app.volumes.iter().map(|volume| volume.path.as_str()));
+    let mut ignore: Vec<String> = IGNORED.iter().map(|line| (*line).to_owned()).chain(plan.ignore).collect();
+    // It can hold a registry's token. A build with Node needs it, and removes it afterwards.
+    if !plan.versions.contains_key("node") {
+        ignore.push("**/.npmrc".to_owned());
+    }
     Ok(Proposal {
         summary: plan.summary,
         context: plan.context,
@@ -97,7 +106,7 @@ pub(crate) fn finish(repo: &Repo<'_>, stack: Stack, plan: Plan) -> Result<Propos
             app.web.is_some().then_some(plan.port),
             &main.command,
         ),
-        ignore: IGNORED.iter().map(|line| (*line).to_owned()).chain(plan.ignore).collect(),
+        ignore,
         port: plan.port,
         choices: Choices {
             stack: Some(stack),

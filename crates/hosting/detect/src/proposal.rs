@@ -38,6 +38,9 @@ pub struct App {
     pub databases: Vec<Database>,
     pub volumes: Vec<Volume>,
     pub variables: Vec<Variable>,
+    /// The sign of an embedded database that is in memory, or whose file was not found.
+    #[serde(default)]
+    pub unkept_data: Option<Reason>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

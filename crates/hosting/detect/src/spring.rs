@@ -205,6 +205,19 @@ mod tests {
     }
 
     #[test]
+    fn says_that_a_database_in_memory_is_not_kept() {
+        for (scope, settings, is_lost) in [
+            ("runtime", "", true),
+            ("test", "", false),
+            ("runtime", "spring.datasource.url=jdbc:h2:file:./data/shop", false),
+        ] {
+            let pom = format!("{POM}<groupId>com.h2database</groupId><scope>{scope}</scope></dependency>");
+            let app = propose(&[("pom.xml", &pom), (SETTINGS, settings)]).app;
+            assert_eq!(app.unkept_data.is_some(), is_lost, "{scope} {settings}");
+        }
+    }
+
+    #[test]
     fn a_plain_project_needs_a_procfile() {
         let pom = ("pom.xml", "<project/>");
         assert!(matches!(try_detect(&[pom]), Err(Stop::NoStartCommand { .. })));

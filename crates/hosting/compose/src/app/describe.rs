@@ -80,6 +80,11 @@ impl Proposed {
         for volume in &app.volumes {
             rows.push(Row::new("volume", volume.path.clone(), volume.reason.to_string()));
         }
+        if let Some(reason) = &app.unkept_data {
+            let reason = format!("{reason}; it needs a volume or a database server");
+            let row = Row::new("data", "not kept across deployments".to_owned(), reason);
+            rows.push(Row { is_note: true, ..row });
+        }
         let mut optional = Vec::new();
         for variable in app.variables.iter().filter(|variable| !variables.contains(&variable.name)) {
             let name = &variable.name;

@@ -59,6 +59,9 @@ pub(crate) fn add_data(
     storage::keep_directories(repo, plan, sources);
     if has_sqlite && !has_server {
         keep_sqlite(repo, sources, &reads, plan);
+        if plan.app.volumes.is_empty() {
+            plan.app.unkept_data = Some(Reason::dependency("SQLite"));
+        }
     }
     for read in reads.iter().filter(|read| MIGRATION_SWITCHES.contains(&read.name.as_str())) {
         plan.app.add_variable(&read.name, Value::Fixed("true".to_owned()), read.reason());

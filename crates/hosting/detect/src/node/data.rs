@@ -179,6 +179,9 @@ impl Project {
                 );
             }
         }
+        if !databases::uses_sqlite(&plan.app) {
+            plan.app.unkept_data = Some(reason.clone());
+        }
         // Apps insist on a token in production. For a file, libSQL ignores it.
         if is_libsql && databases::uses_sqlite(&plan.app) {
             for name in LIBSQL_TOKENS.iter().filter(|name| plan.uses.contains_key(**name)) {

@@ -18,6 +18,9 @@ const PRELOAD: &str = "/etc/preload.cjs";
 const LIFECYCLE: &[&str] = &["preinstall", "install", "postinstall", "prepublish", "prepare"];
 /// Where a server keeps a web app that has its own packages.
 const FRONT_ENDS: &[&str] = &["client", "frontend", "web", "ui"];
+/// The settings that can hold a registry's credentials, and words that mark those.
+const REGISTRY_SETTINGS: &[&str] = &[".npmrc", ".yarnrc", ".yarnrc.yml", "bunfig.toml"];
+const CREDENTIAL_WORDS: &[&str] = &["auth", "token", "password"];
 /// Deletes the manifests' own lifecycle scripts, which need the sources, and the demands for exact versions of tools.
 const WITHOUT_SCRIPTS: &str =
     "delete p.engines; delete p.devEngines; for (const name of names) if (p.scripts) delete p.scripts[name];";
@@ -45,7 +48,36 @@ fn manifest_files(repo: &Repo<'_>, manager: &Manager) -> Vec<&'static str> {
     [package::FILE].into_iter().chain(manager.lock).chain(settings).collect()
 }
 
+fn has_credentials(settings: &str) -> bool {
+    let settings = settings.to_ascii_lowercase();
+    let mut authorities = settings.split("://").skip(1).filter_map(|rest| rest.split(['/', '\n']).next());
+    CREDENTIAL_WORDS.iter().any(|word| settings.contains(word)) || authorities.any(|text| text.contains('@'))
+}
+
 impl Project {
+    /// The paths in the image of the settings with a registry's credentials, which only an installation needs.
+    pub(super) fn credential_files(&self, repo: &Repo<'_>) -> BTreeSet<String> {
+        let root = self.repo_of(repo, "");
+        let front_ends = FRONT_ENDS.iter().filter_map(|directory| join(&self.member, directory));
+        let mut files = BTreeSet::new();
+        for directory in self.all_packages().map(|(directory, _)| directory.to_owned()).chain(front_ends) {
+            for path in REGISTRY_SETTINGS.iter().filter_map(|name| join(&directory, name)) {
+                if root.has(&path) && root.source(&path).is_none_or(|text| has_credentials(&text)) {
+                    files.insert(in_image(&path));
+                }
+            }
+        }
+        files
+    }
+
+    /// For a stage that the image copies from. In the image's own stage, a layer would keep the files.
+    fn remove_credentials(&self, repo: &Repo<'_>, dockerfile: &mut Dockerfile) {
+        let files = self.credential_files(repo);
+        if !files.is_empty() {
+            dockerfile.run(&Command::new(["rm", "-f"].into_iter().chain(files.iter().map(String::as_str))));
+        }
+    }
+
     fn all_packages(&self) -> impl Iterator<Item = (&str, &Package)> {
         let members = self.workspace.members.iter().map(|(directory, package)| (directory.as_str(), package));
         [("", &self.workspace.root)].into_iter().chain(members)
@@ -248,14 +280,17 @@ impl Project {
         if let Some(command) = self.build_command(repo, fallback) {
             dockerfile.run_with_variables(caches, &command);
         }
+        self.remove_credentials(repo, dockerfile);
     }
 
     /// Starts the image's stage, with Node and none of the app.
     pub(crate) fn runtime(&self, dockerfile: &mut Dockerfile) {
         dockerfile.stage(&self.slim_image(), "app").apt_install(self.system_packages());
+        // A variable of the container would replace one of the image.
+        let script = format!("export NODE_OPTIONS=\"--require {PRELOAD} $NODE_OPTIONS\"; exec \"$@\"");
         dockerfile
             .write_file(PRELOAD, include_str!("preload.cjs"))
-            .env("NODE_OPTIONS", &format!("--require {PRELOAD}"));
+            .entrypoint(&Command::new(["sh", "-c", &script, "sh"]));
         dockerfile.env("NODE_ENV", "production").workdir(&self.workdir());
     }
 
@@ -315,6 +350,7 @@ impl Project {
             }
             dockerfile.workdir(&in_image(&prisma.directory)).run(&prisma.generate());
         }
+        self.remove_credentials(repo, dockerfile);
         self.runtime(dockerfile);
         if programs.contains(self.manager.program()) {
             self.manager.set_up(dockerfile);

@@ -167,14 +167,16 @@ fn plan(repo: &Repo<'_>, project: &Project, start: Option<Start>) -> Result<Plan
         (!build.is_empty()).then(|| script::join(&build)).or(is_compiled.then(|| Command::new(["tsc"])));
     let is_built =
         project.build_command(repo, fallback.clone()).is_some() || !project.preparation(repo).is_empty();
+    // Credentials must be removed on the way from the context to the image.
+    let has_build_stage = is_built || !project.credential_files(repo).is_empty();
     let mut dockerfile = project.install(repo)?;
-    if is_built {
+    if has_build_stage {
         project.build(repo, &mut dockerfile, &[], fallback);
         project.export_build(repo, &mut dockerfile);
     }
     project.packages_and_runtime(repo, &mut dockerfile, &web.iter().chain(&job).collect::<Vec<_>>(), &[]);
     dockerfile.env("HOST", "0.0.0.0");
-    if is_built {
+    if has_build_stage {
         dockerfile.copy_from("build", "/output", APP);
     } else {
         dockerfile.copy(&["."], APP);

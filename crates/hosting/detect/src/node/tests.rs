@@ -393,3 +393,34 @@ fn workspace_has_one_app_or_asks() {
     let stored = Options { choices: proposal.choices.clone(), ..Options::default() };
     assert_eq!(crate::detect(&MemoryTree::new(&files), &stored).unwrap().choices, proposal.choices);
 }
+
+#[test]
+fn registry_credentials_reach_the_installation_but_not_the_image() {
+    for settings in ["//registry.test/:_authToken=abc", "registry=https://me:abc@registry.test/"] {
+        let proposal = app(&json!({}), &[(".npmrc", settings)]);
+        assert!(stage(&proposal, "install").contains(".npmrc"));
+        assert!(!proposal.ignore.iter().any(|line| line.contains(".npmrc")));
+        for name in ["build", "packages"] {
+            assert!(stage(&proposal, name).contains(r#"RUN ["rm", "-f", "/app/.npmrc"]"#), "{name}");
+        }
+        let mut copies = stage(&proposal, "app").lines().filter(|line| line.starts_with("COPY"));
+        assert!(copies.all(|line| line.starts_with("COPY --from=")));
+    }
+    let without_node = crate::testing::propose(&[("index.html", "")]);
+    assert!(without_node.ignore.contains(&"**/.npmrc".to_owned()));
+}
+
+#[test]
+fn own_node_options_join_the_preload() {
+    let proposal = app(&json!({}), &[]);
+    let entrypoint = stage(&proposal, "app").lines().find(|line| line.starts_with("ENTRYPOINT")).unwrap();
+    assert!(entrypoint.contains("--require /etc/preload.cjs $NODE_OPTIONS"), "{entrypoint}");
+}
+
+#[test]
+fn sqlite_file_with_a_computed_path_is_said_not_to_be_kept() {
+    let manifest = json!({"dependencies": {"sqlite3": "5"}});
+    for (code, is_lost) in [("new Database(locate())", true), ("new Database('app.db')", false)] {
+        assert_eq!(app(&manifest, &[("store.js", code)]).app.unkept_data.is_some(), is_lost, "{code}");
+    }
+}

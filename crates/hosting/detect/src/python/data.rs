@@ -143,7 +143,13 @@ fn add_sqlite(project: &Project<'_>, reads: &[Read], plan: &mut Plan) {
         plan.app.add_volume(DATA, read.reason());
         return;
     }
-    for (path, line) in storage::sqlite_files(sources) {
+    let files = storage::sqlite_files(sources);
+    if files.is_empty() {
+        let opens =
+            sources.lines().find(|line| line.has_any(&["sqlite3.connect(", "sqlite.connect(", "sqlite://"]));
+        plan.app.unkept_data = opens.map(|line| line.reason(repo));
+    }
+    for (path, line) in files {
         let is_computed = line.has_any(&["join(", " / ", "{"]);
         // Flask-SQLAlchemy 3 resolves a relative path in the instance folder.
         let is_instance = manifest.has("flask-sqlalchemy")

@@ -30,6 +30,14 @@ const STARTERS: &[(&str, Engine, &[&str])] = &[
     ("spring-boot-starter-data-redis", Engine::Redis, &["SPRING_DATA_REDIS_URL", "SPRING_REDIS_URL"]),
     ("spring-boot-starter-data-mongodb", Engine::Mongodb, &["SPRING_MONGODB_URI", "SPRING_DATA_MONGODB_URI"]),
 ];
+/// Databases that run inside the app, by how Maven and Gradle name them.
+const EMBEDDED: &[(&str, &str)] = &[
+    ("com.h2database", "H2"),
+    ("org.hsqldb", "HSQLDB"),
+    ("org.apache.derby", "Derby"),
+    ("org.xerial:sqlite-jdbc", "SQLite"),
+    (">sqlite-jdbc<", "SQLite"),
+];
 const PRODUCTION_PROFILES: &[&str] = &["prod", "production"];
 
 pub(super) fn apply(repo: &Repo<'_>, boot: &Boot, plan: &mut Plan) -> Result<(), Stop> {
@@ -59,6 +67,8 @@ pub(super) fn apply(repo: &Repo<'_>, boot: &Boot, plan: &mut Plan) -> Result<(),
         && let Some(directory) = join("", split(path).0).filter(|directory| !directory.is_empty())
     {
         plan.app.add_volume(&format!("{APP}/{directory}"), Reason::file(repo.path(&source.path)));
+    } else {
+        plan.app.unkept_data = embedded_database(&boot.build).map(Reason::dependency);
     }
     for (starter, engine, names) in STARTERS.iter().filter(|(starter, ..)| boot.build.contains(starter)) {
         plan.app.add_database(*engine, Reason::dependency(*starter));
@@ -68,6 +78,13 @@ pub(super) fn apply(repo: &Repo<'_>, boot: &Boot, plan: &mut Plan) -> Result<(),
         variables::connect(&mut plan.app, &reads, *engine, &DatabaseValue::Url);
     }
     variables::add_rest(repo, plan, &reads)
+}
+
+fn embedded_database(build: &str) -> Option<&'static str> {
+    let end = if build.contains("</dependency>") { "</dependency>" } else { "\n" };
+    let is_for_tests = |entry: &str| entry.contains(">test<") || entry.trim_start().starts_with("test");
+    let has = |name: &str| build.split(end).any(|entry| entry.contains(name) && !is_for_tests(entry));
+    EMBEDDED.iter().find(|(name, _)| has(name)).map(|(_, title)| *title)
 }
 
 /// The profile of a file such as `application-prod.yml`.
