@@ -8,7 +8,7 @@ mod proposed;
 mod proposed_file;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use detect::VARIABLES_SECRET;
 use hosting_model::ImageRef;
@@ -185,7 +185,8 @@ impl Settings {
         for database in &self.databases {
             lines.connect(*database);
         }
-        Generated { text: self.write(&[(self.service_name(), lines)], &self.databases, &[]), warnings }
+        let text = self.write(&[(self.service_name(), lines)], &self.databases, &[], &BTreeMap::new());
+        Generated { text, warnings }
     }
 
     /// A file that adds the domain, the databases and the volumes to the files of `input`. `image_port` finds the port of
@@ -246,7 +247,8 @@ impl Settings {
             }
             changed.push((client.name.as_str(), lines));
         }
-        let text = if is_empty { String::new() } else { self.write(&changed, &added, &networks) };
+        let text =
+            if is_empty { String::new() } else { self.write(&changed, &added, &networks, &BTreeMap::new()) };
         Ok(Generated { text, warnings })
     }
 
@@ -280,7 +282,7 @@ impl Settings {
             return Ok(Generated::default());
         }
         servers.insert(0, (client.name.as_str(), lines));
-        Ok(Generated { text: self.write(&servers, &[], &[]), warnings: Vec::new() })
+        Ok(Generated { text: self.write(&servers, &[], &[], &BTreeMap::new()), warnings: Vec::new() })
     }
 
     fn service_name(&self) -> &str {
@@ -355,8 +357,14 @@ impl Settings {
         Ok(Some(own.chain([json!({ "name": new.to_string(), "port": new.port })]).collect()))
     }
 
-    /// The services, followed by the databases that this file defines.
-    fn write(&self, services: &[(&str, Lines)], databases: &[AppDatabase], networks: &[&str]) -> String {
+    /// The services, followed by the databases that this file defines. `images` replace their default ones.
+    fn write(
+        &self,
+        services: &[(&str, Lines)],
+        databases: &[AppDatabase],
+        networks: &[&str],
+        images: &BTreeMap<String, String>,
+    ) -> String {
         let blocks: Vec<String> = services.iter().map(|(name, lines)| lines.text(name)).collect();
         let mut text = format!("services:\n{}", blocks.join("\n"));
         let mut volumes: Vec<String> = Vec::new();
@@ -365,7 +373,7 @@ impl Settings {
                 volumes.push(volume.clone());
             }
         }
-        text.extend(databases.iter().map(|database| self.database_service(*database, networks)));
+        text.extend(databases.iter().map(|database| self.database_service(*database, networks, images)));
         volumes.extend(databases.iter().map(|database| format!("{}-data", database.name())));
         if !volumes.is_empty() {
             text.push_str("\nvolumes:\n");
@@ -386,9 +394,17 @@ impl Settings {
         }
     }
 
-    fn database_service(&self, database: AppDatabase, networks: &[&str]) -> String {
+    fn database_service(
+        &self,
+        database: AppDatabase,
+        networks: &[&str],
+        images: &BTreeMap<String, String>,
+    ) -> String {
         let name = database.name();
-        let keys = database.service_keys;
+        let keys = match images.get(name).filter(|image| image.as_str() != database.image()) {
+            Some(image) => database.service_keys.replacen(database.image(), &quote(&json!(image)), 1),
+            None => database.service_keys.to_owned(),
+        };
         let networks = match networks {
             [] | ["default"] => String::new(),
             _ => format!("    networks: {}\n", quote(&json!(networks))),

@@ -285,3 +285,70 @@ fn a_path_of_the_tree_is_found_from_the_directory_that_is_deployed() {
     let paths = ["", "apps/web", "apps/web/a", "apps/api"].map(|path| place.relative(path));
     assert_eq!(paths, ["../..", ".", "a", "../api"]);
 }
+
+#[test]
+fn a_database_keeps_the_image_that_it_began_with() {
+    let mut site = Site::new(&[("package.json", PACKAGE), ("Procfile", PROCFILE)]);
+    site.deploy().unwrap();
+    site.edit_record(|record| {
+        let stored =
+            record.proposed.database_images.insert("postgres".to_owned(), "postgres:18.0".to_owned());
+        assert_eq!(stored.as_deref(), Some("postgres:18"));
+    });
+    for package in [PACKAGE, WITHOUT_DRIVER] {
+        site.write("package.json", package);
+        let image = site.deploy().unwrap().services["postgres"].spec.container.image.to_string();
+        assert!(image.ends_with("postgres:18.0"), "{image}");
+    }
+}
+
+#[test]
+fn a_fixed_value_stays_text_and_an_app_without_a_domain_takes_any_host() {
+    let mut site = Site::new(&[("package.json", WITHOUT_DRIVER), ("Procfile", PROCFILE)]);
+    site.deploy().unwrap();
+    let fixed = |text: &str| detect::Value::Fixed(text.to_owned());
+    let cases = [
+        ("HOSTS", detect::Value::OwnHosts, "*"),
+        ("PRICE", fixed("$HOME 5$"), "$HOME 5$"),
+        ("TEMPLATE", fixed("db://${DB_HOST}/a"), "db://${DB_HOST}/a"),
+    ];
+    site.edit_record(|record| {
+        let app = &mut record.detection.as_mut().unwrap().proposal.app;
+        for (name, value, _) in cases.clone() {
+            app.variables.push(detect::Variable {
+                name: name.to_owned(),
+                value,
+                reason: detect::Reason::Option,
+            });
+        }
+    });
+    let deployed = site.deploy().unwrap();
+    for (name, _, expected) in cases {
+        assert_eq!(deployed.services["worker"].spec.container.env[name], expected);
+    }
+}
+
+#[test]
+fn a_variable_that_the_app_needs_is_named_apart_from_the_message() {
+    let code = "if (!process.env.MAPS_KEY) throw new Error()\napp.listen(process.env.PORT)";
+    let mut site = Site::new(&[("package.json", WITHOUT_DRIVER), ("server.js", code)]);
+    assert_eq!(site.deploy().err().unwrap().unset_variables.to_vec(), ["MAPS_KEY"]);
+}
+
+#[test]
+fn data_that_is_not_kept_is_among_the_reasons() {
+    let package = r#"{"dependencies": {"express": "5", "sqlite3": "5"}}"#;
+    let deployed = Site::new(&[("package.json", package), ("Procfile", PROCFILE)]).deploy().unwrap();
+    assert!(deployed.text.contains("not kept across deployments"), "{}", deployed.text);
+}
+
+#[test]
+fn a_spring_apps_own_mysql_url_is_not_replaced() {
+    let pom = "<artifactId>spring-boot-maven-plugin</artifactId><artifactId>mysql-connector-j</artifactId>";
+    let mut site = Site::new(&[("pom.xml", pom), ("src/main/resources/application.properties", "")]);
+    site.variables.insert("SPRING_DATASOURCE_URL".to_owned(), "jdbc:mysql://db.test/shop".to_owned());
+    let deployed = site.deploy().unwrap();
+    assert_eq!(names(&deployed), ["web"]);
+    // The server passes the project's value only if the file has none.
+    assert!(!deployed.services["web"].spec.container.env.contains_key("SPRING_DATASOURCE_URL"));
+}

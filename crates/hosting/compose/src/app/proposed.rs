@@ -116,6 +116,8 @@ pub struct Proposed {
     /// The variables that become part of the image.
     pub build_arguments: Vec<String>,
     pub app: App,
+    /// The image that each database began with, by name.
+    pub database_images: BTreeMap<String, String>,
     /// The databases that an override file defines, by name.
     pub added: BTreeSet<String>,
     /// The databases that are left out, each with the project variable that names another server.
@@ -135,6 +137,7 @@ impl Proposed {
     /// Fits what was found to the project. Returns a warning for each database or volume that only stays for its data.
     pub fn merge(&mut self, project: &Circumstances<'_>) -> Vec<String> {
         let mut warnings = self.merge_databases(project);
+        self.keep_images(project.earlier);
         for volume in &project.earlier.app.volumes {
             if self.app.volumes.iter().any(|found| found.path == volume.path) {
                 continue;
@@ -157,6 +160,16 @@ impl Proposed {
         };
         self.app.variables.retain(|variable| !is_connection(&variable.name));
         warnings
+    }
+
+    /// Another version of a database may not open its data.
+    fn keep_images(&mut self, earlier: &Self) {
+        for database in &self.app.databases {
+            let name = service_name(database.engine);
+            let Some(new) = AppDatabase::named(name).filter(|_| !self.added.contains(name)) else { continue };
+            let image = earlier.database_images.get(name).map_or(new.image(), String::as_str);
+            self.database_images.insert(name.to_owned(), image.to_owned());
+        }
     }
 
     /// Keeps the variables that data depends on: a secret may encrypt it, and a path leads to its volume.
@@ -198,8 +211,9 @@ impl Proposed {
         for database in found {
             let name = service_name(database.engine);
             if !self.added.contains(name) {
-                if let Some(variable) = names_other_server(&database, project.variables) {
-                    self.external.insert(name.to_owned(), variable.clone());
+                if let Some(variable) = names_other_server(&database, &self.app, project.variables) {
+                    self.app.variables.retain(|found| found.name != variable);
+                    self.external.insert(name.to_owned(), variable);
                     continue;
                 }
                 if let Some((variable, rival)) = self.rival_of(&database, project.added) {
@@ -264,12 +278,14 @@ fn stays(what: &str) -> String {
 }
 
 /// The project variable by which the app finds such a database elsewhere.
-fn names_other_server<'a>(
-    database: &'a Database,
+fn names_other_server(
+    database: &Database,
+    app: &App,
     variables: &BTreeMap<String, String>,
-) -> Option<&'a String> {
+) -> Option<String> {
     // The first three come from a developer's `.env`, and lead nowhere in a container.
     const NOT_ELSEWHERE: [&str; 4] = ["localhost", "127.0.0.1", "[::1]", "${MUSTER_"];
+    let mut names = Vec::new();
     for (name, part) in &database.variables {
         let is_address = matches!(
             part,
@@ -278,12 +294,23 @@ fn names_other_server<'a>(
                 | DatabaseValue::JdbcUrl
                 | DatabaseValue::Host
         );
-        let Some(value) = variables.get(name).filter(|value| is_address && !value.is_empty()) else {
+        if !is_address {
             continue;
-        };
+        }
+        names.push(name);
+        // Spring puts a URL together from other variables.
+        let reference = format!("${{{name}}}");
+        for variable in &app.variables {
+            if matches!(&variable.value, Value::Fixed(text) if text.contains(&reference)) {
+                names.push(&variable.name);
+            }
+        }
+    }
+    for name in names {
+        let Some(value) = variables.get(name).filter(|value| !value.is_empty()) else { continue };
         let address = value.rsplit('@').next().unwrap_or(value);
         if !NOT_ELSEWHERE.iter().any(|text| address.contains(text)) {
-            return Some(name);
+            return Some(name.clone());
         }
     }
     None

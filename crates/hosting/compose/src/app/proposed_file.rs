@@ -78,7 +78,7 @@ impl Settings {
                 first.extension.push(format!("backup: {}", self.backup()));
             }
         }
-        Ok(Generated { text: self.write(&services, &defined, &[]), warnings })
+        Ok(Generated { text: self.write(&services, &defined, &[], &proposed.database_images), warnings })
     }
 
     /// The databases whose services the file defines.

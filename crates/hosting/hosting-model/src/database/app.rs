@@ -61,6 +61,12 @@ impl AppDatabase {
         self.engine.as_str()
     }
 
+    /// The image that a new one gets.
+    pub fn image(self) -> &'static str {
+        let mut keys = self.service_keys.lines();
+        keys.find_map(|line| line.trim_start().strip_prefix("image: ")).unwrap_or_default()
+    }
+
     /// The project variable that holds its password. The prefix keeps it from overriding one in a project's `.env`.
     pub fn password_variable(self) -> String {
         format!("MUSTER_{}_PASSWORD", self.name().to_ascii_uppercase())
