@@ -180,7 +180,7 @@ fn assert_text_stays_text(dockerfile: &str) {
         let (instruction, rest) = line.split_once(' ').unwrap();
         let json = || serde_json::from_str::<Vec<String>>(&rest[rest.find('[').unwrap()..]).unwrap();
         let expanded = match instruction {
-            "RUN" | "CMD" => {
+            "RUN" | "ENTRYPOINT" | "CMD" => {
                 assert!(rest.starts_with("apt-get") || !json().is_empty(), "{line}");
                 continue;
             }
