@@ -121,13 +121,19 @@ fn unproven_successors<'a>(claim: &Claim<'a>) -> Vec<&'a Replica> {
     }
     project
         .replicas_of(&service.id)
-        .filter(|replica| replica.phase == Phase::Starting && replica.is_ready() && has_loaded(replica))
+        .filter(|replica| {
+            replica.phase == Phase::Starting && replica.is_ready() && has_loaded(claim, replica)
+        })
         .collect()
 }
 
 /// Many servers open their port before their app can answer. Held requests must not be spent on that.
-fn has_loaded(replica: &Replica) -> bool {
-    replica.probes().any(|result| !is_still_starting(result))
+fn has_loaded(claim: &Claim<'_>, replica: &Replica) -> bool {
+    let deployment = claim.project.deployment.as_ref();
+    let before = deployment.and_then(|deployment| deployment.watch.baselines.get(&claim.domain.to_string()));
+    // Otherwise no answer may ever come, as from a host that runs no probes.
+    let expects_answer = before.is_some_and(|before| before.answered);
+    !expects_answer || replica.probes().any(|result| !is_still_starting(result))
 }
 
 /// A replica is reached on the port of its own release.
@@ -193,11 +199,20 @@ pub fn share_domain(one: &ServiceSpec, other: &ServiceSpec) -> bool {
 }
 
 /// Whether a draining replica keeps running while an ingress host routes to it.
-pub(crate) fn awaits_release(snapshot: &ProjectSnapshot, replica: &Replica, now: RunningTime) -> bool {
+pub(crate) fn awaits_release(
+    snapshot: &ProjectSnapshot,
+    replica: &Replica,
+    holds_requests: bool,
+    now: RunningTime,
+) -> bool {
     if snapshot.replicas.iter().any(|other| takes_requests_of(snapshot, other, replica)) {
         return now < replica.phase_since.after(RELEASE_TIMEOUT);
     }
-    // A host that does not hold requests yet would send them to a stopped container.
+    // An ingress that cannot hold requests answers 503 until a replacement runs, so waiting would lengthen its outage.
+    if !holds_requests {
+        return false;
+    }
+    // A host that has not got the hold yet would send requests to a stopped container.
     let is_replaced =
         snapshot.service_of(replica).is_some_and(|service| is_in_planned_gap(snapshot, service));
     is_replaced && now < replica.phase_since.after(LAST_RELEASE_TIMEOUT)

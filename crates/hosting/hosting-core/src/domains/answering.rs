@@ -60,6 +60,7 @@ impl Ingress {
             probing: self.probing(snapshot, project),
             hosts: self.awaited_routes(snapshot, project, topology),
             undrained: self.undrained(snapshot, project),
+            holds_requests: self.holds_requests(snapshot),
             canaries: canaries.map(|it| (it.id(), self.canary_traffic(snapshot, &it.id()))).collect(),
         }
     }
@@ -81,6 +82,12 @@ impl Ingress {
             }
         }
         traffic
+    }
+
+    fn holds_requests(&self, snapshot: &Snapshot) -> bool {
+        let reports = lock(&self.reports);
+        let mut reachable = snapshot.hosts.iter().filter(|host| snapshot.is_reachable(&host.id));
+        reachable.all(|host| reports.get(&host.id).is_some_and(|status| status.holds_requests))
     }
 
     /// The draining replicas that a reachable host still routes to. A host that has not reported may use any replica.

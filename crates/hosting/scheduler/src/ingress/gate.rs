@@ -43,6 +43,8 @@ pub struct IngressFacts<'a> {
     pub hosts: Vec<IngressView<'a>>,
     /// For each draining replica that is still routed to, the name of such a host.
     pub undrained: BTreeMap<&'a ReplicaId, &'a str>,
+    /// Whether every reachable ingress host has reported that it can hold requests.
+    pub holds_requests: bool,
     /// By `Canary::id`.
     pub canaries: BTreeMap<String, StageTraffic>,
 }

@@ -100,7 +100,7 @@ impl ServiceContext<'_> {
         if replica.phase == Phase::Draining
             && let Some(facts) = &self.updater.observed.ingress
             && let Some(host) = facts.undrained.get(&replica.id)
-            && ingress::awaits_release(self.snapshot, replica, self.now)
+            && ingress::awaits_release(self.snapshot, replica, facts.holds_requests, self.now)
         {
             let description = format!("the ingress on {host} to drain replica {}", replica.number);
             step.pending_reasons.insert(replica.service_id.clone(), description);

@@ -13,7 +13,13 @@ use scheduler::{Change, Decision, HostView, Input, Observed};
 pub(crate) fn no_ingress(project: &ProjectSnapshot) -> IngressFacts<'_> {
     let domains = ProjectDomains { project, manual: &[], rules: &[] };
     let probing = Probing { domains, hosts: BTreeSet::new() };
-    IngressFacts { probing, hosts: Vec::new(), undrained: BTreeMap::new(), canaries: BTreeMap::new() }
+    IngressFacts {
+        probing,
+        hosts: Vec::new(),
+        undrained: BTreeMap::new(),
+        holds_requests: true,
+        canaries: BTreeMap::new(),
+    }
 }
 
 /// Supplies the inputs that `observed` lacks.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use host_proto::desired::Domain;
 use hosting_model::hosting::DeploymentState::{Done, RolledBack};
+use hosting_model::hosting::Phase;
 use hosting_model::hosting::ingress::Domains;
 use hosting_model::service::Order;
 
@@ -62,6 +63,21 @@ fn a_release_that_never_loads_gets_no_request_and_the_hold_lasts_through_its_rol
     site.sim.deploy(&[("web", web("web:2"))]);
     assert_eq!(outcomes(&mut site), ["web:1", "held", "web:1"]);
     assert_eq!(site.sim.state(), RolledBack);
+}
+
+#[test]
+fn the_last_replica_waits_for_its_release_only_where_requests_are_held() {
+    for holds_requests in [true, false] {
+        let mut site = established();
+        site.sim.deploy(&[("web", web("web:2"))]);
+        while site.sim.images_in("web", Phase::Draining).is_empty() {
+            assert!(site.sim.is_deploying());
+            site.run_for(1);
+        }
+        site.keep_requests_open(holds_requests);
+        site.run_for(5);
+        assert_eq!(!site.sim.images_in("web", Phase::Draining).is_empty(), holds_requests);
+    }
 }
 
 #[test]

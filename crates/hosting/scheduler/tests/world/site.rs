@@ -36,6 +36,8 @@ pub(crate) struct Site {
     pub(crate) hanging_image: Option<&'static str>,
     pub(crate) unhealthy_image: Option<&'static str>,
     pub(crate) failed_requests: u64,
+    /// Set while the ingress releases no replica. Says whether it can hold requests.
+    busy_ingress_holds: Option<bool>,
     unreported: Requests,
     probes: BTreeMap<ReplicaId, Probe>,
 }
@@ -60,6 +62,7 @@ impl Site {
             hanging_image: None,
             unhealthy_image: None,
             failed_requests: 0,
+            busy_ingress_holds: None,
             unreported: Requests::default(),
             probes: BTreeMap::new(),
         }
@@ -77,12 +80,25 @@ impl Site {
         }
     }
 
+    /// From now on, only the ingress uses the replicas that drain.
+    pub(crate) fn keep_requests_open(&mut self, holds_requests: bool) {
+        self.busy_ingress_holds = Some(holds_requests);
+        let sim = &mut self.sim;
+        let draining = sim.snapshot.replicas.iter().filter(|replica| replica.phase == Phase::Draining);
+        sim.host.drained = draining.map(|replica| (replica.id.clone(), RunningTime(sim.now))).collect();
+    }
+
     /// Applies decisions up to the updater's next step.
     fn step_deployment(&mut self) {
         let sim = &mut self.sim;
         for _ in 0..16 {
             let mut observed = sim.observed();
-            observed.ingress.as_mut().unwrap().probing.hosts.insert(&sim.host.host.id);
+            let ingress = observed.ingress.as_mut().unwrap();
+            ingress.probing.hosts.insert(&sim.host.host.id);
+            if let Some(holds_requests) = self.busy_ingress_holds {
+                ingress.undrained.extend(sim.snapshot.replicas.iter().map(|replica| (&replica.id, "h1")));
+                ingress.holds_requests = holds_requests;
+            }
             let hosts = observed.hosts;
             let decision = controller::decide(&sim.snapshot, observed, hosts, RunningTime(sim.now));
             let is_last = !matches!(decision, Decision::Judge(..));
