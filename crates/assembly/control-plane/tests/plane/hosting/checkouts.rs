@@ -166,15 +166,15 @@ fn a_directory_from_git_belongs_to_the_user_who_writes_to_it() {
 }
 
 #[test]
-fn an_added_volume_that_the_apps_user_cannot_write_to_is_named() {
+fn an_added_volume_needs_no_chown_because_its_host_gives_it_to_the_apps_user() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().canonicalize().unwrap();
     let app = bundle::AppSettings { volumes: vec!["/app/uploads".to_owned()], ..Default::default() };
     let options = Options { app, project: Some("app".to_owned()), ..Options::default() };
-    for (lines, is_named) in [("USER node", true), ("COPY --chown=node . .\nUSER node", false), ("", false)] {
+    for lines in ["USER node", "COPY --chown=node . .\nUSER node", ""] {
         fs::write(root.join("Dockerfile"), format!("FROM node\nEXPOSE 3000\n{lines}")).unwrap();
         let origin = Origin::Checkout(root.clone());
         let sources = Project::open(&origin, &root, &options).unwrap().read(BTreeMap::new()).unwrap();
-        assert_eq!(sources.warnings.concat().contains("chown node /app/uploads"), is_named, "{lines}");
+        assert!(!sources.warnings.concat().contains("chown"), "{lines}");
     }
 }
