@@ -66,7 +66,9 @@ async fn run(args: RollbackArgs, global: &Global) -> Result<(), Failure> {
         return Ok(());
     }
     request.undoes = plan.undoes;
-    let started = client.apply(&Change::roll_back_project(project, &request)).await?;
-    sources::offer_pause(&client, project, pause, confirmation).await?;
+    let started: Option<_> = client.apply(&Change::roll_back_project(project, &request)).await?;
+    if pause || started.is_some() {
+        sources::offer_pause(&client, project, pause, confirmation).await?;
+    }
     deployments::finish(&client, output.format, started, "nothing to roll back", limit).await
 }

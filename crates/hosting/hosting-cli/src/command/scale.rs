@@ -84,8 +84,10 @@ pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<
     }
     // Another deployment may have changed the default target since the plan was shown.
     let target = plan.services.first().and_then(|it| it.release).or(args.to);
-    let started = client.apply(&change(target)).await?;
-    super::sources::offer_pause(&client, project, args.pause, args.confirmation).await?;
+    let started: Option<_> = client.apply(&change(target)).await?;
+    if args.pause || started.is_some() {
+        super::sources::offer_pause(&client, project, args.pause, args.confirmation).await?;
+    }
     let unchanged_message = format!("{project}/{name} already runs that release");
     deployments::finish(&client, args.output.format, started, &unchanged_message, limit).await
 }
