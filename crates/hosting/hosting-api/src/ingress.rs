@@ -66,6 +66,16 @@ pub struct Domain {
     /// Whether it works, the worst first.
     #[serde(default)]
     pub conditions: Vec<api_base::status::Condition>,
+    /// Just after it was added: why the variables that refer to its service's address have their old values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// Response of `DELETE /domains/{name}`, if something is left to do.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RemovedDomain {
+    /// Why the variables that refer to its service's address have their old values.
+    pub warning: String,
 }
 
 impl Domain {

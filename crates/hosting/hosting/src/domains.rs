@@ -10,9 +10,10 @@ mod views;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
 use hosting_api::ingress::{
     CertificateUpload, Domain, DomainCertificate, DomainCertificateList, DomainList, Ingress, IngressChange,
-    NewDomain,
+    NewDomain, RemovedDomain,
 };
 use hosting_core::domains::conflicts::IngressConflict;
 use hosting_core::domains::{Changes, certificates, conflicts};
@@ -147,10 +148,10 @@ pub(super) async fn add_domain(
         extend_changes(rows, &new, (vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
     };
     context.services.ingress.update(decide).await?;
-    follow_domains(context, caller, &body.project).await?;
+    let warning = follow_domains(context, caller, &body.project).await;
     let snapshot = context.services.ingress.snapshot().await?;
     let added = views::domains(context, &snapshot).into_iter().find(|item| item.id() == new.to_string());
-    Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
+    Ok((StatusCode::CREATED, Json(Domain { warning, ..added.ok_or_else(missing)? })))
 }
 
 async fn check_hosts(
@@ -203,13 +204,14 @@ fn domain_from_request(
 #[utoipa::path(delete, path = "/domains/{name}", operation_id = "remove_domain", tag = "ingress",
     params(("name" = String, Path, description = "The DNS name."),
         ("path" = Option<String>, Query, description = "The path prefix, if the domain has one.")),
-    responses((status = NO_CONTENT, description = "Removed. Its certificate is kept until it expires.")))]
+    responses((status = NO_CONTENT, description = "Removed. Its certificate is kept until it expires."),
+        (status = OK, description = "Removed, but variables still refer to it.", body = RemovedDomain)))]
 async fn remove(
     State(context): State<Context>,
     caller: Caller,
     PathParam(name): PathParam,
     query: Parameters,
-) -> Result<StatusCode, ApiError> {
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let old = parse(&name, query.only(&["path"])?.get("path")).map_err(|_| domain_not_found(&name))?;
     let mut project = None;
@@ -230,10 +232,12 @@ async fn remove(
         Ok((vec![IngressWrite::RemoveDomain(old.clone())], Some(entry)))
     };
     context.services.ingress.update(decide).await?;
-    if let Some(project) = project {
-        follow_domains(&context, &caller, &project).await?;
+    if let Some(project) = project
+        && let Some(warning) = follow_domains(&context, &caller, &project).await
+    {
+        return Ok(Json(RemovedDomain { warning }).into_response());
     }
-    Ok(StatusCode::NO_CONTENT)
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Retries a failed certificate order now, if the CA's rate limits allow. Requires the operator role.

@@ -8,7 +8,7 @@ use super::Client;
 use crate::ingress::{
     CertificateUpload, DnsProviderState, Domain, DomainCertificate, DomainCertificateList, DomainList,
     DomainRules, DomainRulesChange, DomainRulesList, Ingress, IngressChange, NewDnsProvider, NewDomain,
-    NewDomainWithRules,
+    NewDomainWithRules, RemovedDomain,
 };
 
 impl Client {
@@ -23,12 +23,10 @@ impl Client {
     }
 
     /// `DELETE /domains/{name}`.
-    pub async fn remove_domain(&self, name: &str, path: &str) -> Result<(), ClientError> {
-        self.delete(&with_query(
-            &format!("/domains/{}", percent_encode(name)),
-            &[("path", Some(path.to_owned()))],
-        ))
-        .await
+    pub async fn remove_domain(&self, name: &str, path: &str) -> Result<Option<RemovedDomain>, ClientError> {
+        let path =
+            with_query(&format!("/domains/{}", percent_encode(name)), &[("path", Some(path.to_owned()))]);
+        self.exchange((Method::DELETE, &path), None, None::<&()>).await.map(|response| response.value)
     }
 
     /// `POST /domains/{name}/retry`.

@@ -134,6 +134,9 @@ async fn add(mut args: DomainsAdd, global: &Global) -> Result<(), Failure> {
         Some(rules) => client.add_domain_with_rules(&NewDomainWithRules { domain: new, rules }).await?,
         None => client.add_domain(&new).await?,
     };
+    if let Some(warning) = &added.warning {
+        output::warning(&sanitize(warning));
+    }
     let rules = rules::table_for_name(&client, &added.name).await;
     let text = || {
         let is_private =
@@ -165,7 +168,9 @@ async fn remove(client: &Client, text: &str, confirmation: ConfirmFlags) -> Resu
         confirmation,
         &sanitize(&format!("Stop routing {id} to {}/{}.", domain.project, domain.service)),
     )? {
-        client.remove_domain(&domain.name, &domain.path).await?;
+        if let Some(removed) = client.remove_domain(&domain.name, &domain.path).await? {
+            output::warning(&sanitize(&removed.warning));
+        }
         output::line(&format!("domain/{id} removed"))?;
         let remaining_rules = rules::table_for_name(client, &domain.name).await;
         if !remaining_rules.is_empty() {

@@ -4,7 +4,6 @@ use hosting_api::services::Deploy;
 use hosting_api::services::source::Redeploy;
 use hosting_core::services::deploy::DeployError;
 use server_base::http::caller::Caller;
-use server_base::http::problem::ApiError;
 use store::StoreError;
 
 use crate::context::Context;
@@ -12,12 +11,17 @@ use crate::context::Context;
 /// How often the deployment is planned again because its project changed meanwhile.
 const MAX_ATTEMPTS: u32 = 20;
 
-/// Redeploys a project if its domains have changed a variable of one of its services.
-pub(crate) async fn follow_domains(
-    context: &Context,
-    caller: &Caller,
-    project: &str,
-) -> Result<(), ApiError> {
+/// Redeploys a project if its domains have changed a variable of one of its services. The domains are changed by now, so
+/// a failure is only a warning for the caller.
+pub(crate) async fn follow_domains(context: &Context, caller: &Caller, project: &str) -> Option<String> {
+    let error = redeploy_if_outdated(context, caller, project).await.err()?;
+    Some(format!(
+        "the variables that refer to the domains have their old values until you run muster projects redeploy \
+         {project}: {error}"
+    ))
+}
+
+async fn redeploy_if_outdated(context: &Context, caller: &Caller, project: &str) -> Result<(), DeployError> {
     if !context.services.has_outdated_addresses(project).await? {
         return Ok(());
     }
@@ -28,12 +32,7 @@ pub(crate) async fn follow_domains(
         }
         outcome = Box::pin(redeploy(context, caller, project)).await;
     }
-    outcome.map_err(|error| {
-        ApiError::conflict(format!(
-            "the domains are changed, but the variables that refer to them have their old values until you run muster \
-             projects redeploy {project}: {error}"
-        ))
-    })
+    outcome
 }
 
 async fn redeploy(context: &Context, caller: &Caller, project: &str) -> Result<(), DeployError> {

@@ -37,5 +37,13 @@ async fn a_manual_domain_reaches_the_variables_and_a_generated_value_stays() {
     let (status, body) = api.call("DELETE", "/domains/shop.test", None).await;
     assert!(status.is_success(), "{body}");
     assert_eq!(key_with_hosts(&host, "*").await, key);
+
+    // A redeployment is refused because of another variable, but the domain is gone all the same.
+    let domain = json!({ "project": "shop", "service": "web", "name": "shop.test", "https": false });
+    assert!(api.call("POST", "/domains", Some(domain)).await.1["warning"].is_null());
+    let variables = json!({ "variables": { "APP_URL": "${MUSTER_NOWHERE_URL}" } });
+    assert!(api.call("PATCH", "/projects/shop/variables", Some(variables)).await.0.is_success());
+    let (status, body) = api.call("DELETE", "/domains/shop.test", None).await;
+    assert!(status == 200 && body["warning"].to_string().contains("muster projects redeploy shop"), "{body}");
     server.stop().await;
 }
