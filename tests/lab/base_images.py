@@ -248,11 +248,6 @@ def prepare(*tags: str) -> None:
         _root(describe(tag).root)
 
 
-def cached_in_ci() -> list[str]:
-    """The directories of the cache that tools/cache keeps."""
-    return sorted({name for base in map(describe, USED_IN_CI) for name in (base.root, _cache_name(base.runtime))})
-
-
 def _tar(folder: pathlib.Path, *arguments: str) -> bytes:
     return subprocess.check_output(["tar", "--create", "--sort=name", "--numeric-owner", "--directory", folder, *arguments])
 

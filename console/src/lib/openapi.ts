@@ -69,7 +69,8 @@ export interface components {
              */
             databases?: string[];
             /**
-             * @description The service that gets the connection variables and the volumes. Default: `web`, or the only likely one.
+             * @description The service that gets the connection variables and the volumes. Default: `web`, or the only likely one. Given
+             *     alone, it gets the variables of the databases that were added before.
              * @default null
              */
             service?: string | null;
@@ -562,7 +563,17 @@ export interface components {
              */
             backup_target?: string | null;
             /**
-             * @description `postgres` or `mariadb`, and `valkey`. Each gets a volume, a health check, a daily backup, and a random password
+             * @description Without a Dockerfile, the shell command that builds the app. Default: detected.
+             * @default null
+             */
+            build_command?: string | null;
+            /**
+             * @description The other services that get the connection variables.
+             * @default []
+             */
+            database_clients?: string[];
+            /**
+             * @description `postgres` or `mariadb`, `mongodb` and `valkey`. Each gets a volume, a health check, a daily backup, and a random password
              *     in the project variable `MUSTER_NAME_PASSWORD`, unless that is set.
              * @default []
              */
@@ -579,10 +590,20 @@ export interface components {
              */
             port?: number | null;
             /**
+             * @description Without a Dockerfile, the version of the language's runtime, such as `22`. Default: detected.
+             * @default null
+             */
+            runtime_version?: string | null;
+            /**
              * @description The service that gets the domain and the connection variables. Default: `web`, or the only likely one.
              * @default null
              */
             service?: string | null;
+            /**
+             * @description Without a Compose file, the shell command that starts the web process. Default: detected.
+             * @default null
+             */
+            start_command?: string | null;
         };
         /** @description Response of `POST /projects/{project}/app-files`. */
         AppFiles: {
@@ -1881,6 +1902,8 @@ export interface components {
             };
             /** @description Enabled profiles. */
             profiles?: string[];
+            /** @description What was chosen for a directory without a Compose file, as `muster deploy` writes it. It is only stored. */
+            proposal?: string | null;
             redeploy?: components["schemas"]["Redeploy"] | null;
             /** @description Contents of the files that `secrets:` names, by path, in base64. */
             secret_files?: {
@@ -1904,6 +1927,11 @@ export interface components {
             variables?: {
                 [key: string]: string;
             };
+        };
+        /** @description Body of `POST /sources/{name}/deploy`. */
+        DeployCommit: {
+            /** @description At least 7 digits of the ID of a commit on the source's branch. */
+            commit: string;
         };
         /** @description A service of a deployment. */
         DeployedService: {
@@ -2202,6 +2230,8 @@ export interface components {
             timeout_ms: number;
             /** @description The URL at which it is served. */
             url: string;
+            /** @description Just after it was added: why the variables that refer to its service's address have their old values. */
+            warning?: string | null;
         };
         /** @description Response of `GET /domains/{name}/access`. */
         DomainAccess: {
@@ -4636,6 +4666,13 @@ export interface components {
             /** @description Sorted by name. */
             items: components["schemas"]["ProjectVariable"][];
         };
+        /** @description Body of `POST /sources/{name}/promote`. */
+        PromoteCommit: {
+            /** @description Build the commit's images for production, instead of using staging's. */
+            build?: boolean;
+            /** @description The staging's `synced_commit`. The request fails if the staging runs another by now. */
+            commit: string;
+        };
         /** @description Body of `POST /images/prune`. */
         PruneImages: {
             /**
@@ -4889,6 +4926,11 @@ export interface components {
             hash: string;
             /** @description `unset`, `applied`, `applying` or `failed`. */
             status: components["schemas"]["RemoteConfigState"];
+        };
+        /** @description Response of `DELETE /domains/{name}`, if something is left to do. */
+        RemovedDomain: {
+            /** @description Why the variables that refer to its service's address have their old values. */
+            warning: string;
         };
         /** @description Response of `GET /agents/{uid}/config/rendered`. */
         RenderedConfig: {
@@ -6036,17 +6078,24 @@ export interface components {
             /** @description The version of what can be edited, for `If-Match`. Present where the item is listed. */
             etag?: string;
             forge?: components["schemas"]["ForgeSettings"] | null;
+            /** @description When the forge's token expires, RFC 3339. Omitted: the forge has not said so. */
+            forge_token_expires_at?: string | null;
             /** @description Where the Git server should send push events. */
             hook_url: string;
             /** @description Why a forge may be unable to call `hook_url`, and what to do about it. */
             hook_warning?: string | null;
             /** @description Source name. */
             name: string;
+            /** @description The tip of the branch, if that is not `commit`: it has not passed CI, or the source is paused. */
+            newest_commit?: string | null;
             /** @description The admin who answers for it. It is suspended while that user is removed, disabled or demoted. */
             owner?: string | null;
+            pause?: components["schemas"]["SourcePause"] | null;
             /** @description The state in more detail, to show to people, such as `waiting for CI` or `building`. */
             phase?: components["schemas"]["SourcePhase"];
             previews?: components["schemas"]["PreviewSettings"] | null;
+            /** @description For a commit without a Compose file, a summary of the app and a line for each part, with its reason. Empty for viewers. */
+            proposal?: string[];
             /** @description Why it failed, or what needs approval. Empty for viewers. */
             reasons: string[];
             scope?: components["schemas"]["Scope"] | null;
@@ -6056,7 +6105,7 @@ export interface components {
             staging_of?: string | null;
             /**
              * @description `syncing` (fetching, waiting for CI or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
-             *     (by someone else's deployment or rollout, or discarded).
+             *     (by someone else's deployment or rollout, discarded, or paused).
              */
             state: components["schemas"]["SourceState"];
             /** @description The first line of its message. */
@@ -6084,8 +6133,19 @@ export interface components {
             /** @description Sorted by name. */
             items: components["schemas"]["Source"][];
         };
+        /** @description Why a source does not follow its branch. */
+        SourcePause: {
+            /** @description Who paused it. */
+            by: string;
+            /** @description The commit that it was given; `null` if it deploys nothing. */
+            commit: string | null;
+            /** @description The staging that this commit was promoted from. */
+            promoted_from: string | null;
+            /** @description RFC 3339. */
+            since: string;
+        };
         /** @enum {string} */
-        SourcePhase: "fetching" | "waiting for CI" | "CI failed" | "building" | "copying data" | "waiting for a deployment" | "waiting for approval" | "deploying" | "synced" | "failed" | "rolled back" | "superseded";
+        SourcePhase: "fetching" | "waiting for CI" | "CI failed" | "building" | "copying data" | "waiting for a deployment" | "waiting for approval" | "deploying" | "synced" | "failed" | "rolled back" | "superseded" | "paused";
         /** @description One source before a rollout and after it. */
         SourceSavings: {
             /**
@@ -6285,6 +6345,15 @@ export interface components {
             silenced_until: string | null;
             /** @description The object's name, such as `shop/web`. For agents, the labels that they share. */
             subject: string;
+        };
+        /** @description Response of `GET /projects/{project}/choices`: what a client needs to propose an app for a directory without a Compose file. */
+        StoredChoices: {
+            /** @description The databases that were added to its files on the server. */
+            added_databases: string[];
+            /** @description Whether a deployment of it has taken effect. */
+            is_deployed: boolean;
+            /** @description The `proposal` of the request that it runs. */
+            proposal: string | null;
         };
         /** @description A text message from the server. */
         StreamEvent: {
