@@ -161,6 +161,9 @@ class Store:
         """Builds the project, because plugins download more while they run."""
         repository = f"-Dmaven.repo.local={self.folder / 'maven'}"
         _run(runtime / "bin/mvn", "--batch-mode", "--quiet", repository, *goals, cwd=directory)
+        # A range of versions is resolved from this file, which a local repository names after its origin.
+        for listing in list(self.folder.glob("maven/**/maven-metadata-*.xml")):
+            shutil.copy(listing, listing.with_name("maven-metadata.xml"))
 
     def add_cargo(self, directory: pathlib.Path) -> None:
         home, folder = self.folder / "cargo-home", self.folder / "cargo"

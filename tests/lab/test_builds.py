@@ -99,6 +99,7 @@ def test_no_project_gets_a_cached_layer_with_the_secret_of_another(world, engine
 secrets: {{token: {{file: token.txt}}}}"""
         one.plane.deployed(name, text, {**FILES, "Dockerfile": dockerfile, "token.txt": name})
         equal(wait_for("the page", lambda port=port: one.page(port), 30), name, "the secret in the image")
+        equal(one.plane.services(name)["web"]["addresses"], [f"{one.host.ip}:{port}"], "where it is reached")
     a_build_is_killed_first_and_the_images_user_writes_to_new_volumes(one)
 
 

@@ -60,8 +60,10 @@ def variable(ground, name):
 
 
 def published_page(ground):
-    [port] = ground.plane.services("shop")["web"]["ports"]
-    return ground.page(int(port.partition("/")[0]))
+    [address] = ground.plane.services("shop")["web"]["addresses"]
+    ip, _, port = address.partition(":")
+    equal(ip, ground.host.ip, "the address")
+    return ground.page(int(port))
 
 
 class Site(Machine):

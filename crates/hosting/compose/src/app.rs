@@ -10,7 +10,7 @@ mod proposed_file;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use detect::VARIABLES_SECRET;
+pub use detect::{SqliteAddress, VARIABLES_SECRET};
 use hosting_model::ImageRef;
 use hosting_model::database::{AppDatabase, Database};
 use hosting_model::service::{domain, is_resource_name};

@@ -1,6 +1,7 @@
 //! Finds databases in the names and example values of variables: URLs, split forms such as `DB_HOST` and `DB_USER`, and
 //! the paths of SQLite files.
 
+use crate::dockerfile::APP;
 use crate::env_example::{Example, Setting};
 use crate::repo::split;
 use crate::{App, DatabaseValue, Engine, Reason, Value};
@@ -86,24 +87,49 @@ pub(crate) fn add_sqlite(app: &mut App, name: &str, example: &str, reason: &Reas
     if app.sets(name) {
         return;
     }
-    let path = example.split('?').next().unwrap_or_default();
-    let file = path.rsplit(['/', ':', '\\']).next().filter(|file| !file.is_empty()).unwrap_or("app.db");
-    let scheme = match example.split_once(':') {
-        Some((scheme, rest)) if rest.starts_with("///") && scheme != "file" => format!("{scheme}:///"),
-        Some((scheme, rest)) if rest.starts_with("//") => format!("{scheme}://"),
-        Some((scheme, _)) => format!("{scheme}:"),
-        None => String::new(),
-    };
-    app.add_variable(name, Value::Fixed(format!("{scheme}{DATA}/{file}")), reason.clone());
+    app.add_variable(name, Value::Fixed(SqliteAddress(example).on_volume()), reason.clone());
     app.add_volume(DATA, reason.clone());
 }
 
-fn is_sqlite(setting: &Setting) -> bool {
-    let value = &setting.value;
-    let is_about_data = ["DB", "DATABASE", "SQLITE"].iter().any(|word| setting.name.contains(word));
-    let is_url = value.starts_with("file:") || (value.starts_with("sqlite") && value.contains(':'));
-    let is_path = !value.contains("://") && (is_sqlite_file(value) || is_sqlite_variable(&setting.name));
-    is_about_data && !value.contains(":memory:") && (is_url || is_path)
+/// The URL or the path of a SQLite file, as a variable has it.
+pub struct SqliteAddress<'a>(&'a str);
+
+impl<'a> SqliteAddress<'a> {
+    /// The volume that SQLite files belong on.
+    pub const VOLUME: &'static str = DATA;
+
+    pub fn of(name: &str, value: &'a str) -> Option<Self> {
+        let is_about_data = ["DB", "DATABASE", "SQLITE"].iter().any(|word| name.contains(word));
+        let is_url = value.starts_with("file:") || (value.starts_with("sqlite") && value.contains(':'));
+        let is_path = !value.contains("://") && (is_sqlite_file(value) || is_sqlite_variable(name));
+        (is_about_data && !value.contains(":memory:") && (is_url || is_path)).then_some(Self(value))
+    }
+
+    /// Whether the app writes to it, and it is a SQLite file for sure. Other formats end in `.db` too.
+    pub fn is_written(&self, name: &str) -> bool {
+        let is_read_only = self.0.contains("mode=ro") || self.0.contains("immutable=1");
+        !is_read_only && !self.0.is_empty() && (self.0.contains(':') || is_sqlite_variable(name))
+    }
+
+    /// Whether the file is inside a directory of the image. Drivers disagree on how many slashes make a path absolute.
+    pub fn is_in(&self, directory: &str) -> bool {
+        let path = self.0.split_once(':').map_or(self.0, |(_, path)| path).trim_start_matches(['/', '.']);
+        let inside = format!("{}/", directory.trim_end_matches('/'));
+        [format!("/{path}"), format!("{APP}/{path}")].iter().any(|path| path.starts_with(&inside))
+    }
+
+    /// The address of a file with its name on [`Self::VOLUME`].
+    pub fn on_volume(&self) -> String {
+        let path = self.0.split('?').next().unwrap_or_default();
+        let file = path.rsplit(['/', ':', '\\']).next().filter(|file| !file.is_empty()).unwrap_or("app.db");
+        let scheme = match self.0.split_once(':') {
+            Some((scheme, rest)) if rest.starts_with("///") && scheme != "file" => format!("{scheme}:///"),
+            Some((scheme, rest)) if rest.starts_with("//") => format!("{scheme}://"),
+            Some((scheme, _)) => format!("{scheme}:"),
+            None => String::new(),
+        };
+        format!("{scheme}{DATA}/{file}")
+    }
 }
 
 /// Adds a database, unless the app has its rival.
@@ -153,7 +179,9 @@ pub(crate) fn add_from(example: &Example, app: &mut App) {
     for setting in example.active() {
         add_url(app, setting, &reason);
     }
-    for setting in example.active().filter(|setting| is_sqlite(setting)) {
+    for setting in
+        example.active().filter(|setting| SqliteAddress::of(&setting.name, &setting.value).is_some())
+    {
         if main_engine(app).is_none() {
             add_sqlite(app, &setting.name, &setting.value, &reason);
         }

@@ -6,6 +6,7 @@ pub(crate) mod compiled;
 pub(crate) mod listener;
 pub(crate) mod storage;
 pub(crate) mod variables;
+pub(crate) mod written;
 
 use crate::Reason;
 use crate::repo::Repo;

@@ -37,6 +37,7 @@ mod variables;
 mod version;
 
 pub use command::Command;
+pub use databases::SqliteAddress;
 pub use dockerfile::{USER, VARIABLES_SECRET};
 pub use options::{Choices, Options, Stack};
 pub use proposal::{

@@ -176,7 +176,7 @@ fn plan(project: &Project<'_>, program: &Program, declared: &Declared) -> Result
         Program::Django(django) => django.configure(project, &reads, &mut plan),
         _ => {
             data::add_sql(project, &reads, &mut plan)?;
-            storage::keep_directories(repo, &mut plan, sources);
+            storage::keep_written(repo, &mut plan, sources);
         }
     }
     variables::add_rest(repo, &mut plan, &reads)?;

@@ -388,6 +388,9 @@ pub struct Service {
     pub waits_for: Option<String>,
     /// Published ports, such as `8080/tcp → 80`.
     pub ports: Vec<String>,
+    /// Where other machines reach its published TCP ports, such as `203.0.113.7:8080`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
     /// Volumes shared by its replicas; all replicas run on the volumes' host.
     pub volumes: Vec<String>,
     /// Its replicas.

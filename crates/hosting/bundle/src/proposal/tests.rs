@@ -88,6 +88,13 @@ fn has_job(deployed: &Deployed) -> bool {
 }
 
 #[test]
+fn a_project_variable_with_a_sqlite_file_brings_its_volume() {
+    let mut site = Site::new(&[("package.json", WITHOUT_DRIVER), ("Procfile", PROCFILE)]);
+    site.variables.insert("DATABASE_URL".to_owned(), "file:/data/app.db".to_owned());
+    assert_eq!(site.deploy().unwrap().services["worker"].spec.container.mounts[0].target, "/data");
+}
+
+#[test]
 fn a_package_and_a_procfile_become_web_worker_job_and_database_from_one_build() {
     let deployed = Site::new(&[("package.json", PACKAGE), ("Procfile", PROCFILE)]).deploy().unwrap();
     assert_eq!(names(&deployed), ["postgres", "web", "worker"]);

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use detect::{App, Database, DatabaseValue, Engine, Value};
+use detect::{App, Database, DatabaseValue, Engine, Reason, SqliteAddress, Value, Volume};
 use hosting_model::database::AppDatabase;
 use serde::{Deserialize, Serialize};
 
@@ -138,6 +138,7 @@ impl Proposed {
     pub fn merge(&mut self, project: &Circumstances<'_>) -> Vec<String> {
         let mut warnings = self.merge_databases(project);
         self.keep_images(project.earlier);
+        self.add_sqlite_volume(project.variables);
         for volume in &project.earlier.app.volumes {
             if self.app.volumes.iter().any(|found| found.path == volume.path) {
                 continue;
@@ -160,6 +161,23 @@ impl Proposed {
         };
         self.app.variables.retain(|variable| !is_connection(&variable.name));
         warnings
+    }
+
+    /// A project variable can put a SQLite file where the repository gives no sign of one.
+    fn add_sqlite_volume(&mut self, variables: &BTreeMap<String, String>) {
+        let path = SqliteAddress::VOLUME;
+        if !self.is_generated || self.app.volumes.iter().any(|volume| volume.path == path) {
+            return;
+        }
+        for (name, value) in variables {
+            if SqliteAddress::of(name, value).is_some_and(|address| address.is_in(path)) {
+                let reason =
+                    Reason::Setting { name: name.clone(), file: "the project's variables".to_owned() };
+                self.app.volumes.push(Volume { path: path.to_owned(), reason });
+                self.app.unkept_data = None;
+                return;
+            }
+        }
     }
 
     /// Another version of a database may not open its data.

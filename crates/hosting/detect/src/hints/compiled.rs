@@ -56,7 +56,7 @@ pub(crate) fn add_data(
         plan.app.add_database(engine, Reason::dependency(*driver));
         variables::connect(&mut plan.app, &reads, engine, &DatabaseValue::Url);
     }
-    storage::keep_directories(repo, plan, sources);
+    storage::keep_written(repo, plan, sources);
     if has_sqlite && !has_server {
         keep_sqlite(repo, sources, &reads, plan);
         if plan.app.volumes.is_empty() {
@@ -73,7 +73,7 @@ pub(crate) fn add_data(
 
 fn keep_sqlite(repo: &Repo<'_>, sources: &Sources, reads: &[Read], plan: &mut Plan) {
     for (path, line) in storage::sqlite_files(sources) {
-        storage::keep_sqlite(repo, plan, &path, line.reason(repo));
+        storage::keep_file(repo, plan, &path, line.reason(repo));
     }
     let is_url =
         |read: &&Read| variables::database_value(&read.name, Engine::Postgres) == Some(DatabaseValue::Url);

@@ -1,6 +1,6 @@
 //! Keeps the files that an app writes: SQLite databases, uploads and data directories.
 
-use super::{Line, Sources, literals};
+use super::{Line, Sources, literals, written};
 use crate::databases::{DATA, is_sqlite_file};
 use crate::dockerfile::APP;
 use crate::plan::Plan;
@@ -35,13 +35,13 @@ fn sqlite_file(literal: &str) -> Option<String> {
     plain_path(path).filter(|path| is_sqlite_file(path))
 }
 
-fn plain_path(text: &str) -> Option<String> {
+pub(super) fn plain_path(text: &str) -> Option<String> {
     let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
     join("", text).filter(|path| is_plain && !path.is_empty())
 }
 
-/// Puts a SQLite file on a volume.
-pub(crate) fn keep_sqlite(repo: &Repo<'_>, plan: &mut Plan, path: &str, reason: Reason) {
+/// Puts a file on a volume.
+pub(crate) fn keep_file(repo: &Repo<'_>, plan: &mut Plan, path: &str, reason: Reason) {
     let (directory, _) = split(path);
     if !directory.is_empty() && !has_files(repo, directory) {
         plan.app.add_volume(&format!("{APP}/{directory}"), reason);
@@ -62,8 +62,8 @@ fn data_path(path: &str) -> String {
     format!("{DATA}/{}", path.replace('/', "-"))
 }
 
-/// Adds volumes for the directories that the code names for uploads or for its data.
-pub(crate) fn keep_directories(repo: &Repo<'_>, plan: &mut Plan, sources: &Sources) {
+/// Adds volumes for the directories and the plain files that the code names for uploads or for its data.
+pub(crate) fn keep_written(repo: &Repo<'_>, plan: &mut Plan, sources: &Sources) {
     for line in sources.lines() {
         let Some(directory) = written_directory(line) else { continue };
         let is_for_uploads = directory.contains("upload") || line.has_any(UPLOAD_SETTINGS);
@@ -71,6 +71,11 @@ pub(crate) fn keep_directories(repo: &Repo<'_>, plan: &mut Plan, sources: &Sourc
         // A volume would hide later commits' changes to what the repository has there.
         if !has_code && (is_for_uploads || !has_files(repo, &directory)) && directory != "static" {
             plan.app.add_volume(&format!("{APP}/{directory}"), line.reason(repo));
+        }
+    }
+    for source in &sources.0 {
+        for path in written::files(&source.text) {
+            keep_file(repo, plan, &path, Reason::file(repo.path(&source.path)));
         }
     }
 }

@@ -34,6 +34,9 @@ impl Project {
         self.add_drivers(repo, example.as_ref(), plan)?;
         self.add_sqlite(repo, plan);
         self.add_uploads(repo, &mut plan.app);
+        for (path, file) in self.sources(repo).written() {
+            link_file(plan, &format!("{}/{path}", self.workdir()), Reason::file(repo.path(file)));
+        }
         for (name, (usage, file)) in uses {
             let is_in_example = example
                 .as_ref()
@@ -79,7 +82,7 @@ impl Project {
         let file =
             prisma.url.as_ref().and_then(|url| join(split(&prisma.schema).0, url.strip_prefix("file:")?));
         if let Some(file) = file {
-            link_sqlite(plan, &format!("{}/{file}", super::in_image(&prisma.directory)), reason.clone());
+            link_file(plan, &format!("{}/{file}", super::in_image(&prisma.directory)), reason.clone());
         }
         for name in &prisma.variables {
             match databases::engine_named(&prisma.provider) {
@@ -163,7 +166,7 @@ impl Project {
         let is_libsql = driver.contains("libsql");
         if !databases::uses_sqlite(&plan.app) {
             for (path, file) in sources.paths(databases::is_sqlite_file) {
-                link_sqlite(plan, &format!("{}/{path}", self.workdir()), Reason::file(repo.path(file)));
+                link_file(plan, &format!("{}/{path}", self.workdir()), Reason::file(repo.path(file)));
             }
         }
         let names = plan.uses.keys().filter(|name| {
@@ -205,9 +208,9 @@ impl Project {
     }
 }
 
-/// Keeps a SQLite file whose path the code fixes on a volume. SQLite follows the link, and puts its journal beside the
+/// Keeps a file whose path the code fixes on a volume. SQLite follows the link, and puts its journal beside the
 /// target. A file that the repository has becomes the volume's first content.
-fn link_sqlite(plan: &mut Plan, path: &str, reason: Reason) {
+fn link_file(plan: &mut Plan, path: &str, reason: Reason) {
     let name = path.strip_prefix(APP).unwrap_or(path).trim_start_matches('/').replace('/', "-");
     let target = quote(&format!("{DATA}/{name}"));
     let directory = quote(split(path).0);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::env_example::Use;
+use crate::hints::written;
 use crate::repo::{Repo, join, split};
 
 const MAX_FILES: usize = 400;
@@ -191,6 +192,12 @@ impl Sources {
 
     pub(super) fn contain(&self, text: &str) -> bool {
         self.0.iter().any(|(_, source)| source.contains(text))
+    }
+
+    /// The data files that the code writes, each with its source file.
+    pub(super) fn written(&self) -> BTreeMap<String, &str> {
+        let each = self.0.iter().map(|(path, text)| (path.as_str(), written::files(text)));
+        each.flat_map(|(source, files)| files.into_iter().map(move |file| (file, source))).collect()
     }
 
     /// Each line with the path of its file.

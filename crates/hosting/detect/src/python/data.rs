@@ -46,9 +46,10 @@ fn settings_fields(project: &Project<'_>, source: &Source) -> Vec<Read> {
         if line.starts_with(char::is_alphabetic) {
             is_settings = between(line, "(", ")").is_some_and(|bases| bases.contains("Settings"));
         }
-        let Some((name, rest)) = line.strip_prefix("    ").and_then(|line| line.split_once(": ")) else {
+        let Some((name, rest)) = line.strip_prefix("    ").and_then(|line| line.split_once(':')) else {
             continue;
         };
+        let name = name.trim_end();
         if is_settings && is_variable_name(name) && !name.starts_with('_') {
             let name = format!("{}{name}", prefix.unwrap_or_default()).to_ascii_uppercase();
             // A default may follow on a later line, and a nested class has its own.
@@ -162,7 +163,7 @@ fn add_sqlite(project: &Project<'_>, reads: &[Read], plan: &mut Plan) {
         }
         let directory = if is_computed { split(line.path).0 } else { "" };
         if let Some(path) = join(directory, &path) {
-            storage::keep_sqlite(repo, plan, &path, line.reason(repo));
+            storage::keep_file(repo, plan, &path, line.reason(repo));
         }
     }
 }

@@ -261,7 +261,8 @@ impl Django {
         let stated = stated.filter(|path| is_plain(path) && !path.is_empty() && !has_code(path));
         let path = format!("{APP}/{}", stated.as_deref().unwrap_or("media"));
         plan.app.add_volume(&path, self.reason(repo, "MEDIA_ROOT"));
-        let mut text = format!("MEDIA_ROOT = \"{path}\"\n");
+        // The app's code may use it as a `Path`.
+        let mut text = format!("MEDIA_ROOT = type(globals().get(\"MEDIA_ROOT\") or \"\")(\"{path}\")\n");
         // The project makes its uploads public, by a helper that does nothing without DEBUG.
         let urls = self.statement("ROOT_URLCONF").unwrap_or_default();
         if let [urls] = literals(&urls).as_slice()

@@ -212,6 +212,7 @@ fn django_gets_its_database_worker_and_uploads() {
         "celery -A shop.celery worker --concurrency 2"
     );
     assert_eq!(volumes(&proposal), ["/app/var/files"]);
+    assert_has(&proposal, "MEDIA_ROOT = type(globals()");
     assert_eq!(variable(&proposal, "SHOP_KEY"), Some(&Value::Generated));
     assert_eq!(variable(&proposal, "MAPS_KEY"), Some(&Value::Needed));
     assert_eq!(variable(&proposal, "MAIL_HOST"), None);
@@ -236,7 +237,7 @@ fn django_prefers_the_settings_for_production() {
 #[test]
 fn connects_sqlalchemy_with_the_drivers_scheme() {
     let settings = "class Settings(BaseSettings):\n    database_url: PostgresDsn\n    secret_key: str\n    \
-                    title: str\n    debug: bool = False\nengine = create_async_engine(url)\n";
+                    title : str\n    debug: bool = False\nengine = create_async_engine(url)\n";
     let requirements = ("requirements.txt", "fastapi\nsqlalchemy\nalembic\nasyncpg\npsycopg2-binary");
     let proposal = propose(&[requirements, FASTAPI, ("config.py", settings), ("alembic.ini", "")]);
     let url = DatabaseValue::UrlWithScheme("postgresql+asyncpg".to_owned());

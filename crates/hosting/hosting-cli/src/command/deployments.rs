@@ -202,6 +202,9 @@ pub(super) async fn finish(
         ));
     }
     if limit.is_some() && result.is_ok() && format == Format::Table {
+        if deployment.services.iter().any(|service| service.from.is_none()) {
+            super::open::note_places(client, &deployment.project).await;
+        }
         super::domains::note_failures(client, &deployment.project).await;
     }
     result

@@ -4,6 +4,7 @@ use cli_base::args::Global;
 use cli_base::failure::Failure;
 use cli_base::runtime::runtime;
 use cli_base::{output, terminal};
+use hosting_api::Client;
 
 use super::target::{self, Target};
 use crate::args::daily::OpenArgs;
@@ -14,6 +15,22 @@ pub fn open(args: &OpenArgs, global: &Global) -> Result<(), Failure> {
     let url = output::sanitize(&runtime()?.block_on(find_url(args, global))?);
     terminal::open_in_browser(&url);
     output::line(&url)
+}
+
+/// Says where each service of a project is reached: at its domains, or else at its published ports.
+pub(super) async fn note_places(client: &Client, project: &str) {
+    // The command has done its work, so an error here must not fail it.
+    let (Ok(domains), Ok(services)) = tokio::join!(client.domains(), client.services(Some(project))) else {
+        return;
+    };
+    for service in services.items {
+        let own = domains.items.iter().filter(|it| it.project == project && it.service == service.name);
+        let urls: Vec<String> = own.map(|domain| domain.url.clone()).collect();
+        let places = if urls.is_empty() { service.addresses } else { urls };
+        if !places.is_empty() {
+            output::note(&output::sanitize(&format!("{} is at {}", service.name, places.join(", "))));
+        }
+    }
 }
 
 async fn find_url(args: &OpenArgs, global: &Global) -> Result<String, Failure> {
@@ -33,7 +50,10 @@ async fn find_url(args: &OpenArgs, global: &Global) -> Result<String, Failure> {
         let own = domains.filter(|it| it.project == project && service.is_none_or(|name| it.service == name));
         match own.map(|it| it.url).filter(|url| !url.contains('*')).min_by_key(String::len) {
             Some(url) => return Ok(url),
-            None => output::note(&format!("{name} has no domain; its page in the console lists its ports.")),
+            None => {
+                output::note(&format!("{name} has no domain, so its page in the console opens."));
+                note_places(&client, project).await;
+            }
         }
     }
     Ok(format!("{}/{page}", client.base()))

@@ -35,6 +35,7 @@ mod render;
 mod request;
 mod review;
 mod rollback;
+mod sqlite_files;
 #[cfg(test)]
 mod tests;
 mod trash;

@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use api_base::status::Condition as ConditionJson;
 use host_proto::id::HostId;
 use hosting_api::services::{Deployment, Replica as ReplicaJson, Service as ServiceJson};
 use hosting_model::hosting::{ProjectSnapshot, Replica, Service};
-use hosting_model::service::Port;
+use hosting_model::service::{Port, Protocol};
 use hosting_model::states::ServiceState;
 use model::condition::{Condition, Health};
 pub use scheduler::conditions::replica::Hosts;
@@ -125,9 +126,13 @@ fn service(
             .or_else(|| stranded_reason(snapshot.replicas_of(&service.id), hosts))
     };
     let as_bound = |port: &Port| match route_of(service, port).filter(|route| closed.contains_key(route)) {
-        Some(_) => describe::port(&Port { host_ip: Some(LOOPBACK), ..port.clone() }),
-        None => describe::port(port),
+        Some(_) => Port { host_ip: Some(LOOPBACK), ..port.clone() },
+        None => port.clone(),
     };
+    let ports: Vec<Port> = displayed
+        .filter(|_| snapshot.project.may(hosting_model::hosting::Ability::PublishPorts))
+        .map(|release| release.spec.ports.iter().map(as_bound).collect())
+        .unwrap_or_default();
     ServiceJson {
         id: service.id.to_string(),
         project: snapshot.project.name.clone(),
@@ -139,10 +144,8 @@ fn service(
         wanted: desired.count,
         ready,
         waits_for: if ready < desired.count { waiting_reason() } else { None },
-        ports: displayed
-            .filter(|_| snapshot.project.may(hosting_model::hosting::Ability::PublishPorts))
-            .map(|release| release.spec.ports.iter().map(as_bound).collect())
-            .unwrap_or_default(),
+        ports: ports.iter().map(describe::port).collect(),
+        addresses: addresses(&ports, snapshot.replicas_of(&service.id), hosts),
         volumes: displayed
             .iter()
             .flat_map(|release| release.spec.shared_data_volumes())
@@ -150,6 +153,17 @@ fn service(
             .collect(),
         replicas,
     }
+}
+
+fn addresses<'a>(ports: &[Port], replicas: impl Iterator<Item = &'a Replica>, hosts: &Hosts) -> Vec<String> {
+    let mut addresses = BTreeSet::new();
+    for host in replicas.filter_map(|replica| hosts.get(&replica.host_id)) {
+        for port in ports.iter().filter(|port| port.protocol == Protocol::Tcp) {
+            let ip = port.host_ip.filter(|ip| !ip.is_unspecified()).or(host.ip);
+            addresses.extend(ip.filter(|ip| !ip.is_loopback()).map(|ip| SocketAddr::new(ip, port.host)));
+        }
+    }
+    addresses.iter().map(SocketAddr::to_string).collect()
 }
 
 fn replica(snapshot: &ProjectSnapshot, service: &Service, replica: &Replica, hosts: &Hosts) -> ReplicaJson {

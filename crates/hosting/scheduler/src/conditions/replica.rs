@@ -28,6 +28,8 @@ pub struct HostPresence {
     pub presence: Presence,
     /// The host is connected, but its container engine is unreachable.
     pub engine_down: bool,
+    /// Where its published ports are reached.
+    pub ip: Option<std::net::IpAddr>,
     maintenance_since: Option<RunningTime>,
     is_held: bool,
 }
@@ -41,6 +43,7 @@ impl HostPresence {
             name: host.name.clone(),
             presence,
             engine_down,
+            ip: host.facts.public_ips.first().or(host.facts.private_ips.first()).copied(),
             maintenance_since: host.maintenance_since,
             is_held: host.adopting,
         }

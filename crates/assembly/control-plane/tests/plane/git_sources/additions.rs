@@ -180,7 +180,8 @@ async fn a_bare_repository_is_built_once_with_its_reasons_shown_and_its_password
     testkit::until_async("the build", async || !host.observed.lock().unwrap().builds.is_empty()).await;
     let builds = host.observed.lock().unwrap().builds.clone();
     assert_eq!(builds.len(), 1);
-    assert!(builds[0].recipe.args.is_empty() && builds[0].secrets.contains_key("variables"));
+    assert_eq!(Vec::from_iter(builds[0].recipe.args.keys()), ["BUILDKIT_CACHE_MOUNT_NS"]);
+    assert!(builds[0].secrets.contains_key("variables"));
     server.stop().await;
 }
 

@@ -131,8 +131,11 @@ async fn each_attempt_asks_about_the_checks_and_a_rollback_by_hand_is_reported()
 
     assert_eq!(api.call("POST", "/projects/shop/rollback", Some(json!({}))).await.0, StatusCode::CREATED);
     until_posted(&forge, &commit, "Rolled back").await;
+    // The rollback has removed the variable.
+    super::set_variable(&api, "TAG", "2").await;
     api.call("POST", "/sources/shop/sync", None).await;
     until_posted(&forge, &commit, "Deployed").await;
+    testkit::until_async("the commit to run", async || api.service("web").await.image == "web:2").await;
     server.stop().await;
 }
 

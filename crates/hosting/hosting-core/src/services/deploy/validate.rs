@@ -76,6 +76,7 @@ pub(crate) fn validate_deployment(
     require_resolved(&intent, &parsed)?;
     intent.note_secret_variables(&parsed.compose);
     intent.pass_variables(&mut parsed);
+    super::sqlite_files::require_kept(&intent, &parsed.compose)?;
 
     build_arguments::pass(&intent, &mut parsed);
     if body.redeploy.is_none() {

@@ -1,6 +1,9 @@
 //! A variable that refers to a service's address follows the domains that are added outside the files.
 
+use std::time::Duration;
+
 use serde_json::json;
+use testkit::{poll_until_some, within};
 
 use super::IngressHost;
 use crate::fixture::{TestServer, simulate};
@@ -11,11 +14,12 @@ const APP: &str = "services: {web: {image: 'web:1', expose: [3000], environment:
 
 /// Waits until the only replica has these `HOSTS`, and returns its `KEY`.
 async fn key_with_hosts(host: &IngressHost, hosts: &str) -> String {
-    host.state(|state| {
+    let key = poll_until_some(async || {
+        let state = host.state(Some).await;
         let [replica] = &state.replicas[..] else { return None };
         (replica.env["HOSTS"].expose() == hosts).then(|| replica.env["KEY"].expose().to_owned())
-    })
-    .await
+    });
+    within(Duration::from_mins(5), hosts, key).await
 }
 
 #[tokio::test]

@@ -32,6 +32,30 @@ fn variable<'a>(request: &'a ValidatedDeployment, name: &str) -> &'a str {
 }
 
 #[test]
+fn a_detected_app_gets_no_sqlite_file_outside_a_volume() {
+    let mut record = compose::app::Record::default();
+    record.proposed.is_generated = true;
+    let refusal = |value: &str, proposal: Option<String>| {
+        let mut request =
+            files("image: web, volumes: [/data, /app/instance], x-muster: {project_variables: true}");
+        request.proposal = proposal;
+        let variables = [("DATABASE_URL".to_owned(), value.to_owned())].into();
+        let inputs = RequestInputs { variables, ..RequestInputs::default() };
+        validate_deployment("shop", &request, inputs).err().map(|error| error.to_string())
+    };
+    for (lost, kept) in [("sqlite:///./a.db", "sqlite:////data/a.db"), ("file:./dev.db", "file:/data/dev.db")]
+    {
+        assert!(refusal(lost, Some(record.text())).unwrap().ends_with(&format!("set it to {kept}")));
+        assert_eq!((refusal(kept, Some(record.text())), refusal(lost, None)), (None, None));
+    }
+    for value in
+        ["sqlite:///instance/a.db", "sqlite:///:memory:", "file:zip.db?mode=ro", "postgres://db/a.db"]
+    {
+        assert_eq!(refusal(value, Some(record.text())), None, "{value}");
+    }
+}
+
+#[test]
 fn a_value_is_generated_once_and_only_if_it_is_used() {
     let options = "image: web, hostname: web, labels: {key: '${KEY:-${MUSTER_GENERATED_KEY:?}}'}";
     let first = validate(options, &[], "").unwrap();
