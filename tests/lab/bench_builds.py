@@ -161,7 +161,7 @@ def main() -> None:
     if reason := base_images.unready():
         print(f"skipped: builds: {reason}")
         return
-    rounds = 1 if "--quick" in sys.argv else 5
+    rounds = 1 if "--quick" in sys.argv else 3
     with World("bench") as world:
         ground = OneHost(world, "20")
         store = Store(world.folder / "store")

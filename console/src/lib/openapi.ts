@@ -5694,6 +5694,8 @@ export interface components {
         };
         /** @description A service. */
         Service: {
+            /** @description Where other machines reach its published TCP ports, such as `203.0.113.7:8080`. */
+            addresses?: string[];
             /** @description Whether it works, the worst first. */
             conditions?: components["schemas"]["Condition"][];
             /** @description Service ID. */
