@@ -108,6 +108,7 @@ def a_build_is_killed_first_and_the_images_user_writes_to_new_volumes(one):
 RUN --mount=type=cache,target=/cache for i in $(seq 600); do grep -qx 1000 /proc/self/oom_score_adj && exit 0; sleep 0.1; done; exit 1
 RUN mkdir -p /seeded/avatars
 USER nobody
+HEALTHCHECK NONE
 CMD ["sleep", "86400"]
 """
     text = """services: {web: {build: ., volumes: ["uploads:/uploads", "seeded:/seeded"], stop_grace_period: 0s}}

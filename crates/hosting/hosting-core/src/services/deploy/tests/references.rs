@@ -37,7 +37,8 @@ fn a_detected_app_gets_no_sqlite_file_outside_a_volume() {
     record.proposed.is_generated = true;
     let refusal = |value: &str, proposal: Option<String>| {
         let mut request =
-            files("image: web, volumes: [/data, /app/instance], x-muster: {project_variables: true}");
+            files("image: web, volumes: ['a:/data', 'b:/app/instance'], x-muster: {project_variables: true}");
+        request.files[0].text += "volumes: {a: {}, b: {}}\n";
         request.proposal = proposal;
         let variables = [("DATABASE_URL".to_owned(), value.to_owned())].into();
         let inputs = RequestInputs { variables, ..RequestInputs::default() };
