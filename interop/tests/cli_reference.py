@@ -62,6 +62,10 @@ INTERNAL = (
     ("MUSTER_COMMIT", "Gives a Git source's commit to the Compose files and Dockerfiles that ask for it"),
     ("MUSTER_ADAPTS_DUMP", "Tells a PostgreSQL restore command that the host agent adapts the dump"),
     ("MUSTER_PREVIEW_PASSWORD_HASH", "The project variable that holds the hash of a preview's password"),
+    ("MUSTER_GENERATED_", "Begins the name of a project variable whose value Muster generates"),
+    ("MUSTER_MANUAL_DOMAINS", "Gives the domains that were added by hand to the variables that refer to a service's address"),
+    ("MUSTER_BUILD_VARIABLES", "Carries a service's variables to its build, as a secret file"),
+    ("MUSTER_BUILD_MASKED", "Carries the values that a build's log masks"),
     ("INVOCATION_ID", "Set by systemd. Without it, the host agent starts netd itself."),
 )
 

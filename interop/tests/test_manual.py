@@ -18,7 +18,9 @@ def test_manual_the_command_reference_matches_the_binary(world):
 def test_manual_every_variable_that_the_source_reads_is_documented(world):
     pattern = r'"(MUSTER_[A-Z_]+|COMPOSE_[A-Z_]+)"|(?:env::var(?:_os)?\(|"password", (?="PG))"(\w+)"'
     sources = [path for path in ROOT.glob("crates/*/*/src/**/*.rs") if not path.is_relative_to(ROOT / "crates/assembly/testkit")]
-    read = {prefixed or other for path in sources for prefixed, other in re.findall(pattern, path.read_text())}
+    # Unit tests make up names.
+    texts = [path.read_text().partition("#[cfg(test)]\nmod tests {")[0] for path in sources if "tests" not in (path.stem, path.parent.name)]
+    read = {prefixed or other for text in texts for prefixed, other in re.findall(pattern, text)}
     check({"MUSTER_CONFIG_DIR", "PGPASSWORD"} <= read, "the search finds variables without a flag")
     documented = set(re.findall(r"`(\w+)`", (cli_reference.FOLDER / "environment.md").read_text()))
     equal(sorted(read - documented), [], "variables missing from UNFLAGGED and INTERNAL in cli_reference.py")
