@@ -83,7 +83,8 @@ fn propose(
         }),
         _ => Stored::default(),
     };
-    let (settings, Stored { choices, variables }) = (&options.app, &stored);
+    let settings = &options.app;
+    let Stored { choices, variables } = &stored;
     let proposer =
         Proposer { origin: &origin, start: directory, settings, choices, variables, is_forced: false };
     let proposal = proposer.propose_to_keep().map_err(|error| match error.kind {
