@@ -41,7 +41,7 @@ def test_v2_v5_v6_v16_v18_v21_v24_supervisor_forwards_applies_restarts_and_stops
         "healthcheck": {"endpoint": f"localhost:{port}"},
     })
     described = attributes(agent.latest("agentDescription"), "identifyingAttributes")
-    equal((described["service.name"], described["service.version"]), ("edge", "0.164.0"), "description")
+    equal((described["service.name"], described["service.version"]), ("edge", "0.167.0"), "description")
     agent.send(flags=2)
     agent.latest("availableComponents", lambda it: "otlp" in it.get("components", {}).get("receivers", {}).get("subComponentMap", {}))
     equal(urllib.request.urlopen(f"http://127.0.0.1:{port}/health").status, 200, "health endpoint")

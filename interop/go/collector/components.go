@@ -4,6 +4,9 @@ package main
 
 import (
 	"errors"
+	"os"
+	"slices"
+	"strings"
 
 	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/countconnector"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/spanmetricsconnector"
@@ -30,17 +33,26 @@ import (
 	"go.opentelemetry.io/collector/otelcol"
 	"go.opentelemetry.io/collector/processor/batchprocessor"
 	"go.opentelemetry.io/collector/processor/memorylimiterprocessor"
+	"go.opentelemetry.io/collector/processor/queuebatchprocessor"
 	"go.opentelemetry.io/collector/receiver/nopreceiver"
 	"go.opentelemetry.io/collector/receiver/otlpreceiver"
 	"go.opentelemetry.io/collector/service/telemetry/otelconftelemetry"
 )
+
+// without names the types to leave out, so that one program stands for many builds. A type takes its deprecated name
+// with it. A deprecated name goes alone, as in the release that removes it.
+var without = strings.Split(os.Getenv("OTELCOL_WITHOUT"), ",")
 
 // register indexes factories by type. The second map is what the opamp extension reports as available components.
 func register[T component.Factory](errs *error, list ...T) (map[component.Type]T, map[component.Type]string) {
 	factories, err := otelcol.MakeFactoryMap(list...)
 	*errs = errors.Join(*errs, err)
 	modules := map[component.Type]string{}
-	for name := range factories {
+	for name, factory := range factories {
+		if slices.Contains(without, name.String()) || slices.Contains(without, factory.Type().String()) {
+			delete(factories, name)
+			continue
+		}
 		modules[name] = "muster.invalid/interop v" + version
 	}
 	return factories, modules
@@ -63,6 +75,7 @@ func components() (all otelcol.Factories, err error) {
 	)
 	all.Processors, all.ProcessorModules = register(&err,
 		batchprocessor.NewFactory(),
+		queuebatchprocessor.NewFactory(),
 		memorylimiterprocessor.NewFactory(),
 		attributesprocessor.NewFactory(),
 		resourceprocessor.NewFactory(),

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"os"
 
 	"go.opentelemetry.io/collector/component"
@@ -12,7 +13,8 @@ import (
 	"go.opentelemetry.io/collector/otelcol"
 )
 
-const version = "0.164.0"
+// version is what the program reports. A test that needs another build sets the variable.
+var version = cmp.Or(os.Getenv("OTELCOL_VERSION"), "0.167.0")
 
 func main() {
 	settings := otelcol.CollectorSettings{
