@@ -92,10 +92,11 @@ const PRUNE_DEPLOYMENTS: &str = "DELETE FROM deployment WHERE id IN (
             JOIN service_release l ON l.id = i.to_release WHERE d.state = 'done' GROUP BY l.id)
     LIMIT 500)";
 
-/// Keeps each assignment's rollback target, and the revision before the assigned one. Package versions are only removed
-/// manually.
+/// Keeps each assignment's rollback target, the revision before the assigned one, and the revisions of a configuration
+/// that is paired with builds. Package versions are only removed manually.
 const PRUNE_REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
     SELECT r.id FROM config_revision r JOIN config c ON c.id = r.config_id WHERE c.kind <> 'package'
+    AND c.id NOT IN (SELECT config_id FROM assignment WHERE pairing IS NOT NULL)
     AND EXISTS (SELECT 1 FROM config_revision n WHERE n.config_id = r.config_id AND n.number > r.number AND n.created_at < ?1)
     AND r.id NOT IN (
         SELECT p.id FROM assignment a JOIN config_revision u ON u.id IN (a.settled_revision, a.target_revision)

@@ -74,6 +74,7 @@ impl Configs {
             rollout_started: now,
             approval: ApprovalState::NotRequested,
             pause: None,
+            pairing: None,
             created_by: new.author,
             created_at: now,
             updated_at: now,

@@ -58,6 +58,7 @@ impl Proposal<'_> {
             rollout_started: RunningTime(0),
             approval: ApprovalState::NotRequested,
             pause: None,
+            pairing: None,
             created_by: String::new(),
             created_at: RunningTime(0),
             updated_at: RunningTime(0),

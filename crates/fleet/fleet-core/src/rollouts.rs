@@ -9,6 +9,7 @@ mod decision;
 mod departures;
 mod drift;
 mod lifecycle;
+mod pairings;
 mod placements;
 mod rejection;
 mod release;
@@ -259,6 +260,7 @@ impl Rollouts {
         self.store_baselines().await?;
         self.spread_rejections().await?;
         self.reopen_all().await?;
+        self.settle_pairings().await?;
         let plan = self.configs.plan();
         let recovery = self.configs.recovery();
         for assignment in plan.in_progress() {

@@ -19,6 +19,7 @@ pub mod damper;
 pub mod delivery;
 pub mod desired;
 pub mod index;
+pub mod pairing;
 pub mod reason;
 pub mod recovery;
 pub mod rollout;
@@ -112,6 +113,8 @@ pub struct Assignment {
     pub approval: ApprovalState,
     /// Why it is paused or was rolled back.
     pub pause: Option<Fault>,
+    /// The revisions that go with the builds of a package. See [`Self::active_pairing`].
+    pub pairing: Option<pairing::Pairing>,
     /// The user who created it.
     pub created_by: String,
     pub created_at: RunningTime,
@@ -149,6 +152,37 @@ impl Assignment {
     /// Returns the revision that its agents should converge on: the target, or else the settled one.
     pub fn goal(&self) -> Option<RevisionId> {
         self.target.or(self.settled)
+    }
+
+    /// Its pairing, unless its own rollout has settled another revision since.
+    pub fn active_pairing(&self) -> Option<&pairing::Pairing> {
+        self.pairing.as_ref().filter(|pairing| self.settled == Some(pairing.settled))
+    }
+
+    /// Whether an agent with this revision is where the assignment wants it, because its build calls for the revision.
+    pub fn is_paired_to(&self, revision: Option<RevisionId>) -> bool {
+        let pairing = self.active_pairing().filter(|_| self.goal() == self.settled);
+        pairing.zip(revision).is_some_and(|(pairing, revision)| pairing.has(revision))
+    }
+
+    /// This assignment with one more pair, which also closes its last rollout. `None` if that has left its agents on
+    /// different revisions, or with none.
+    pub fn with_pair(&self, pair: pairing::Pair, now: RunningTime) -> Option<Self> {
+        let settled = match self.state {
+            AssignmentState::Done => self.goal()?,
+            AssignmentState::RolledBack => self.settled?,
+            _ => return None,
+        };
+        let pairing = self.active_pairing().filter(|pairing| pairing.settled == settled).cloned();
+        Some(Self {
+            state: AssignmentState::Done,
+            settled: Some(settled),
+            target: None,
+            pause: None,
+            pairing: Some(pairing.unwrap_or_else(|| pairing::Pairing::new(settled)).with(pair)),
+            updated_at: now,
+            ..self.clone()
+        })
     }
 
     /// Whether a rollout, a rollback or its removal has begun and not ended.
@@ -368,6 +402,7 @@ pub(crate) mod tests {
             rollout_started: RunningTime(0),
             approval: ApprovalState::NotRequested,
             pause: None,
+            pairing: None,
             created_by: "admin".to_owned(),
             created_at: RunningTime(0),
             updated_at: RunningTime(0),

@@ -5,6 +5,7 @@ pub mod baselines;
 pub mod catalogue;
 pub mod compose;
 mod credential;
+mod pairing;
 pub mod profile;
 pub mod secrets;
 pub mod stack;
@@ -221,14 +222,16 @@ impl Plan {
         self.revisions.values()
     }
 
-    /// Returns the revisions referenced by assignments, grants and overrides.
+    /// Returns the revisions referenced by assignments, pairings, grants and overrides.
     pub fn revisions_in_use(&self) -> HashSet<RevisionId> {
         let from_assignments = self.assignments.iter().flat_map(|one| [one.settled, one.target]).flatten();
         let from_grants = self.grants.values().flat_map(|grants| grants.values());
         let from_grants =
             from_grants.flat_map(|grant| [Some(grant.revision), grant.previous.revision()]).flatten();
         let from_overrides = self.overrides.values().map(|one| one.revision);
-        from_assignments.chain(from_grants).chain(from_overrides).collect()
+        let pairings = self.assignments.iter().filter_map(|one| one.pairing.as_ref());
+        let from_pairings = pairings.flat_map(|pairing| pairing.revisions());
+        from_assignments.chain(from_pairings).chain(from_grants).chain(from_overrides).collect()
     }
 
     /// Loads newly referenced revisions and drops unreferenced ones. Also reloads baselines and recomputes `withdrawn`.

@@ -33,6 +33,7 @@ pub struct Subject<'a> {
     pub applied_hash: &'a [u8],
     /// The outline of what it last applied, if that is known.
     pub running: Option<&'a Arc<Outline>>,
+    pub accepts_packages: bool,
 }
 
 /// The base or one layer.
@@ -159,7 +160,8 @@ impl Stack {
         }
         let mut parts = Vec::with_capacity(1 + layers.len());
         parts.push(base);
-        parts.extend(layers.into_iter().map(|(slot, desired)| Part::new(slot, desired)));
+        let paired = |desired| plan.paired(desired, (agent.uid, agent.attributes), agent.accepts_packages);
+        parts.extend(layers.into_iter().map(|(slot, desired)| Part::new(slot, paired(desired))));
         let running =
             agent.running.cloned().or_else(|| is_blank(plan, agent.applied_hash).then(Arc::default));
         let mut stack = Self { parts, outcome: Outcome::Plain, running, repairs: Vec::new() };

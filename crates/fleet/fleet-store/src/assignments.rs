@@ -75,7 +75,7 @@ const COLUMNS: &str =
     "id, config_id, selector, priority, state, settled_revision, target_revision, batch_percent,
     batch_size, batches, pause_kind, pause_agent, pause_text, created_by, created_at, updated_at, version,
     coalesce(rollout_percent, batch_percent), (SELECT kind FROM config c WHERE c.id = config_id),
-    strategy, rollout_strategy, rollout_started_at, approved, is_layer";
+    strategy, rollout_strategy, rollout_started_at, approved, is_layer, pairing";
 
 impl Store {
     /// All assignments, the oldest first.
@@ -229,7 +229,8 @@ fn update(conn: &Connection, updated: &Assignment) -> Result<Option<Assignment>,
         "UPDATE assignment SET selector = ?3, priority = ?4, state = ?5, settled_revision = ?6,
              target_revision = ?7, batch_percent = ?8, batch_size = ?9, batches = ?10, pause_kind = ?11,
              pause_agent = ?12, pause_text = ?13, updated_at = ?14, rollout_percent = ?15, strategy = ?16,
-             rollout_strategy = ?17, rollout_started_at = ?18, approved = ?19, version = version + 1
+             rollout_strategy = ?17, rollout_started_at = ?18, approved = ?19, pairing = ?20,
+             version = version + 1
          WHERE id = ?1 AND version = ?2 RETURNING {COLUMNS}"
     );
     let pause = updated.pause.as_ref();
@@ -254,6 +255,7 @@ fn update(conn: &Connection, updated: &Assignment) -> Result<Option<Assignment>,
         updated.rollout_started.0,
         (updated.approval != ApprovalState::NotRequested)
             .then_some(updated.approval == ApprovalState::Approved),
+        updated.pairing.as_ref().map(to_json).transpose()?,
     ];
     let mut statement = conn.prepare_cached(&sql)?;
     statement
@@ -304,6 +306,7 @@ fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
             Some(true) => ApprovalState::Approved,
         },
         pause: pause(row)?,
+        pairing: row.get::<_, Option<String>>(24)?.as_deref().map(from_json).transpose()?,
         created_by: row.get(13)?,
         created_at: value::millis(row, 14)?,
         updated_at: value::millis(row, 15)?,

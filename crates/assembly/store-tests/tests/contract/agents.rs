@@ -207,7 +207,7 @@ async fn s2_status_only_fast_path_matches_the_general_path() {
     let stored = async || {
         let agent = fixture.store.get_agent(uid(1)).await.unwrap().unwrap();
         let described = fixture.store.descriptions(vec![uid(1)]).await.unwrap();
-        assert_eq!(Some(&described[&uid(1)][1]), agent.parts.get(Part::RemoteConfigStatus));
+        assert_eq!(Some(&described[&uid(1)].status), agent.parts.get(Part::RemoteConfigStatus));
         (agent.summary.last_seen, agent.parts.get(Part::RemoteConfigStatus).map(|bytes| bytes.to_vec()))
     };
     let later = AgentWrite { last_seen: RunningTime(NOW.0 + 5), sequence_num: 7, ..status_only(1, 1, "") };

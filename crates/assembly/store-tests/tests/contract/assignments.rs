@@ -39,6 +39,7 @@ fn new_assignment(config: &ConfigRow) -> Assignment {
             ..Default::default()
         },
         rollout_started: NOW,
+        pairing: None,
         approval: Default::default(),
         pause: None,
         created_by: "ada".into(),

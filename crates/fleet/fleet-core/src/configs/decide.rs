@@ -112,6 +112,7 @@ impl Configs {
         let is_approved = agent.data().is_approved();
         let winner = if is_approved { plan.winner(Slot::Config, uid, attributes) } else { None };
         let desired = if is_approved { plan.desired(Slot::Config, uid, winner) } else { Desired::Unmanaged };
+        let desired = plan.paired(desired, (uid, attributes), accepts_packages(agent));
         let may_stack = plan.has_stacks() && is_approved && is_described(agent);
         let stack = if may_stack { self.stack_for(agent, plan, tracker, attributes, desired) } else { None };
         let hash = |stack: &Option<Box<Stack>>| Some(stack.as_ref()?.offer(plan, uid)?.hash().clone());
@@ -193,8 +194,9 @@ impl Configs {
         let running =
             unanswered.map(|(_, outline)| outline.clone()).or_else(|| self.ledger.lock().outline(uid));
         let running = running.or_else(|| agent.data().is_idle().then(Arc::default));
-        Stack::new(plan, Subject { uid, attributes, applied_hash, running: running.as_ref() }, desired)
-            .map(Box::new)
+        let accepts_packages = accepts_packages(agent);
+        let subject = Subject { uid, attributes, applied_hash, running: running.as_ref(), accepts_packages };
+        Stack::new(plan, subject, desired).map(Box::new)
     }
 
     /// Replaces an agent's stack and reports the layers that it lost.
@@ -400,6 +402,10 @@ fn compute_placement(agent: &LiveAgent, plan: &Plan, tracker: &mut ConfigTracker
     let placement = agent.read(|session| tracker.compute_placement(plan, session));
     let status = SlotStatus { desired: tracker.desired, placement, apply_status: None, was_healthy: true };
     status.kept_if(agent.data().keeps_config()).placement
+}
+
+fn accepts_packages(agent: &LiveAgent) -> bool {
+    agent.read(|session| session.capabilities().has(opamp_proto::wire::AgentCapabilities::AcceptsPackages))
 }
 
 fn is_described(agent: &LiveAgent) -> bool {

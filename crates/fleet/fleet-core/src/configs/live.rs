@@ -34,6 +34,10 @@ impl Configs {
         id: AssignmentId,
     ) {
         let configs = server.handler().configs.clone();
+        // A paired revision depends on the agent's attributes, and on its other slots.
+        if configs.plan().has_pairings() {
+            return server.visit(agents, move |agent| configs.decide(agent, None)).await;
+        }
         let slot = configs.plan().assignment(id).map(|assignment| assignment.slot);
         match slot {
             Some(Slot::Config | Slot::Layer(_)) | None => {

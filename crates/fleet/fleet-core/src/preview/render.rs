@@ -14,11 +14,12 @@ use fleet_api::layers::{RenderedConfig, RenderedPart, RenderedVariable};
 use fleet_model::Slot;
 use fleet_plan::compose::Composition;
 use fleet_plan::stack::{Outcome, Part, Stack, Subject};
-use fleet_store::agents::affected::Scope;
+use fleet_store::agents::affected::{Described, Scope};
 use model::Attributes;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{
-    AgentDescription, Message as _, RemoteConfigStatus, RemoteConfigStatuses as Statuses,
+    AgentCapabilities as Bit, AgentDescription, Message as _, RemoteConfigStatus,
+    RemoteConfigStatuses as Statuses,
 };
 use store::StoreError;
 
@@ -28,7 +29,8 @@ use super::{Configs, Plan};
 #[derive(Debug)]
 pub struct StoredAgent {
     uid: InstanceUid,
-    attributes: Attributes,
+    pub(super) attributes: Attributes,
+    accepts_packages: bool,
     applied_hash: Bytes,
     running: Option<Arc<Outline>>,
 }
@@ -45,7 +47,7 @@ impl Configs {
         uids: Vec<InstanceUid>,
     ) -> Result<HashMap<InstanceUid, StoredAgent>, StoreError> {
         let mut unsettled = Vec::new();
-        let agent = |(uid, [description, status]): (_, [Bytes; 2])| {
+        let agent = |(uid, Described { description, status, capabilities }): (InstanceUid, Described)| {
             let attributes = AgentDescription::decode(description)
                 .map(fleet_model::attribute::from_description)
                 .unwrap_or_default();
@@ -54,7 +56,9 @@ impl Configs {
                 !matches!(Statuses::try_from(status.status), Ok(Statuses::Applied | Statuses::Unset));
             let running = self.ledger.lock().outline(uid);
             unsettled.extend((is_unsettled && running.is_none()).then_some(uid));
-            (uid, StoredAgent { uid, attributes, applied_hash: status.last_remote_config_hash, running })
+            let accepts_packages = capabilities.has(Bit::AcceptsPackages);
+            let applied_hash = status.last_remote_config_hash;
+            (uid, StoredAgent { uid, attributes, accepts_packages, applied_hash, running })
         };
         let descriptions = self.store.descriptions(uids).await?;
         let mut agents: HashMap<_, _> = descriptions.into_iter().map(agent).collect();
@@ -87,8 +91,10 @@ impl StoredAgent {
     pub(super) fn stack(&self, plan: &Plan) -> Stack {
         let desired =
             plan.desired(Slot::Config, self.uid, plan.winner(Slot::Config, self.uid, &self.attributes));
+        let desired = plan.paired(desired, (self.uid, &self.attributes), self.accepts_packages);
         let agent = Subject {
             uid: self.uid,
+            accepts_packages: self.accepts_packages,
             attributes: &self.attributes,
             applied_hash: &self.applied_hash,
             running: self.running.as_ref(),

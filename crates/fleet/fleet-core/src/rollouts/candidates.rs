@@ -54,6 +54,10 @@ impl Rollouts {
                 if status.placement.is_kept() && !takes_kept {
                     return;
                 }
+                // Only its build can change that revision.
+                if assignment.is_paired_to(status.desired.revision()) {
+                    return;
+                }
                 if status.desired.assignment() == Some(id) && status.desired.revision() != Some(target) {
                     let candidate = Candidate { uid, is_healthy: agent.healthy != Some(false) };
                     found.push((shuffle_key(uid, id), candidate));

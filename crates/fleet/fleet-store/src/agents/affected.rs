@@ -32,7 +32,7 @@ pub enum Scope {
     All,
 }
 
-/// An approved agent that accepts remote configuration.
+/// An approved agent that accepts what the change offers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Affected {
     pub uid: InstanceUid,
@@ -48,16 +48,25 @@ pub struct Affected {
     pub revision: Option<RevisionId>,
 }
 
+/// What an agent last reported about itself.
+#[derive(Debug, Clone)]
+pub struct Described {
+    /// Its AgentDescription, encoded; empty if it reported none.
+    pub description: Bytes,
+    /// The same for its RemoteConfigStatus.
+    pub status: Bytes,
+    pub capabilities: opamp_proto::AgentCapabilities,
+}
+
 impl Store {
-    /// The last AgentDescription and RemoteConfigStatus of each agent, encoded; empty where it reported none.
     pub async fn descriptions(
         &self,
         uids: Vec<InstanceUid>,
-    ) -> Result<HashMap<InstanceUid, [Bytes; 2]>, StoreError> {
+    ) -> Result<HashMap<InstanceUid, Described>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT r.description, r.remote_config_status, a.remote_config_status, a.remote_config_hash,
-                     a.remote_config_error
+                     a.remote_config_error, a.capabilities
                  FROM agent a JOIN agent_report r ON r.agent_id = a.id WHERE a.uid = ?1",
             )?;
             statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
@@ -70,7 +79,8 @@ impl Store {
                     }
                     (whole, _) => part(whole),
                 };
-                Ok([part(row.get(0)?), status])
+                let capabilities = opamp_proto::AgentCapabilities::from_bits(unsigned(row.get(5)?));
+                Ok(Described { description: part(row.get(0)?), status, capabilities })
             };
             let mut found = HashMap::with_capacity(uids.len());
             for uid in uids {
@@ -88,6 +98,21 @@ impl Store {
         bridges: Vec<Selector>,
         all: bool,
     ) -> Result<Vec<Affected>, StoreError> {
+        self.agents_with(AgentCapabilities::AcceptsRemoteConfig, scope, bridges, all).await
+    }
+
+    /// The agents in a scope that accept packages, connected ones first. A pin does not concern their packages.
+    pub async fn package_agents(&self, scope: Scope) -> Result<Vec<Affected>, StoreError> {
+        self.agents_with(AgentCapabilities::AcceptsPackages, scope, Vec::new(), true).await
+    }
+
+    async fn agents_with(
+        &self,
+        capability: AgentCapabilities,
+        scope: Scope,
+        bridges: Vec<Selector>,
+        all: bool,
+    ) -> Result<Vec<Affected>, StoreError> {
         self.read_snapshot(move |reader| {
             let conn = &reader.conn;
             let select = |selectors: &[Selector]| -> Result<Vec<_>, StoreError> {
@@ -95,8 +120,11 @@ impl Store {
             };
             let (selected, higher_priority, condition, uid) = match &scope {
                 Scope::Assignment { selector, higher_priority } => {
-                    let unpinned = "a.uid <> ?2 AND a.uid NOT IN (SELECT uid FROM agent_override)";
-                    (Some(Selected::of(conn, selector)?), select(higher_priority)?, unpinned, &[0; 16])
+                    let condition = match capability {
+                        AgentCapabilities::AcceptsPackages => "a.uid <> ?2",
+                        _ => "a.uid <> ?2 AND a.uid NOT IN (SELECT uid FROM agent_override)",
+                    };
+                    (Some(Selected::of(conn, selector)?), select(higher_priority)?, condition, &[0; 16])
                 }
                 Scope::Agent(uid) => (None, Vec::new(), "a.uid = ?2", uid.as_bytes()),
                 Scope::All => (None, Vec::new(), "a.uid <> ?2", &[0; 16]),
@@ -108,7 +136,7 @@ impl Store {
                  FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id
                  WHERE a.replaced_by IS NULL AND (a.capabilities & ?1) <> 0 AND NOT {UNAPPROVED} AND {condition}"
             ))?;
-            let mut rows = statement.query((AgentCapabilities::AcceptsRemoteConfig as i64, uid))?;
+            let mut rows = statement.query((capability as i64, uid))?;
             let mut found = Vec::new();
             while let Some(row) = rows.next_row()? {
                 let id = row.get(0)?;

@@ -43,6 +43,16 @@ fn is_undone(plan: &Plan, uid: InstanceUid, effect: &Effect) -> bool {
         Effect::LostLayer(name) => plan.revision(id).is_some_and(|loaded| loaded.config == *name),
         _ => plan.outline(id).is_some_and(|outline| effect.takes_from(&outline)),
     };
+    let came_with_build = plan.reverted_pairs(uid).into_iter().any(|(package, revision)| match effect {
+        Effect::InvalidMerge(_) | Effect::LostLayer(_) => false,
+        Effect::UnknownConfig => true,
+        Effect::LostQueue(_) => package.state == AssignmentState::RollingBack,
+        // The configuration's own rollout, when one follows, has to confirm its losses.
+        _ => has(revision) && plan.followers(package.slot).all(|(follower, _)| follower.target.is_none()),
+    });
+    if came_with_build {
+        return true;
+    }
     plan.assignments().iter().filter(|assignment| assignment.slot.is_config()).any(|assignment| {
         let Some(grant) = plan.grant(assignment.id, uid).filter(|grant| grant.reverted) else { return false };
         match effect {
