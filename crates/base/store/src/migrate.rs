@@ -78,6 +78,7 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0064_source_attempts.sql"),
     include_str!("../migrations/0065_deployment_plans.sql"),
     include_str!("../migrations/0066_command_status.sql"),
+    include_str!("../migrations/0067_fleet_loss_and_upgrades.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

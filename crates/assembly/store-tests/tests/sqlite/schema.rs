@@ -126,6 +126,22 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
             include_str!("../fixtures/schema-66-additions.sql")
         ),
     ),
+    (
+        67,
+        concat!(
+            include_str!("../fixtures/schema-50.sql"),
+            include_str!("../fixtures/schema-50-indexes.sql"),
+            include_str!("../fixtures/schema-53-additions.sql"),
+            include_str!("../fixtures/schema-55-additions.sql"),
+            include_str!("../fixtures/schema-58-additions.sql"),
+            include_str!("../fixtures/schema-60-additions.sql"),
+            include_str!("../fixtures/schema-62-additions.sql"),
+            include_str!("../fixtures/schema-64-additions.sql"),
+            include_str!("../fixtures/schema-65-additions.sql"),
+            include_str!("../fixtures/schema-66-additions.sql"),
+            include_str!("../fixtures/schema-67-additions.sql")
+        ),
+    ),
 ];
 
 fn raw_connection(directory: &Path) -> Connection {
@@ -320,7 +336,7 @@ fn newer_schema_is_rejected_with_the_version_and_backup_path() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 66; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 67; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )
