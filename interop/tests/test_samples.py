@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import re
 import threading
 
 import high_availability
@@ -45,8 +44,8 @@ def has_tap(storage):
         with contextlib.suppress(FileNotFoundError):
             return (storage / "muster/config/effective.yaml").read_text()
 
-    # The components that count sources have the same prefix, and stay. Only a tap has this processor.
-    return bool(re.search(rf"batch/{TAP}(?!-)", wait_for("the effective configuration", read)))
+    # The components that count sources have the same prefix, and stay. Only a tap names its stream.
+    return "x-muster-stream" in wait_for("the effective configuration", read)
 
 
 def statements(*lines: str) -> dict:

@@ -22,7 +22,9 @@ use crate::collector::pipelines;
 use crate::edit::{pipelines_of, used};
 use crate::records::Signal;
 use crate::replay::{is_lookup, is_self_contained};
-use crate::sampling::{self, MAX_PIPELINES, SCRAPING, Sink, Stream, TAP, can_copy, component_type, listed};
+use crate::sampling::{
+    self, MAX_PIPELINES, Placement, SCRAPING, Sink, Stream, TAP, can_copy, component_type, listed,
+};
 use crate::yaml::{list, literal, map, plain, print, remove, set};
 
 /// Receiver settings that change when or how records arrive, and not what they hold.
@@ -80,7 +82,8 @@ fn steps<'a>(root: &'a Node, signal: Signal, receiver: &'a str) -> Vec<(&'a str,
     while let Some((signal, from)) = next.pop() {
         for pipeline in pipelines_of(root, signal).filter(|it| listed(it, "receivers").any(|id| id == from)) {
             steps.push(("", String::new()));
-            let changes = |id: &&str| !matches!(component_type(id).as_str(), "batch" | "memorylimiter");
+            let changes =
+                |id: &&str| !matches!(component_type(id).as_str(), "batch" | "queuebatch" | "memorylimiter");
             let processors = listed(pipeline, "processors").filter(changes);
             steps.extend(processors.map(|id| (id, describe(root, "processors", id, &[]))));
             for id in listed(pipeline, "exporters") {
@@ -230,7 +233,8 @@ impl Setup {
                 .map(|key| (key, conditions.clone())));
         let filter = format!("filter/{TAP}");
         let root = set(Some(&self.roots[1]), &["processors", &filter], settings);
-        (!streams.is_empty()).then(|| sampling::with_pipelines(root, &streams, sink, Some(&filter)))
+        let placement = Placement::Tap { filter: Some(&filter) };
+        (!streams.is_empty()).then(|| sampling::with_pipelines(root, &streams, sink, placement))
     }
 
     /// The configuration of the second Collector; `None` if nothing is copied.

@@ -25,7 +25,7 @@ struct Buffer {
     default: u64,
 }
 
-const BUFFERS: [Buffer; 6] = [
+const BUFFERS: [Buffer; 7] = [
     Buffer {
         section: "exporters",
         kind: None,
@@ -33,6 +33,7 @@ const BUFFERS: [Buffer; 6] = [
         default: 0,
     },
     Buffer { section: "processors", kind: Some("batch"), path: &["timeout"], default: 0 },
+    Buffer { section: "processors", kind: Some("queuebatch"), path: &["batch", "flush_timeout"], default: 0 },
     Buffer { section: "processors", kind: Some("groupbytrace"), path: &["wait_duration"], default: 1 },
     Buffer { section: "processors", kind: Some("interval"), path: &["interval"], default: 60 },
     Buffer { section: "processors", kind: Some("logdedup"), path: &["interval"], default: 10 },
@@ -124,6 +125,8 @@ mod tests {
     fn a_processor_without_its_setting_holds_data_for_the_collectors_default() {
         for (processors, seconds) in [
             ("batch: ", 0),
+            ("queue_batch: ", 0),
+            ("queue_batch/slow: {batch: {flush_timeout: 40s}}", 40),
             ("tail_sampling: {policies: []}", 30),
             ("tail_sampling/errors: {decision_wait: 10s}, batch: {timeout: 5s}", 15),
             ("interval: ", 60),

@@ -19,6 +19,7 @@ const MAX_NAME_LEN: usize = 128;
 const TUNING: [&str; 4] = ["sending_queue", "retry_on_failure", "timeout", "compression"];
 const AUTHENTICATOR: [&str; 2] = ["auth", "authenticator"];
 const STORAGE: [&str; 2] = ["sending_queue", "storage"];
+const BATCH: [&str; 2] = ["sending_queue", "batch"];
 
 /// Stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +49,7 @@ pub(crate) struct Pipeline {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Queue {
+    /// It may batch by default, which only its metrics show.
     #[default]
     Memory,
     /// In memory, and kept back until a batch is full.
@@ -213,7 +215,9 @@ impl<'a> Reader<'a> {
         }
         if area == Area::Exporter {
             let is_set = |path: &[&str]| settings.at(path).is_some_and(|node| !node.is_null_or_empty());
-            let queue = match (is_set(&STORAGE), is_set(&["sending_queue", "batch"])) {
+            let is_off =
+                settings.at(&BATCH).and_then(|batch| batch.at(&["enabled"])?.text()) == Some("false");
+            let queue = match (is_set(&STORAGE), is_set(&BATCH) && !is_off) {
                 (true, _) => Queue::Persistent,
                 (false, true) => Queue::Batching,
                 (false, false) => Queue::Memory,

@@ -18,7 +18,7 @@ use crate::sampling::{Sink, Stream, component_type, inputs, listed, signal_of, w
 use crate::yaml::{list, literal, map, plain, remove, set};
 
 /// The processors and connectors that are known to need nothing but their input.
-const SELF_CONTAINED: [&str; 27] = [
+const SELF_CONTAINED: [&str; 28] = [
     "attributes",
     "batch",
     "count",
@@ -37,6 +37,7 @@ const SELF_CONTAINED: [&str; 27] = [
     "metricstransform",
     "otlpjson",
     "probabilisticsampler",
+    "queuebatch",
     "redaction",
     "resource",
     "routing",
@@ -163,6 +164,17 @@ pub fn misspelt_exporter_key(root: &Node) -> Option<String> {
             ))
         },
     )
+}
+
+/// The settings of a `queue_batch` processor that takes a whole sample at once, and passes it on without delay.
+fn hastened_queue(mut settings: Arc<Node>) -> Arc<Node> {
+    if settings.at(&["batch"]).is_none_or(Node::is_null_or_empty) {
+        // Once it has settings, a batch inherits the queue's sizer, which may not be valid for it.
+        settings = set(Some(&settings), &["batch", "sizer"], plain("items"));
+    }
+    settings = set(Some(&settings), &["batch", "flush_timeout"], plain("10ms"));
+    settings = set(Some(&settings), &["queue_size"], plain(i32::MAX));
+    set(Some(&settings), &["wait_for_result"], plain(false))
 }
 
 fn supported(root: &Node) -> impl Iterator<Item = (Signal, &Entry)> {
@@ -335,6 +347,9 @@ impl<'a> Replay<'a> {
         if component_type(id) == "batch" {
             // A batch that waits for the shutdown would reach a connector after its last flush.
             settings = set(Some(&settings), &["timeout"], plain("10ms"));
+        }
+        if component_type(id) == "queuebatch" {
+            settings = hastened_queue(settings);
         }
         if component_type(id) == "cumulativetodelta" && self.allowed.is_some() {
             // It drops the first point of each series, which is all that a sample has.

@@ -29,6 +29,11 @@ pub const MAX_SAMPLE_BYTES: usize = 1 << 20;
 pub const MAX_SECONDS: u32 = 30;
 /// The most pipelines in one capture.
 pub const MAX_PIPELINES: usize = 16;
+/// The most records in one request to the sink, and in the queue before it.
+const BATCH_RECORDS: u32 = 500;
+const QUEUE_RECORDS: u32 = 250_000;
+/// The most requests that a tap has in flight.
+const TAP_CONSUMERS: u32 = 64;
 
 /// Receivers that follow a log. Without `storage`, they forget their position when they stop.
 pub(crate) const TAILING: [&str; 2] = ["filelog", "journald"];
@@ -188,30 +193,61 @@ pub fn restart_losses(root: &Node) -> Vec<String> {
     BTreeSet::from_iter(used("receivers").chain(used("processors")).filter_map(loss)).into_iter().collect()
 }
 
-/// Adds a pipeline to the sink for each stream. Its queue drops what the sink does not take in time, and the `batch`
-/// processor in front of it keeps that error from the receiver.
+/// Where a pipeline to the sink runs.
+#[derive(Clone, Copy)]
+pub(crate) enum Placement<'a> {
+    /// In a second Collector.
+    Copy,
+    /// In the agent's own Collector, behind this filter if it closes by itself.
+    Tap { filter: Option<&'a str> },
+}
+
+impl Placement<'_> {
+    /// The settings of an exporter that batches by itself, so that no build needs a processor for that.
+    ///
+    /// A full queue would fail the sender's request. A tap therefore sends many batches at once and gives each up
+    /// early, which empties its queue even if the sink does not answer. A copy keeps the order, which twins need.
+    fn exporter(self, sink: &Sink, stream: &Stream) -> Arc<Node> {
+        let (consumers, timeout, flush_timeout) = match self {
+            Self::Copy => (1, "5s", "100ms"),
+            Self::Tap { filter: None } => (TAP_CONSUMERS, "2s", "100ms"),
+            // It stays when it has closed, and its timer goes on waking the Collector.
+            Self::Tap { filter: Some(_) } => (TAP_CONSUMERS, "2s", "500ms"),
+        };
+        let batch = map([
+            ("flush_timeout", plain(flush_timeout)),
+            ("sizer", plain("items")),
+            ("min_size", plain(BATCH_RECORDS)),
+            ("max_size", plain(BATCH_RECORDS)),
+        ]);
+        let queue = map([
+            ("enabled", plain(true)),
+            ("num_consumers", plain(consumers)),
+            ("sizer", plain("items")),
+            ("queue_size", plain(QUEUE_RECORDS)),
+            ("batch", batch),
+        ]);
+        let settings = set(Some(&sink.exporter(stream)), &["timeout"], plain(timeout));
+        set(Some(&settings), &["sending_queue"], queue)
+    }
+}
+
+/// Adds a pipeline to the sink for each stream.
 pub(crate) fn with_pipelines(
     mut root: Arc<Node>,
     streams: &BTreeSet<Stream>,
     sink: &Sink,
-    filter: Option<&str>,
+    placement: Placement<'_>,
 ) -> Arc<Node> {
-    let batch = format!("batch/{TAP}");
-    // A tap with a filter stays when it has closed, and its timer goes on waking the Collector.
-    let timeout = if filter.is_some() { "500ms" } else { "100ms" };
-    let limits =
-        [("timeout", plain(timeout)), ("send_batch_size", plain(500)), ("send_batch_max_size", plain(500))];
-    root = set(Some(&root), &["processors", &batch], map(limits));
     for (index, stream) in streams.iter().enumerate() {
         let exporter = format!("{}/{TAP}-{index}", sink.exporter_type);
-        let queue = map([("enabled", plain(true)), ("num_consumers", plain(1)), ("queue_size", plain(32))]);
-        let settings = set(Some(&sink.exporter(stream)), &["sending_queue"], queue);
-        root = set(Some(&root), &["exporters", &exporter], settings);
+        root = set(Some(&root), &["exporters", &exporter], placement.exporter(sink, stream));
         let lists = [("receivers", &stream.component), ("exporters", &exporter)];
         let name = format!("{}/{TAP}-{index}", stream.signal.as_str());
-        let pipeline = map(lists.map(|(key, id)| (key, list([literal(id)]))));
-        let processors = filter.into_iter().chain([batch.as_str()]).map(literal);
-        let pipeline = set(Some(&pipeline), &["processors"], list(processors));
+        let mut pipeline = map(lists.map(|(key, id)| (key, list([literal(id)]))));
+        if let Placement::Tap { filter: Some(filter) } = placement {
+            pipeline = set(Some(&pipeline), &["processors"], list([literal(filter)]));
+        }
         root = set(Some(&root), &["service", "pipelines", &name], pipeline);
     }
     root
@@ -220,7 +256,7 @@ pub(crate) fn with_pipelines(
 /// A configuration with a tap behind each of its receivers.
 pub fn with_tap(root: Arc<Node>, sink: &Sink) -> Arc<Node> {
     let streams = pipelines(&root).unwrap_or_default().iter().flat_map(|it| inputs(&root, it)).collect();
-    with_pipelines(root, &streams, sink, None)
+    with_pipelines(root, &streams, sink, Placement::Tap { filter: None })
 }
 
 /// The start of a second process's configuration: it opens no port for its own metrics.
@@ -239,5 +275,5 @@ pub fn copies(root: &Node, streams: &BTreeSet<Stream>, sink: &Sink) -> Arc<Node>
         }
         copy = set(Some(&copy), &["receivers", id], settings);
     }
-    with_pipelines(copy, streams, sink, None)
+    with_pipelines(copy, streams, sink, Placement::Copy)
 }

@@ -21,6 +21,9 @@ pub(crate) const TOKEN_VARIABLE: &str = "MUSTER_SUPERVISOR_TOKEN";
 pub(crate) const METRICS_TOKEN_VARIABLE: &str = "MUSTER_SUPERVISOR_METRICS_TOKEN";
 pub(crate) const DIRECTORY_VARIABLE: &str = "MUSTER_SUPERVISOR_CONFIG_DIR";
 
+/// A processor that configurations for the Collectors of app telemetry may use without defining it.
+const APP_BATCH: &str = "batch/muster";
+
 const BOOTSTRAP: &str = "{receivers: {nop: }, exporters: {nop: }, service: {telemetry: {metrics: {level: none}}, \
                          pipelines: {traces: {receivers: [nop], exporters: [nop]}}}}";
 
@@ -61,7 +64,7 @@ pub(crate) fn compose(
     if root.is_none() && args_define_config(&settings.agent.args) {
         root = merge(yaml::parse(PLACEHOLDER.as_bytes())?.into_iter().chain(trees));
     }
-    let Some(root) = root else { return Ok(None) };
+    let Some(root) = root.map(with_app_batch) else { return Ok(None) };
     let exporters = connections::exporters(&root, &desired.connections, &settings.policy)?;
     let root = merge([root.clone()].into_iter().chain(exporters)).unwrap_or(root);
     let mut files = Files::new();
@@ -72,6 +75,20 @@ pub(crate) fn compose(
     }
     files.insert(CONFIG_FILE.to_owned(), yaml::print(&root)?.into());
     Ok(Some(files))
+}
+
+/// Defines [`APP_BATCH`] if a pipeline uses it. A build without the processor would refuse even an unused definition.
+fn with_app_batch(root: Arc<Node>) -> Arc<Node> {
+    let pipelines = root.at(&["service", "pipelines"]).map_or(&[][..], Node::entries);
+    let is_used = pipelines
+        .iter()
+        .filter_map(|pipeline| pipeline.value.at(&["processors"]))
+        .flat_map(Node::items)
+        .any(|id| id.text() == Some(APP_BATCH));
+    if !is_used || root.at(&["processors", APP_BATCH]).is_some() {
+        return root;
+    }
+    set(Some(&root), &["processors", APP_BATCH], map([]))
 }
 
 /// Whether the Collector's own arguments may give it pipelines.

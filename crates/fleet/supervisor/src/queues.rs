@@ -5,7 +5,7 @@
 //!
 //! An exporter has a backlog if more is pending than its recent minimum, or if requests pile up behind its consumers.
 //! After an interval in which it sent nothing, the backlog lasts until the queue is empty, or until it is near its earlier
-//! level and the longest retry delay has passed. Of a queue with `batch`, only the requests in flight count.
+//! level and the longest retry delay has passed. While a consumer is free, only the requests in flight count.
 
 #[cfg(test)]
 mod tests;
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_config::outline::{Outline, Queue};
+use agent_config::sampling::component_type;
 use fleet_model::assignment::delivery::{Counts, Report, Role, Signal};
 use model::document::tree::Node;
 use opamp_proto::{Moment, wire};
@@ -35,6 +36,8 @@ const MAX_EXPORT_WAIT: Duration = Duration::from_secs(30);
 const REPORT_AFTER: Duration = Duration::from_secs(60);
 /// The default `num_consumers`. More requests than this wait for a consumer only if the backend cannot keep up.
 const CONSUMERS: u64 = 10;
+/// Exporter types whose default is one consumer.
+const SERIAL_EXPORTERS: [&str; 2] = ["awscloudwatchlogs", "prometheusremotewrite"];
 /// Exporter types that have no backend.
 const LOCAL_EXPORTERS: [&str; 3] = ["debug", "file", "nop"];
 
@@ -74,11 +77,27 @@ impl Exporters {
         old.is_some() && old == new
     }
 
+    fn queue_setting(&self, id: &str, key: &str) -> Option<&str> {
+        self.section.as_ref()?.at(&[id, "sending_queue", key])?.text()
+    }
+
+    /// Whether all that is queued and not in flight waits for its batch, since a free consumer would take anything else.
+    /// The settings alone cannot tell: from Collector 0.171, exporters batch by default.
+    fn only_fills_batches(&self, id: &str, counts: &Counts) -> bool {
+        let is_batching = self.outline.queue(id) == Some(Queue::Batching);
+        let Some(in_flight) = counts.in_flight else { return is_batching };
+        let default = if SERIAL_EXPORTERS.contains(&component_type(id).as_str()) { 1 } else { CONSUMERS };
+        let consumers: u64 =
+            self.queue_setting(id, "num_consumers").and_then(|text| text.parse().ok()).unwrap_or(default);
+        // A few consumers can all be busy while the next batch fills.
+        in_flight < if is_batching { consumers.max(CONSUMERS) } else { consumers }
+    }
+
     /// Whether requests pile up behind the ones in flight. That is unknown if the queue counts items or bytes.
     fn is_saturated(&self, id: &str, counts: &Counts) -> bool {
-        let sizer = self.section.as_ref().and_then(|section| section.at(&[id, "sending_queue", "sizer"]));
-        sizer.and_then(Node::text).is_none_or(|sizer| sizer == "requests")
-            && self.outline.queue(id).unwrap_or_default() == Queue::Memory
+        self.queue_setting(id, "sizer").is_none_or(|sizer| sizer == "requests")
+            && self.outline.queue(id) != Some(Queue::Persistent)
+            && !self.only_fills_batches(id, counts)
             && counts.queued > Some(counts.in_flight.unwrap_or(CONSUMERS) + CONSUMERS)
     }
 
@@ -166,10 +185,11 @@ impl Queues {
         }
         for ((_, id, signal), counts) in report.series.iter().filter(|(series, _)| series.0 == Role::Exporter)
         {
-            let pending = match self.exporters.outline.queue(id).unwrap_or_default() {
-                Queue::Memory | Queue::Persistent => counts.queued.max(counts.in_flight),
-                // A shutdown sends the batch that is being filled.
-                Queue::Batching => counts.in_flight,
+            // A shutdown sends the batch that is being filled.
+            let pending = if self.exporters.only_fills_batches(id, counts) {
+                counts.in_flight
+            } else {
+                counts.queued.max(counts.in_flight)
             };
             let history = self.histories.entry((id.clone(), *signal)).or_default();
             let before = std::mem::replace(&mut history.sent, counts.sent);

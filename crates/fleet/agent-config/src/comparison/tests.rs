@@ -21,6 +21,8 @@ fn replacing(from: &str, to: &str) -> Setup {
 fn only_what_a_change_can_affect_is_collected_and_the_rest_is_named() {
     for (from, to, sources, gaps) in [
         ("1s", "9s", &[][..], 0),
+        ("batch", "queue_batch", &[], 0),
+        ("[filter, batch]", "[filter]", &[], 0),
         ("endpoint: one", "endpoint: two", &[], 0),
         ("filelog", "filelog/app", &[], 0),
         ("a.log", "b.log", &[("filelog", Method::Twins)], 0),

@@ -96,6 +96,7 @@ fn only_a_queue_in_memory_is_lost() {
         ("{storage: file_storage}", true, false),
         ("{batch: {flush_timeout: 20s}}", false, false),
         ("{batch: {flush_timeout: 20s}}", true, true),
+        ("{batch: {enabled: false}}", false, true),
     ] {
         let current = outline(&[&BASE.replace("endpoint: a", &format!("sending_queue: {queue}"))]);
         let backlog = Backlog { exporter: "otlp/a".to_owned(), is_stuck };

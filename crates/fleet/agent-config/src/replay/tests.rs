@@ -45,6 +45,25 @@ fn replay_lifts_the_limit_on_buffered_traces() {
 }
 
 #[test]
+fn replay_runs_queue_batch_without_its_storage_and_its_wait() {
+    for (settings, sizer) in [
+        ("", Some("items")),
+        ("{sizer: requests, storage: file_storage}", Some("items")),
+        ("{sizer: bytes, queue_size: 9000, batch: {flush_timeout: 1h}}", None),
+    ] {
+        let text = RUNNING.replace("memory_limiter: {}", &format!("queue_batch: {settings}"));
+        let root = tree(&text.replace("memory_limiter", "queue_batch"));
+        let replay = Replay::new(&root, Some(&root), &input("logs", "filelog"));
+        assert!(replay.result.limits.iter().all(|limit| !limit.contains("queue_batch")), "{settings}");
+        let config = config(&replay);
+        let processor = config.at(&["processors", "queue_batch"]).unwrap();
+        assert_eq!(processor.at(&["batch", "flush_timeout"]).and_then(Node::text), Some("10ms"));
+        assert_eq!(processor.at(&["batch", "sizer"]).and_then(Node::text), sizer, "{settings}");
+        assert!(processor.at(&["storage"]).is_none());
+    }
+}
+
+#[test]
 fn replay_has_nothing_that_leaves_the_machine_and_names_what_it_omits() {
     let root = tree(RUNNING);
     let replay = Replay::new(&root, Some(&root), &input("logs", "filelog"));

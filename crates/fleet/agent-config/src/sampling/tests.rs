@@ -75,3 +75,16 @@ fn parts_fit_into_custom_messages_and_only_the_last_has_the_type() {
         assert!(parts.iter().flat_map(|it| &it.data[8..]).eq(&body));
     }
 }
+
+#[test]
+fn taps_and_copies_batch_in_their_exporters_and_need_no_processor() {
+    let streams = select(&root(), "logs").unwrap().remove(0).1;
+    for (config, consumers) in [(with_tap(root(), &sink()), "64"), (copies(&root(), &streams, &sink()), "1")]
+    {
+        assert!(config.at(&["processors"]).is_none());
+        let exporter = format!("otlphttp/{TAP}-0");
+        let queue = config.at(&["exporters", &exporter, "sending_queue"]).unwrap();
+        assert_eq!(queue.at(&["batch", "max_size"]).and_then(Node::text), Some("500"));
+        assert_eq!(queue.at(&["num_consumers"]).and_then(Node::text), Some(consumers));
+    }
+}

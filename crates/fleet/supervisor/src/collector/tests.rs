@@ -74,6 +74,15 @@ fn a_remote_file_cannot_redirect_or_disable_the_opamp_extension() {
 }
 
 #[test]
+fn the_batch_processor_of_app_telemetry_is_defined_only_where_it_is_used() {
+    for (processors, is_defined) in [("[batch/muster]", true), ("[]", false)] {
+        let file = format!("service::pipelines::logs/muster::processors: {processors}");
+        let root = merged("", desired(&[("", file.as_str())]));
+        assert_eq!(root.at(&["processors", APP_BATCH]).is_some(), is_defined, "{processors}");
+    }
+}
+
+#[test]
 fn any_changed_value_restarts_and_an_equivalent_file_does_not() {
     let plan = |files| LaunchPlan::render(&settings(""), desired(files), 1).unwrap();
     let current = plan(&[("a", "processors: {batch: {timeout: 1s, send_batch_size: 5}}")]);

@@ -176,7 +176,7 @@ impl Driver {
         if !self.launcher.settings.allows_comparison {
             return Err(failure("`allow.comparison` is off in a supervisor.yaml"));
         }
-        let program = self.program(("receivers", "otlp")).map_err(|it| failure(&it))?;
+        let program = self.program(Some(("receivers", "otlp"))).map_err(|it| failure(&it))?;
         let listener = Listener::bind(program.exporter_type).map_err(|it| failure(&it))?;
         Ok(Job {
             request,
@@ -216,7 +216,7 @@ impl Driver {
                 && let Err(reason) = launcher.validate_addition(&tapped).await
             {
                 tracing::warn!("comparing without a tap: {reason}");
-                job.setup.skip_taps("a tap takes Collector 0.146 with the filter and batch processors");
+                job.setup.skip_taps("a tap takes Collector 0.146 with the filter processor");
                 job.waiting.expected.clear();
             }
             Ok(Box::new(Prepared { comparison: Some(job), ..prepared }))

@@ -140,8 +140,8 @@ impl Driver {
         Ok(root.flatten().unwrap_or_else(|| crate::yaml::map([])))
     }
 
-    /// `needs` are the components that the work takes besides the exporter, with their sections.
-    pub(super) fn program(&self, needs: (&str, &str)) -> Result<Program, String> {
+    /// `needs` is the component that the work takes besides the exporter, with its section.
+    pub(super) fn program(&self, needs: Option<(&str, &str)>) -> Result<Program, String> {
         let (launcher, agent) = (&self.launcher, &self.launcher.settings.agent);
         let sets_component = |arg: &String| {
             ["receivers", "processors", "connectors"]
@@ -154,7 +154,7 @@ impl Driver {
                     .to_owned(),
             );
         }
-        for (section, kind) in [needs, ("exporters", "otlphttp")] {
+        for (section, kind) in needs.into_iter().chain([("exporters", "otlphttp")]) {
             if self.sampling.has(section, kind) == Some(false) {
                 return Err(format!("its Collector lacks {section}/{kind}; use a build that includes it"));
             }
@@ -182,7 +182,7 @@ impl Driver {
                         restart it"
                 .to_owned());
         }
-        self.program(("processors", "batch"))?;
+        self.program(None)?;
         let root = self.merged(None)?;
         let recorder = Recorder::new(&root, request)?;
         Ok((root, recorder))
@@ -190,8 +190,7 @@ impl Driver {
 
     fn start_capture(&mut self, id: Bytes, request: &Capture) -> Result<(), String> {
         let (root, recorder) = self.plan_capture(request)?;
-        let (plan, program, client) =
-            (recorder.plan(&root), self.program(("processors", "batch"))?, self.client.clone());
+        let (plan, program, client) = (recorder.plan(&root), self.program(None)?, self.client.clone());
         let meter = self.usage.meter.clone();
         let finish = async move |response: Result<Response, String>| {
             let samples = response.iter().flat_map(|response| &response.samples);
@@ -272,7 +271,7 @@ impl Driver {
             return Err(busy.to_owned());
         }
         let wire::Replay { inputs, draft } = request;
-        let (program, running) = (self.program(("receivers", "otlp"))?, self.merged(None)?);
+        let (program, running) = (self.program(Some(("receivers", "otlp")))?, self.merged(None)?);
         let draft = self.merged(Some(draft));
         let (client, replaying) = (self.client.clone(), self.sampling.replaying.clone());
         let compare = async move {

@@ -136,6 +136,24 @@ fn requests_in_flight_count_and_a_batch_that_is_being_filled_does_not() {
 }
 
 #[test]
+fn an_exporter_that_batches_by_default_restarts_unless_its_consumers_are_all_busy() {
+    for settings in [PLAIN, "{endpoint: a, sending_queue: {batch: {min_size: 500}}}"] {
+        let (mut sim, next) = (Sim::new(settings), exporters("otlp", settings));
+        assert_eq!(sim.export_for(&next, 9000, 200, 0), DrainVerdict::Restart, "{settings}");
+        assert_eq!(sim.export_for(&next, 0, 1, 0), DrainVerdict::Restart, "{settings}");
+        (0..10).for_each(|_| assert_eq!(sim.export_for(&next, 20, 1000, 10), DrainVerdict::Wait));
+        assert_eq!(sim.export_for(&next, 0, 1000, 10), blocked(), "{settings}");
+    }
+}
+
+#[test]
+fn requests_pile_up_behind_a_single_consumer() {
+    let serial = "{endpoint: a, sending_queue: {num_consumers: 1}}";
+    let (mut sim, next) = (Sim::new(serial), exporters("otlp", serial));
+    (0..10).for_each(|_| assert_eq!(sim.export_for(&next, 20, 1000, 1), DrainVerdict::Wait));
+}
+
+#[test]
 fn a_persistent_queue_is_awaited_only_if_the_change_abandons_it() {
     let stored = "{endpoint: a, sending_queue: {storage: file_storage}}";
     for (id, verdict) in [("otlp", DrainVerdict::Restart), ("otlp/vendor", blocked())] {

@@ -324,7 +324,12 @@ impl Window {
         }
         let is_within = |at: Option<RunningTime>, time| at.is_some_and(|at| reading.at().since(at) < time);
         let blocked = queued.filter(|stream| is_within(stream.backlog_at, MAX_RETRY_DELAY));
-        Some(blocked.map(|stream| (&*stream.id, !is_within(stream.drained_at, STALE_AFTER))).collect())
+        let backlogs = blocked.filter_map(|stream| {
+            let is_stuck = !is_within(stream.drained_at, STALE_AFTER);
+            // Only a batch waits while nothing is in flight. Newer exporters batch without a setting that says so.
+            (is_stuck || stream.increase.is_retrying()).then_some((&*stream.id, is_stuck))
+        });
+        Some(backlogs.collect())
     }
 }
 

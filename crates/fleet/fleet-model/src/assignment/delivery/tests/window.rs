@@ -137,6 +137,19 @@ fn data_that_waits_for_its_batch_is_no_failure() {
 }
 
 #[test]
+fn a_batch_that_has_just_begun_is_no_backlog_but_a_retry_is() {
+    for (in_flight, expected) in [(0, vec![]), (1, vec![("otlp", false)])] {
+        let mut window = Window::default();
+        for (time, sent, queued) in [(10, 100, 0), (20, 200, 0), (30, 200, 3)] {
+            let mut report = report(0, time, sent, queued);
+            report.series.values_mut().for_each(|counts| counts.in_flight = Some(in_flight));
+            window.record(report, at(time as i64));
+        }
+        assert_eq!(window.backlogs(at(30)), Some(expected));
+    }
+}
+
+#[test]
 fn delivery_is_unknown_without_a_recent_interval() {
     let mut window = Window::default();
     let mut delivery = |time: u64, sent, now| {
