@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use fleet_model::usage::meter::{Meter, whole_signal};
-use fleet_model::usage::{Kind, Records, Severity, Source, unclassified};
+use fleet_model::usage::{Kind, Records, Severity, Source};
 use model::WallTime;
 use model::document::tree::{Entry, Node, Value};
 use serde::{Deserialize, Serialize};
@@ -276,9 +276,6 @@ fn record_resource(meter: &mut Meter, resource: &[KeyValue], metrics: &[Metric],
             &receivers,
             now,
         );
-        for id in &origin.exporters {
-            meter.add(Source::new(origin.signal, Kind::Exporter, id), &unclassified(all), &[], now);
-        }
     }
 }
 

@@ -1,7 +1,8 @@
-//! Picks the Collector's per-component item counts out of an OTLP metrics export. Everything else is ignored.
+//! Picks the Collector's per-component item counts, its CPU time and its memory out of an OTLP metrics export.
 //! Also writes such an export, for simulated Collectors.
 
 use fleet_model::assignment::delivery::{Counts, MAX_STREAMS, Report, Role, Signal};
+use fleet_model::usage::loss::Process;
 use prost::Message;
 
 /// Components with a longer ID are ignored.
@@ -24,18 +25,46 @@ const NAMES: [(&str, Role, Field); 10] = [
     ("processor_outgoing_", Role::Processor, |it| &mut it.sent),
     ("exporter_sent_", Role::Exporter, |it| &mut it.sent),
     ("exporter_send_failed_", Role::Exporter, |it| &mut it.failed),
-    ("exporter_enqueue_failed_", Role::Exporter, |it| &mut it.failed),
+    ("exporter_enqueue_failed_", Role::Exporter, |it| &mut it.unqueued),
     ("exporter_queue_size", Role::Exporter, |it| it.queued.get_or_insert(0)),
     ("exporter_in_flight_requests", Role::Exporter, |it| it.in_flight.get_or_insert(0)),
 ];
 
 /// Decodes an `ExportMetricsServiceRequest`.
 pub fn decode(body: &[u8]) -> Option<Report> {
+    decode_with_process(body).map(|(report, _)| report)
+}
+
+/// Like [`decode`], with the figures of the process if the export has them.
+pub fn decode_with_process(body: &[u8]) -> Option<(Report, Option<Process>)> {
     let export = Export::decode(body).ok()?;
     let scopes = export.resources.iter().flat_map(|resource| &resource.scopes);
     let mut report = Report { start: u64::MAX, ..Report::default() };
-    scopes.flat_map(|scope| &scope.metrics).for_each(|metric| add(&mut report, metric));
-    Some(report)
+    let mut process = Process::default();
+    for metric in scopes.flat_map(|scope| &scope.metrics) {
+        add(&mut report, metric);
+        add_process(&mut process, metric);
+    }
+    for counts in report.series.values_mut() {
+        counts.failed = counts.failed.saturating_add(counts.unqueued);
+    }
+    Some((report, (process != Process::default()).then_some(process)))
+}
+
+fn add_process(process: &mut Process, metric: &Metric) {
+    let Some(name) = metric.name.strip_prefix("otelcol_process_") else { return };
+    let Some(point) = metric.sum.iter().chain(&metric.gauge).flat_map(|data| &data.points).next() else {
+        return;
+    };
+    let millis = (point.as_double * 1000.0) as u64;
+    // A sum of deltas does not say how long the process has run.
+    let is_cumulative = metric.sum.as_ref().is_some_and(|sum| sum.temporality == CUMULATIVE);
+    match name.strip_suffix("_total").unwrap_or(name) {
+        "uptime" if is_cumulative => process.uptime_ms = millis,
+        "cpu_seconds" if is_cumulative => process.cpu_ms = millis,
+        "memory_rss" => process.memory_bytes = point.value(),
+        _ => {}
+    }
 }
 
 /// Encodes the item counters of a cumulative report. As a Collector does, it omits those that are 0.
@@ -46,6 +75,7 @@ pub fn encode(report: &Report) -> Vec<u8> {
     };
     let mut metrics = Vec::new();
     for ((role, id, signal), mut counts) in report.series.iter().map(|(key, counts)| (key, *counts)) {
+        counts.failed = counts.failed.saturating_sub(counts.unqueued);
         for (prefix, _, field) in NAMES.iter().filter(|(name, of, _)| of == role && name.ends_with('_')) {
             // Taken, because two names can share a field.
             let value = std::mem::take(field(&mut counts));

@@ -10,6 +10,7 @@ pub mod catalog;
 pub mod conditions;
 pub mod frame;
 mod ledger;
+pub mod loss;
 pub mod meter;
 pub mod report;
 pub mod rollout;

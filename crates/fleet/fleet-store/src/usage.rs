@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use fleet_model::usage::loss::Shard;
 use fleet_model::usage::{Batch, Dimension, Record, TIERS};
 use model::chart::Tier;
 use model::{RunningTime, WallTime};
@@ -24,6 +25,10 @@ const fn series(dimension: Dimension) -> &'static str {
     }
 }
 
+fn flow_series(shard: Shard) -> String {
+    format!("telemetry by collector {shard}")
+}
+
 impl Store {
     /// Stores a batch in one transaction. Durable, because agents forget what is acknowledged.
     pub async fn store_usage(&self, batch: Batch, now: RunningTime) -> Result<(), StoreError> {
@@ -38,6 +43,16 @@ impl Store {
         range: Range<WallTime>,
     ) -> Result<Vec<(WallTime, Vec<u8>)>, StoreError> {
         self.chart_chunks(series(dimension).to_owned(), tier, range.start..=WallTime(range.end.0 - 1)).await
+    }
+
+    /// The stored figures of one shard of Collectors that begin in a range, oldest first.
+    pub async fn flow_frames(
+        &self,
+        shard: Shard,
+        tier: Tier,
+        range: Range<WallTime>,
+    ) -> Result<Vec<(WallTime, Vec<u8>)>, StoreError> {
+        self.chart_chunks(flow_series(shard), tier, range.start..=WallTime(range.end.0 - 1)).await
     }
 
     pub async fn usage_receipts(&self) -> Result<Vec<u8>, StoreError> {
@@ -65,6 +80,11 @@ fn write(conn: &Connection, batch: &Batch, now: RunningTime) -> Result<(), Store
         (ChunkKey { series: series(dimension), tier, starts_at }, frame)
     });
     charts::update_chunks(conn, &Vec::from_iter(frames), now, |_, frame, stored| frame.added_to(stored))?;
+    let names: Vec<_> = batch.flows.keys().map(|(shard, ..)| flow_series(*shard)).collect();
+    let flows = batch.flows.iter().zip(&names).map(|((&(_, tier, starts_at), frame), name)| {
+        (ChunkKey { series: name.as_str(), tier, starts_at }, frame)
+    });
+    charts::update_chunks(conn, &Vec::from_iter(flows), now, |_, frame, stored| frame.added_to(stored))?;
     if let Some(receipts) = &batch.receipts {
         charts::update_chunks(conn, &[(RECEIPTS, receipts)], now, |_, receipts, _| receipts.to_vec())?;
     }

@@ -4,9 +4,11 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use agent_config::notes::{LoggedError, Outcome};
 use agent_config::records::Telemetry;
 use agent_config::{counting, notes};
 use atomic_write_file::AtomicWriteFile;
+use fleet_model::assignment::delivery::Role;
 use fleet_model::usage::meter::{Meter, Saved};
 use model::WallTime;
 
@@ -33,6 +35,19 @@ impl SharedMeter {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Meter> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Learns what became of an exporter's request from a line of the Collector's log.
+    pub(crate) fn read_line(&self, line: &str) {
+        let Some(error) = LoggedError::parse(line).filter(|error| error.role == Role::Exporter) else {
+            return;
+        };
+        let Some((signal, outcome)) = error.signal.zip(error.outcome) else { return };
+        let mut meter = self.lock();
+        match outcome {
+            Outcome::Discarded(records) => meter.flows.discarded(&error.id, signal, records, now()),
+            Outcome::GaveUp { is_retryable } => meter.flows.gave_up(&error.id, signal, is_retryable),
+        }
     }
 
     /// Learns the size of each source's records.

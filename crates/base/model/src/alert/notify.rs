@@ -239,8 +239,10 @@ fn headline(problem: &Problem) -> String {
         rule => rule.as_str().replace('_', " "),
     };
     words[..1].make_ascii_uppercase();
-    let is_about_data =
-        matches!(problem.rule, Rule::SourceSilent | Rule::SourceFlooding | Rule::ScrapeTargetDown);
+    let is_about_data = matches!(
+        problem.rule,
+        Rule::SourceSilent | Rule::SourceFlooding | Rule::ScrapeTargetDown | Rule::DataLost
+    );
     match &problem.owner {
         // The subject is a hash, and the count is that of holds.
         Owner::Agents(_) if problem.rule == Rule::ChangeHeld => format!("{words}: agent configuration"),

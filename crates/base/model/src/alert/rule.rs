@@ -43,6 +43,7 @@ stored_states! {
         SourceSilent = "source_silent",
         SourceFlooding = "source_flooding",
         ScrapeTargetDown = "scrape_target_down",
+        DataLost = "data_lost",
         SetupIncomplete = "setup_incomplete",
     }
 }
@@ -72,6 +73,8 @@ impl Rule {
                 "Agents have drifted from the configuration that they applied"),
             Self::AgentsPending => (Agent, "Approved", Warning, 60, 2,
                 "Agents wait for approval"),
+            Self::DataLost => (Telemetry, "Lossless", Warning, 2, 3,
+                "Collectors keep losing records"),
             Self::SourceSilent => (Telemetry, "Sending", Warning, 2, 3,
                 "A source that sent telemetry steadily has stopped"),
             Self::SourceFlooding => (Telemetry, "UsualVolume", Warning, 2, 3,

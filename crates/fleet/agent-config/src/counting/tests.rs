@@ -115,9 +115,8 @@ fn counts_are_named_like_the_sources_of_comparisons_and_nothing_else_of_a_resour
         ("k8s.pod.name", "cart-1"),
         ("user", "ann"),
     ];
-    let exporters = ["exporter otlp/a [20, 0, 0, 0, 0, 0]", "exporter otlp/b [20, 0, 0, 0, 0, 0]"];
     let counted = report(&root, ("logs", "logs"), &resource, &[(ALL, &[], 10), (DEBUG.0, &[], 3)]);
-    assert_eq!(lines(&counted), [&["service cart in shop [0, 6, 0, 0, 0, 14]"][..], &exporters].concat());
+    assert_eq!(lines(&counted), ["service cart in shop [0, 6, 0, 0, 0, 14]"]);
     for (attribute, expected) in [
         (("log.file.name", "app-2027-01-04.log"), "file app-*.log"),
         (("log.file.path", "/var/log/pods/shop_cart-1_0123/web/0.log"), "container web in shop"),

@@ -164,7 +164,7 @@ fn record(configs: &Configs, agent: &LiveAgent, body: &[u8]) -> Result<(), Uploa
     if age.is_some_and(|age| age < MIN_INTERVAL) {
         return Ok(());
     }
-    let mut report = agent_config::own_metrics::decode(body)
+    let (mut report, process) = agent_config::own_metrics::decode_with_process(body)
         .ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
     configs.excuse_batches(uid, &mut report);
     telemetry.record(uid, report, now);
@@ -174,7 +174,10 @@ fn record(configs: &Configs, agent: &LiveAgent, body: &[u8]) -> Result<(), Uploa
         let listening_since = agent.data().since().before(FIRST_EXPORT);
         let usage = telemetry
             .read(uid, |window, _| window.reading().filter(|it| it.at() == now)?.usage(listening_since));
-        usage.flatten().into_iter().for_each(|report| configs.add_usage(agent, report));
+        if let Some(mut report) = usage.flatten() {
+            report.flows.process = process;
+            configs.add_usage(agent, report);
+        }
     }
     Ok(())
 }

@@ -87,7 +87,7 @@ impl Configs {
         if *counts < MAX_COUNTS {
             let delivery = deliveries.entry(uid).or_insert(Delivery { sender, reports: Vec::new() });
             if delivery.reports.len() < MAX_PER_AGENT {
-                *counts += 1 + report.counts.len() + report.targets_down.len();
+                *counts += 1 + report.counts.len() + report.targets_down.len() + report.flows.streams.len();
                 delivery.reports.push((report, clock::wall()));
             }
         }

@@ -29,12 +29,12 @@ const NOTICE_LIFETIME: Duration = Duration::from_hours(1);
 
 impl Tags {
     /// Such as `env=prod,team=shop`.
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         let pairs: BTreeMap<_, _> = self.attributes.iter().chain(&self.labels).collect();
         Vec::from_iter(pairs.iter().map(|(key, value)| format!("{key}={value}"))).join(",")
     }
 
-    fn selector(&self) -> String {
+    pub(super) fn selector(&self) -> String {
         let labels = self.labels.iter().map(|(key, value)| (format!("{LABEL_PREFIX}{key}"), value));
         let all = labels.chain(self.attributes.iter().map(|(key, value)| (key.clone(), value)));
         let requirements =
@@ -43,7 +43,7 @@ impl Tags {
     }
 }
 
-const fn noun(signal: Signal) -> &'static str {
+pub(super) const fn noun(signal: Signal) -> &'static str {
     match signal {
         Signal::Traces => "spans",
         Signal::Metrics => "metric points",

@@ -51,7 +51,7 @@ pub fn entries(stored: &[u8]) -> impl Iterator<Item = (SeriesId, Severity, u64)>
     })
 }
 
-fn pairs(mut bytes: &[u8]) -> impl Iterator<Item = (u64, u64)> {
+pub(super) fn pairs(mut bytes: &[u8]) -> impl Iterator<Item = (u64, u64)> {
     let mut key = 0u64;
     std::iter::from_fn(move || {
         key = key.checked_add(read(&mut bytes)?)?;
@@ -59,7 +59,7 @@ fn pairs(mut bytes: &[u8]) -> impl Iterator<Item = (u64, u64)> {
     })
 }
 
-fn write(bytes: &mut Vec<u8>, mut number: u64) {
+pub(super) fn write(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
         number >>= 7;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{Catalog, GroupId, Series, SeriesId, Tags};
 use super::frame::{self, Frame};
+use super::loss::{self, CollectorRecord, FlowFrame, History, Shard};
 use super::report::{Count, Report, Target};
 use super::rollout::{Mark, Marks};
 use super::watch::Watch;
@@ -44,6 +45,8 @@ pub enum Record {
     Group(Tags),
     Series(Series),
     Rollout(Mark),
+    Collector(CollectorRecord),
+    Loss(Box<loss::Episode>),
 }
 
 /// A record's kind and ID.
@@ -54,6 +57,7 @@ pub type RecordKey = (&'static str, u32);
 pub struct Batch {
     /// To be added to the stored frames.
     pub frames: BTreeMap<(Dimension, Tier, WallTime), Frame>,
+    pub flows: BTreeMap<(Shard, Tier, WallTime), FlowFrame>,
     /// `None` deletes a record.
     pub records: Vec<(RecordKey, Option<Record>)>,
     /// All receipts, if any has changed.
@@ -64,7 +68,7 @@ pub struct Batch {
 
 impl Batch {
     pub fn is_empty(&self) -> bool {
-        self.frames.is_empty() && self.records.is_empty() && self.receipts.is_none()
+        self.frames.is_empty() && self.flows.is_empty() && self.records.is_empty() && self.receipts.is_none()
     }
 }
 
@@ -79,6 +83,7 @@ pub(super) struct TargetsDown {
 #[derive(Debug, Default)]
 pub struct Ledger {
     pub catalog: Catalog,
+    pub losses: History,
     pub(super) watch: Watch,
     pub(super) marks: Marks,
     pub(super) targets: BTreeMap<[u8; 16], TargetsDown>,
@@ -99,14 +104,18 @@ impl Ledger {
         now: Now,
     ) -> Self {
         let (mut groups, mut series, mut ledger) = (Vec::new(), Vec::new(), Self::default());
+        let (mut collectors, mut losses) = (Vec::new(), Vec::new());
         for (id, record) in records {
             match record {
                 Record::Group(tags) => groups.push((id, tags)),
                 Record::Series(one) => series.push((id, one)),
                 Record::Rollout(mark) => drop(ledger.marks.all.insert(id, mark)),
+                Record::Collector(collector) => collectors.push((id, collector)),
+                Record::Loss(episode) => losses.push((id, *episode)),
             }
         }
         ledger.catalog = Catalog::load(groups, series);
+        ledger.losses = History::load(collectors, losses);
         ledger.receipts = receipts.as_chunks::<RECEIPT_BYTES>().0.iter().filter_map(read_receipt).collect();
         ledger.watch.advance(now.wall);
         for (minute, stored) in minutes {
@@ -132,6 +141,9 @@ impl Ledger {
         let end = now.wall.before(Duration::from_millis(report.age_ms));
         let start = end.before(Duration::from_millis(report.length_ms).min(MAX_SPREAD));
         let group = self.catalog.group_for(sender.tags.clone());
+        if let Some(tags) = self.catalog.tags(group) {
+            self.losses.add(sender, (group, tags), &report.flows, start..end, now);
+        }
         self.marks.reached(group, sender);
         self.watch.advance(now.wall);
         self.reported_until = self.reported_until.max(Some(end));
@@ -206,12 +218,13 @@ impl Ledger {
 
     /// Whether the pending counts should not wait for the next regular flush.
     pub fn is_full(&self) -> bool {
-        self.batch.frames.values().map(Frame::size).sum::<usize>() > MAX_PENDING
+        self.batch.frames.values().map(Frame::size).sum::<usize>() + self.losses.pending() > MAX_PENDING
     }
 
     /// Removes what has expired.
     pub fn expire(&mut self, now: Now) {
         self.catalog.expire(now.running);
+        self.losses.expire(now.running);
         self.marks.expire(now);
         self.receipts.retain(|_, (_, at)| now.running.since(*at) < RETENTION);
         if self.receipts.len() > MAX_RECEIPTS {
@@ -225,6 +238,7 @@ impl Ledger {
     pub fn flush(&mut self) -> Batch {
         let mut batch = std::mem::take(&mut self.batch);
         self.counted_until = self.reported_until;
+        self.losses.flush(&mut batch);
         if let Some(bytes) = &mut batch.receipts {
             for (uid, (id, at)) in &self.receipts {
                 bytes.extend(uid.iter().chain(&id.to_le_bytes()).chain(&at.0.to_le_bytes()));

@@ -9,9 +9,10 @@ use model::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::cadence::Cadence;
+use super::loss::{FlowMeter, Flows, Process};
 use super::report::{Ack, Count, MAX_EXTRAS, MAX_SOURCES, Report, Target, millis};
-use super::{Dimension, Kind, Records, Source, add_records, sum};
-use crate::assignment::delivery::Signal;
+use super::{Dimension, Kind, Records, Source, add_records, sum, unclassified};
+use crate::assignment::delivery::{self, Signal};
 
 /// The most sources, measured sizes and targets in memory.
 const MAX_KNOWN: usize = 5000;
@@ -64,10 +65,13 @@ pub struct Saved {
     sources: Vec<(Source, Known)>,
     sizes: Vec<(Source, u32)>,
     unacknowledged: VecDeque<(Report, WallTime)>,
+    #[serde(default)]
+    flows: Flows,
 }
 
 #[derive(Debug, Default)]
 pub struct Meter {
+    pub flows: FlowMeter,
     next_id: u64,
     /// For how long a Collector has run. A source is silent only in that time.
     uptime: Duration,
@@ -94,8 +98,9 @@ impl Saved {
 
 impl Meter {
     pub fn new(saved: Saved, now: WallTime) -> Self {
-        let Saved { next_id, uptime, sources, sizes, unacknowledged } = saved;
+        let Saved { next_id, uptime, sources, sizes, unacknowledged, flows } = saved;
         Self {
+            flows: FlowMeter::new(flows),
             next_id,
             uptime,
             sources: sources.into_iter().collect(),
@@ -121,6 +126,7 @@ impl Meter {
                 .collect(),
             sizes: self.sizes.clone().into_iter().collect(),
             unacknowledged: VecDeque::new(),
+            flows: Flows::default(),
         }
     }
 
@@ -135,6 +141,7 @@ impl Meter {
             next_id: self.next_id,
             sources: self.sources.clone().into_iter().collect(),
             unacknowledged: self.unacknowledged.clone(),
+            flows: self.flows.take(),
             ..self.checkpoint()
         };
         (self.aged(now).collect(), saved)
@@ -161,6 +168,18 @@ impl Meter {
             if !known.receivers.contains(*receiver) {
                 known.receivers.insert((*receiver).to_owned());
             }
+        }
+    }
+
+    /// Adds an export of the Collector's own metrics. An exporter's count is what its backend has accepted.
+    pub fn record_own_metrics(&mut self, report: delivery::Report, process: Option<Process>, now: WallTime) {
+        for (exporter, sent) in self.flows.record(report, process, now) {
+            self.add(
+                Source::new(exporter.signal, Kind::Exporter, exporter.id),
+                &unclassified(sent),
+                &[],
+                now,
+            );
         }
     }
 
@@ -272,10 +291,11 @@ impl Meter {
         let length_ms = millis(now.since(self.since));
         self.since = now;
         let (counts, targets_down) = (self.take_counts(), self.targets_down());
-        if counts.is_empty() && targets_down.is_empty() {
+        let flows = self.flows.take();
+        if counts.is_empty() && targets_down.is_empty() && flows.is_empty() {
             return;
         }
-        let report = Report { id: Some(self.next_id), length_ms, age_ms: 0, counts, targets_down };
+        let report = Report { id: Some(self.next_id), length_ms, age_ms: 0, counts, targets_down, flows };
         self.next_id = self.next_id.wrapping_add(1);
         self.unacknowledged.push_back((report, now));
     }

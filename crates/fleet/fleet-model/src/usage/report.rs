@@ -6,6 +6,7 @@ use std::time::Duration;
 use model::chart::RETENTION;
 use serde::{Deserialize, Serialize};
 
+use super::loss::Flows;
 use super::{Kind, Records, Source, sum};
 
 /// The types of the custom messages.
@@ -31,6 +32,8 @@ pub struct Report {
     pub counts: Vec<Count>,
     #[serde(default)]
     pub targets_down: Vec<Target>,
+    #[serde(default, skip_serializing_if = "Flows::is_empty")]
+    pub flows: Flows,
 }
 
 /// A count without records is evidence too: the agent has carried the source, still runs, and gets nothing from it.
@@ -78,6 +81,9 @@ impl Report {
         if self.counts.len() > MAX_SOURCES + 3 * MAX_EXTRAS || self.targets_down.len() > MAX_EXTRAS {
             return Err("it has too many entries");
         }
+        if !self.flows.is_valid() {
+            return Err("it has invalid figures of components");
+        }
         let mut times = vec![&mut self.length_ms, &mut self.age_ms];
         let mut names = Vec::new();
         for Count { source, records, idle_ms, record_bytes } in &mut self.counts {
@@ -94,6 +100,7 @@ impl Report {
             names.extend([job, instance]);
             times.push(down_ms);
         }
+        names.extend(self.flows.streams.iter_mut().map(|(component, _)| &mut component.id));
         for name in names.into_iter().filter(|name| !name.is_empty()) {
             *name = clean(name).chars().take(MAX_NAME_CHARS).collect();
         }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use agent_config::counting;
+use agent_config::{counting, own_metrics};
 use bytes::Bytes;
 use http::{StatusCode, header};
 use opamp_proto::{Part, wire};
@@ -54,6 +54,7 @@ pub(crate) struct Link {
     pub(crate) metrics_token: String,
     /// The latest export. Counters are cumulative, so a skipped one costs nothing.
     pub(crate) metrics: watch::Receiver<Bytes>,
+    pub(crate) meter: SharedMeter,
 }
 
 pub(crate) fn token() -> Result<String, String> {
@@ -71,11 +72,12 @@ impl Link {
         let server = Server::new(Endpoint::default(), opamp_server::Settings::default());
         let (metrics_token, (exports, metrics)) = (token()?, watch::channel(Bytes::new()));
         let expected = format!("Bearer {metrics_token}");
+        let shared = meter.clone();
         server.set_upload(METRICS_PATH, MAX_COUNTS, move |_, headers| {
             if headers.get(header::AUTHORIZATION).is_none_or(|value| value != expected.as_str()) {
                 return Err((StatusCode::UNAUTHORIZED, "only the supervised Collector may export metrics"));
             }
-            let (exports, meter) = (exports.clone(), meter.clone());
+            let (exports, meter) = (exports.clone(), shared.clone());
             if headers.contains_key(counting::HEADER) {
                 return Ok(Box::new(move |body| {
                     match counting::record(&mut meter.lock(), &body, meter::now()) {
@@ -91,13 +93,17 @@ impl Link {
                         "an export of own metrics is limited to 1 MiB",
                     ));
                 }
+                // The driver may skip an export, but no later one has the counts of a Collector's last.
+                if let Some((report, process)) = own_metrics::decode_with_process(&body) {
+                    meter.lock().record_own_metrics(report, process, meter::now());
+                }
                 exports.send_replace(Bytes::copy_from_slice(&body));
                 Ok(())
             }))
         });
         let serving = server.clone();
         tokio::spawn(async move { serving.serve(listener, None, std::future::pending()).await });
-        Ok(Self { server, port, metrics_token, metrics })
+        Ok(Self { server, port, metrics_token, metrics, meter })
     }
 
     /// Returns the token of a process whose reports go to `events`. It is valid while `events` has a receiver.

@@ -56,11 +56,15 @@ impl Run {
         let recent = launcher.recent.clone();
         let errors = ComponentErrors::default();
         let logged = errors.clone();
+        let meter = launcher.link.as_ref().map(|link| link.meter.clone());
         let sink = move |line: &str| {
             // A full disk must not block the agent.
             let _ = log.write(line);
             recent.push(line);
             logged.read_line(line);
+            if let Some(meter) = &meter {
+                meter.read_line(line);
+            }
             if let Some(export) = &export {
                 export(line);
             }

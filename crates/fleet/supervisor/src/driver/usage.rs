@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_config::counting::{self, Destination};
-use agent_config::notes;
 use agent_config::sampling::component_type;
+use agent_config::{exporter_traits, notes};
 use fleet_model::assignment::delivery::{self, Window};
 use fleet_model::remote_config::USAGE_CAPABILITY;
 use fleet_model::usage::Kind;
@@ -85,6 +85,11 @@ impl Driver {
     /// The plan whose files to write for a Collector that is about to start.
     pub(super) fn start_counting(&mut self, plan: Arc<LaunchPlan>) -> Arc<LaunchPlan> {
         let Some(root) = plan.root() else { return plan };
+        self.usage
+            .meter
+            .lock()
+            .flows
+            .configure(exporter_traits::of(&root), exporter_traits::samples_log(&root));
         let counting = plan.counts.get().and_then(|destination| plan.with_counts(destination));
         let is_counting = counting.is_some();
         self.usage.is_counting = is_counting;
@@ -106,7 +111,9 @@ impl Driver {
         let reading = own_metrics.reading().filter(|reading| reading.at() == now);
         let counts =
             reading.and_then(|reading| reading.usage(RunningTime(i64::MIN))).unwrap_or_default().counts;
-        for count in counts.into_iter().filter(|count| !count.is_zero()) {
+        for count in
+            counts.into_iter().filter(|count| count.source.kind == Kind::Receiver && !count.is_zero())
+        {
             let name = count.source.name.clone();
             meter.lock().add(count.source, &count.records, &[&name, OWN_METRICS], meter::now());
         }

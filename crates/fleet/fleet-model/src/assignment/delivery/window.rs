@@ -201,7 +201,13 @@ impl Reading {
             let idle = stream.success.filter(|_| records == 0).map(|success| self.at().since(success.to));
             counts.push(Count { idle_ms: millis(idle.unwrap_or_default()), ..count });
         }
-        Some(usage::report::Report { length_ms: millis(self.span.length()), counts, ..Default::default() })
+        let flows = self.flows_of_interval(&usage::loss::Exporters::new());
+        Some(usage::report::Report {
+            length_ms: millis(self.span.length()),
+            counts,
+            flows,
+            ..Default::default()
+        })
     }
 
     /// A component's counts in the latest interval, and the interval's length in seconds.
@@ -246,7 +252,9 @@ impl Window {
     pub fn record(&mut self, report: Report, now: RunningTime) {
         let Report { start, time, is_delta, series } = report;
         let is_first = self.reading.is_none();
-        let is_restart = is_first || (start != self.start && !is_delta);
+        // A counter appears with its first increment, and may have been created before those of earlier reports.
+        let is_same_run = start == self.start || (start < self.start && time > self.time);
+        let is_restart = is_first || (!is_same_run && !is_delta);
         // A retry, or an export without counters.
         if time == 0 || (!is_restart && start == self.start && time <= self.time) {
             return;

@@ -1,0 +1,1 @@
+//! Loss from a simulated Collector to the figures and the alert.
