@@ -14,8 +14,8 @@ import { BINARY } from '../sandbox/server.mjs';
 const run = promisify(execFile);
 const COLLECTOR = fileURLToPath(new URL('../../interop/.cache/bin/collector', import.meta.url));
 
-/** Rejects with the Collector's reason if it would not run this configuration. */
-export const validate = (text) => run(COLLECTOR, ['validate', '--config', 'env:CONFIG'], { env: { CONFIG: text } });
+/** Rejects with the Collector's reason if it would not run this configuration. It has no processor that batches. */
+export const validate = (text) => run(COLLECTOR, ['validate', '--config', 'env:CONFIG'], { env: { CONFIG: text, OTELCOL_WITHOUT: 'batch,queue_batch' } });
 
 const scratch = () => mkdtemp(join(tmpdir(), 'muster-collector-'));
 

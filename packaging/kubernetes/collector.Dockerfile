@@ -2,7 +2,7 @@
 ARG MUSTER=muster:0.3.0
 FROM ${MUSTER} AS muster
 
-FROM otel/opentelemetry-collector-contrib:0.164.0
+FROM otel/opentelemetry-collector-contrib:0.167.0
 COPY --from=muster /usr/bin/muster /usr/bin/muster
 ENTRYPOINT ["/usr/bin/muster"]
 CMD ["supervisor", "--config", "/etc/muster/supervisor.yaml"]

@@ -18,10 +18,10 @@
   }
   const { service, arch, onclose }: Props = $props();
   const RELEASES = 'https://github.com/open-telemetry/opentelemetry-collector-releases/releases/download';
-  const CONTRIB = 'otelcol-contrib';
-  const DISTRIBUTIONS = [CONTRIB, 'otelcol', 'otelcol-k8s'];
+  /** A supervisor needs the opamp extension, which otelcol lacks, and the nop receiver and exporter, which otelcol-k8s lacks. */
+  const distribution = 'otelcol-contrib';
+  const name = 'collector';
   const offered = $derived(['amd64', 'arm64', arch].filter((one, at, all) => one && all.indexOf(one) === at));
-  let distribution = $state(untrack(() => DISTRIBUTIONS.find((one) => one === service) ?? CONTRIB));
   let architectures = $state(untrack(() => [arch || 'amd64']));
   let typed = $state('');
   let mirror = $state('');
@@ -29,7 +29,6 @@
   let step = $state('');
   let uploading = $state(false);
   const version = $derived(typed.trim().replace(/^v/, ''));
-  const name = $derived(distribution === CONTRIB ? 'collector' : distribution);
   const isOneFile = $derived(/\.(tar\.gz|tgz)(\?|$)/.test(mirror.trim()));
   const why = $derived.by(() => {
     if (architectures.length === 0) return 'Choose a platform.';
@@ -67,9 +66,8 @@
 {#if uploading}<PackageUpload suggested={{ name, version, platform: `linux/${architectures[0] ?? 'amd64'}` }} ondone={toRollout} {onclose} />
 {:else}
   <ConfirmDialog title="Upgrade Collectors" action="Download and sign" act={fetchRelease} {why} {onclose}>
-    <p>Next, you choose the agents and review the rollout. A Collector that does not stay healthy returns to its previous version.</p>
+    <p>This downloads <code>{distribution}</code>. Next, you choose the agents and review the rollout. A Collector that does not stay healthy returns to its previous version.</p>
     <label>Version <input class="field" required placeholder={COLLECTOR} bind:value={typed} autocomplete="off" /></label>
-    <label>Distribution <select class="field" bind:value={distribution}>{#each DISTRIBUTIONS as one (one)}<option>{one}</option>{/each}</select></label>
     {#each offered as one (one)}<label><input type="checkbox" value={one} bind:group={architectures} /> linux/{one}</label>{/each}
     {#if !session.whyNot('admin')}<label>Mirror or archive URL <input class="field" type="url" placeholder="the releases on GitHub" bind:value={mirror} /></label>{/if}
     <PackageSigner bind:secret />

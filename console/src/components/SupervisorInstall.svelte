@@ -28,7 +28,7 @@
   <p><label><input type="checkbox" bind:checked={samples} /> Let operators sample its telemetry, to preview changes</label></p>
   <p><label><input type="checkbox" bind:checked={upgrades} /> Allow signed upgrades from the console</label></p>
   {#if upgrades}<PackageKey />{/if}
-  <p>Run this as root{#if withCollector}.{:else}&#32;on a machine with <code>otelcol-contrib</code> or <code>otelcol</code>. For another Collector, append <code>--executable PATH</code>.{/if}</p>
+  <p>Run this as root{#if withCollector}.{:else}&#32;on a machine with <code>otelcol-contrib</code>. For your own build, append <code>--executable PATH</code>.{/if}</p>
   {#if token?.expires_at}<p>It includes your token, which is shown only once and enrols new agents until {absolute(token.expires_at)}.</p>{/if}
   <CodeView text="{token ? `${tokenLines(token.token).trim()} && ` : ''}{[install.value.command, ...flags].join(' ')}" name="install command" numbers={false} />
 {/if}

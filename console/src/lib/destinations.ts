@@ -48,15 +48,21 @@ export interface Destination {
 /** Muster's supervisor lets a Collector write here. */
 export const QUEUE_DIRECTORY = '/var/lib/muster-supervisor/data/queue';
 
+/** The Collector's default size of a batch. */
+const BATCH = 8192;
+/** The queue counts records. By default it holds 1,000 requests, which small ones would fill within seconds of an outage. */
+const QUEUE_SIZE = 1_000_000;
+
 export const presetOf = ({ kind }: Pick<Destination, 'kind'>): Preset => DESTINATIONS[kind];
 
 /** The exporter's settings. `storage` is the extension that holds its queue. */
 export function exporterOf(destination: Destination, storage: string | null): object {
-  const { exporter, header } = presetOf(destination);
+  const { exporter, header, batch = BATCH } = presetOf(destination);
   if (exporter === 'debug') return { verbosity: 'basic' };
   const [endpoint, key, own] = [destination.endpoint.trim(), `\${secret:${destination.secret}}`, destination.header.trim()];
   const [name, prefix] = header ?? [own, own.toLowerCase() === 'authorization' ? 'Bearer ' : ''];
   const target = exporter === 'datadog' ? { api: { site: endpoint, key } } : { endpoint, ...(destination.secret && { headers: { [name]: prefix + key } }) };
+  const queue = { ...(storage && { storage }), sizer: 'items', queue_size: QUEUE_SIZE, batch: { flush_timeout: '200ms', min_size: batch, max_size: batch } };
   // By default, the Collector gives a request up after five minutes, even if it is on disk.
-  return { ...target, ...(storage && { sending_queue: { storage }, retry_on_failure: { max_elapsed_time: 0 } }) };
+  return { ...target, sending_queue: queue, ...(storage && { retry_on_failure: { max_elapsed_time: 0 } }) };
 }

@@ -33,7 +33,7 @@ export interface Place {
 const CA = '/etc/otelcol/muster-ca.pem';
 
 /** The Collector release that Muster is tested with. */
-export const COLLECTOR = '0.164.0';
+export const COLLECTOR = '0.167.0';
 
 /** Its one step comes from the server: see SupervisorInstall.svelte. */
 const MUSTER_SUPERVISOR: Guide = {

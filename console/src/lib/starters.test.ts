@@ -1,5 +1,6 @@
 // Starters give data that a backend can use.
 import { expect, test } from 'vitest';
+import { parse } from 'yaml';
 import { STARTERS, starterText } from './starters';
 import { valueAt } from './yaml-edit';
 
@@ -10,10 +11,20 @@ test.each([['host-metrics', 'metrics'], ['log-files', 'logs']])('%s names its ho
   expect(valueAt(text(id), ['service', 'pipelines', signal, 'processors'])).toContain('resource');
 });
 
+test('the exporter batches, within the limit of its vendor', () => {
+  expect(valueAt(text('otlp-gateway'), ['exporters', 'datadog', 'sending_queue', 'batch'])).toMatchObject({ min_size: 1000, max_size: 1000 });
+});
+
+test('the interop tests run every starter as the console writes it', async () => {
+  const destination = { kind: 'otlphttp', endpoint: 'http://BACKEND', header: 'api-key', secret: 'KEY', queue: '/DIRECTORY/queue' } as const;
+  const lines = STARTERS.map((starter) => JSON.stringify([starter.id, parse(starterText(starter, starter.input?.initial ?? '', destination))]));
+  await expect(`${lines.join('\n')}\n`).toMatchFileSnapshot('../../../interop/tests/starters.jsonl');
+});
+
 test('Datadog gets APM statistics of all spans, and each sampled span once', () => {
   expect(valueAt(text('trace-sampling'), ['service', 'pipelines'])).toMatchObject({
-    'traces/all': { receivers: ['otlp'], processors: ['memory_limiter', 'batch'], exporters: ['datadog/connector'] },
-    traces: { receivers: ['datadog/connector'], processors: ['memory_limiter', 'tail_sampling', 'batch'], exporters: ['datadog'] },
+    'traces/all': { receivers: ['otlp'], processors: ['memory_limiter'], exporters: ['datadog/connector'] },
+    traces: { receivers: ['datadog/connector'], processors: ['memory_limiter', 'tail_sampling'], exporters: ['datadog'] },
     'metrics/apm': { receivers: ['datadog/connector'], exporters: ['datadog'] },
   });
 });

@@ -10,7 +10,7 @@ export interface Starter {
   description: string;
   /** The one value that it asks for. */
   input?: { label: string; initial: string; hint?: string };
-  /** Each pipeline also gets memory_limiter first, and batch and, unless it is internal, the destination last. */
+  /** Each pipeline also gets memory_limiter first, and, unless it is internal, the destination last. */
   build: (input: string, storage: string | null) => {
     receivers: Components; processors?: Components; connectors?: Components;
     pipelines: Record<string, { receivers: string[]; processors?: string[]; exporters?: string[]; isInternal?: boolean }>;
@@ -110,7 +110,7 @@ function withApmStats(built: ReturnType<Starter['build']>): ReturnType<Starter['
 
 /** The starter as YAML. `spell` gives a component's name as the fleet's Collectors have it. */
 export function starterText(starter: Starter, input: string, destination: Destination, spell: (kind: string, name: string) => string = (_, name) => name): string {
-  const { exporter, batch, deltas } = presetOf(destination);
+  const { exporter, deltas } = presetOf(destination);
   const directory = exporter === 'debug' ? '' : (destination.queue?.trim() ?? '');
   const storage = directory ? spell('extensions', 'file_storage') : null;
   const built = starter.build(input.trim(), storage);
@@ -121,14 +121,14 @@ export function starterText(starter: Starter, input: string, destination: Destin
   const document = new Document({
     ...(storage && { extensions: { [storage]: { directory, create_directory: true } } }),
     ...section('receivers', receivers),
-    ...section('processors', { memory_limiter: { check_interval: '1s', limit_percentage: 75, spike_limit_percentage: 15 }, ...processors, ...toDeltas, batch: batch ? { send_batch_size: batch, send_batch_max_size: batch } : {} }),
+    ...section('processors', { memory_limiter: { check_interval: '1s', limit_percentage: 75, spike_limit_percentage: 15 }, ...processors, ...toDeltas }),
     ...section('connectors', connectors),
     ...section('exporters', { [exporter]: exporterOf(destination, storage) }),
     service: {
       ...(storage && { extensions: [storage] }),
       pipelines: Object.fromEntries(Object.entries(pipelines).map(([signal, pipeline]) => [signal, {
         receivers: pipeline.receivers.map(named('receivers')),
-        processors: ['memory_limiter', ...(pipeline.processors ?? []), ...Object.keys(signal === 'metrics' ? toDeltas : {}), 'batch'].map(named('processors')),
+        processors: ['memory_limiter', ...(pipeline.processors ?? []), ...Object.keys(signal === 'metrics' ? toDeltas : {})].map(named('processors')),
         exporters: [...(pipeline.isInternal ? [] : [exporter]), ...(pipeline.exporters ?? [])].map(named('exporters')),
       }])),
     },

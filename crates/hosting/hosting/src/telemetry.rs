@@ -28,7 +28,7 @@ use crate::context::Context;
 
 pub(crate) const SEALED_AS: &str = "app-telemetry";
 pub(crate) const OWN_SEALED_AS: &str = "app-telemetry-projects";
-const IMAGE: &str = "otel/opentelemetry-collector-contrib:0.164.0";
+const IMAGE: &str = "otel/opentelemetry-collector-contrib:0.167.0";
 const EXECUTABLE: &str = "/otelcol-contrib";
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -199,7 +199,7 @@ fn apply_change(
     require(
         image.parse::<ImageRef>().is_ok(),
         "image",
-        "expected an image such as otel/opentelemetry-collector-contrib:0.164.0",
+        "expected an image such as otel/opentelemetry-collector-contrib:0.167.0",
     )?;
     let executable = new.executable.get_or_insert(old.executable.unwrap_or_else(|| EXECUTABLE.to_owned()));
     require(executable.starts_with('/'), "executable", "expected an absolute path in the image")?;

@@ -13,7 +13,6 @@ receivers:
   filelog:
     include: [/var/log/shop/*.log]
 processors:
-  batch: {}
   filter/noise:
     error_mode: ignore
     logs:
@@ -34,13 +33,11 @@ service:
   pipelines:
     traces:
       receivers: [otlp]
-      processors: [batch]
       exporters: [otlphttp/traces]
     metrics:
       receivers: [hostmetrics]
-      processors: [batch]
       exporters: [otlphttp/backend]
     logs:
       receivers: [filelog]
-      processors: [filter/noise, transform/mask, batch]
+      processors: [filter/noise, transform/mask]
       exporters: [otlphttp/backend]

@@ -12,8 +12,6 @@ receivers:
       memory: {}
   filelog:
     include: [/var/log/shop/*.log]
-processors:
-  batch: {}
 exporters:
   otlphttp/traces:
     endpoint: https://traces.example:4318
@@ -25,13 +23,10 @@ service:
   pipelines:
     traces:
       receivers: [otlp]
-      processors: [batch]
       exporters: [otlphttp/traces]
     metrics:
       receivers: [hostmetrics]
-      processors: [batch]
       exporters: [otlphttp/backend]
     logs:
       receivers: [filelog]
-      processors: [batch]
       exporters: [otlphttp/backend]

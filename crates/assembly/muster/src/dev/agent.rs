@@ -51,6 +51,7 @@ const COMPONENTS: [(&str, &[&str]); 5] = [
             "filter",
             "memory_limiter",
             "probabilistic_sampler",
+            "queue_batch",
             "resource",
             "tail_sampling",
             "transform",

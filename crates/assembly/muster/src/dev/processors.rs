@@ -26,7 +26,7 @@ impl Processor {
         };
         let setting = |key: &str| settings.and_then(|settings| settings.at(&[key]));
         match component_type(id).as_str() {
-            "batch" | "memorylimiter" => Ok(Self::PassThrough),
+            "batch" | "queuebatch" | "memorylimiter" => Ok(Self::PassThrough),
             "filter" => {
                 let mut conditions = programs(setting(&format!("{prefix}_conditions")))?;
                 for entry in setting(older).map(Node::entries).unwrap_or_default() {

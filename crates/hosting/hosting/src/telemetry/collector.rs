@@ -131,12 +131,18 @@ impl Context {
             supervisor["server"]["tls"] =
                 json!({ "ca_file": path("ca"), "include_system_ca_certs_pool": true });
         }
-        let pipeline = json!({ "receivers": ["otlp"], "processors": ["memory_limiter/muster", "batch/muster"], "exporters": ["otlp_http/muster"] });
+        let pipeline = json!({ "receivers": ["otlp"], "processors": ["memory_limiter/muster"], "exporters": ["otlp_http/muster"] });
         let pipelines = json!({
-            "processors": { "memory_limiter/muster": { "check_interval": "1s", "limit_mib": 400 }, "batch/muster": {} },
+            "processors": { "memory_limiter/muster": { "check_interval": "1s", "limit_mib": 400 } },
             "exporters": { "otlp_http/muster": {
                 "endpoint": settings.endpoint.as_deref().map(literal),
                 "headers": format!("${{file:{}}}", path("headers")),
+                // In records, because the default of 1,000 requests would last only seconds of an outage.
+                "sending_queue": {
+                    "sizer": "items",
+                    "queue_size": 1_000_000,
+                    "batch": { "flush_timeout": "200ms", "min_size": 8192, "max_size": 8192 },
+                },
             } },
             "service": { "pipelines": { "logs/muster": pipeline, "metrics/muster": pipeline, "traces/muster": pipeline } },
         });
