@@ -14,6 +14,7 @@ pub mod history;
 pub mod impact;
 pub mod labels;
 pub mod layers;
+pub mod loss;
 pub mod overview;
 pub mod packages;
 pub mod samples;

@@ -17,6 +17,7 @@ mod files;
 mod history;
 mod impact;
 pub mod labels;
+mod loss;
 pub mod packages;
 mod preview;
 mod render;

@@ -1,6 +1,7 @@
 //! Routes for what each source sends and what a rollout has saved, and the source of their conditions.
 
 mod json;
+mod loss;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -32,7 +33,7 @@ const DEFAULT_LIMIT: usize = 50;
 const MAX_LIMIT: usize = 1000;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
-    OpenApiRouter::new().routes(routes!(show)).routes(routes!(of_assignment))
+    OpenApiRouter::new().routes(routes!(show)).routes(routes!(of_assignment)).merge(loss::router())
 }
 
 /// Registers the conditions of sources and scrape targets. Call it on the leader.
@@ -49,8 +50,11 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, Infallible> {
         }
     };
     // Without the ledger, the store is failing, which has a condition of its own.
-    let ledger = context.usage.read().await;
-    Ok(ledger.map(|ledger| ledger.subjects(now(), &clock::calendar(), path)).unwrap_or_default())
+    let Some(ledger) = context.usage.read().await else { return Ok(Vec::new()) };
+    let (now, calendar) = (now(), clock::calendar());
+    let mut subjects = ledger.losses.subjects(now, &calendar, loss::path);
+    subjects.extend(ledger.subjects(now, &calendar, path));
+    Ok(subjects)
 }
 
 fn not_loaded() -> ApiError {

@@ -84,6 +84,7 @@ fn table() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("POST", "/assignments/{id}/approve", Operator, none.clone()),
         ("GET", "/assignments/{id}/timeline", Viewer, none.clone()),
         ("GET", "/assignments/{id}/usage", Viewer, none.clone()),
+        ("GET", "/telemetry/loss", Viewer, none.clone()),
         ("GET", "/telemetry/usage", Viewer, none.clone()),
         ("GET", "/throughput", Viewer, none.clone()),
         ("GET", "/agents/{uid}/pipelines", Viewer, none.clone()),

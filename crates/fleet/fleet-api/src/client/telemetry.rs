@@ -6,7 +6,14 @@ use reqwest::Method;
 
 use super::Client;
 use crate::assignments::Assignment;
+use crate::loss::{LossQuery, TelemetryLoss};
 use crate::usage::{AssignmentUsage, TelemetryUsage, UsageQuery};
+
+fn query_string<const N: usize>(all: [(&str, Option<String>); N]) -> String {
+    let pairs =
+        all.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", percent_encode(&value?))));
+    Vec::from_iter(pairs).join("&")
+}
 
 impl Client {
     /// `GET /telemetry/usage`.
@@ -21,9 +28,21 @@ impl Client {
             ("source", source),
             ("limit", limit.map(|limit| limit.to_string())),
         ];
-        let pairs =
-            all.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", percent_encode(&value?))));
-        self.get(&format!("/telemetry/usage?{}", Vec::from_iter(pairs).join("&"))).await
+        self.get(&format!("/telemetry/usage?{}", query_string(all))).await
+    }
+
+    /// `GET /telemetry/loss`.
+    pub async fn telemetry_loss(&self, query: LossQuery) -> Result<TelemetryLoss, ClientError> {
+        let LossQuery { selector, agent, since, until, signal, limit } = query;
+        let all = [
+            ("selector", selector),
+            ("agent", agent),
+            ("since", since),
+            ("until", until),
+            ("signal", signal),
+            ("limit", limit.map(|limit| limit.to_string())),
+        ];
+        self.get(&format!("/telemetry/loss?{}", query_string(all))).await
     }
 
     /// `GET /assignments/{id}/usage`.

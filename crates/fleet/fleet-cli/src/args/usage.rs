@@ -24,6 +24,12 @@ pub struct UsageArgs {
     /// Only the service, container or file with this name
     #[arg(long, value_name = "NAME")]
     pub(crate) source: Option<String>,
+    /// Show what each Collector and destination has received, sent and lost, instead of the sources
+    #[arg(long, conflicts_with_all = ["by", "source"])]
+    pub(crate) loss: bool,
+    /// With --loss, only the agent with this instance_uid
+    #[arg(long, value_name = "UID", requires = "loss")]
+    pub(crate) agent: Option<String>,
     /// The number of largest rows. Silent and flooding sources are listed beyond it
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) limit: u32,

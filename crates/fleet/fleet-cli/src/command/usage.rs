@@ -3,12 +3,13 @@
 use std::time::SystemTime;
 
 use bytesize::ByteSize;
-use cli_base::args::Global;
+use cli_base::args::{Format, Global};
 use cli_base::command::audit::parse_time;
 use cli_base::failure::Failure;
 use cli_base::output::{self, sanitize};
 use cli_base::runtime::runtime;
 use cli_base::time_flag;
+use fleet_api::loss::LossQuery;
 use fleet_api::usage::{TelemetryUsage, UsageChange, UsageQuery, UsageRollout, UsageRow};
 use fleet_model::usage::Kind;
 use fleet_model::usage::table::ChangeKind;
@@ -23,17 +24,35 @@ const HOW_TO_MEASURE: &str =
 
 /// Shows what each source sends.
 pub fn usage(args: UsageArgs, global: &Global) -> Result<(), Failure> {
-    let UsageArgs { selector, since, until, by, signal, source, limit, output, connection } = args;
+    let UsageArgs { selector, since, until, by, signal, source, loss, agent, limit, output, connection } =
+        args;
     let now = SystemTime::now();
     let since = since.map(|text| parse_time("since", &text, now)).transpose()?;
     let until = until.map(|text| parse_time("until", &text, now)).transpose()?;
     let is_filtered = [&selector, &until, &signal, &source].iter().any(|flag| flag.is_some());
     let names_hosts = source.is_some();
-    let query = UsageQuery { selector, since, until, by: Some(by), signal, source, limit: Some(limit) };
-    let client = client(&connection, global)?;
-    let usage = runtime()?.block_on(client.telemetry_usage(query))?;
+    let (client, runtime) = (client(&connection, global)?, runtime()?);
+    let losses = LossQuery { selector, agent, since, until, signal, limit: Some(limit) };
+    if loss {
+        let loss = runtime.block_on(client.telemetry_loss(losses))?;
+        let names = || loss.agents.iter().map(|agent| sanitize(&agent.instance_uid)).collect();
+        return output::value(output.format, &loss, || super::loss::text(&loss, now), names);
+    }
+    let LossQuery { selector, since, until, signal, limit, .. } = losses.clone();
+    let query = UsageQuery { selector, since, until, by: Some(by), signal, source, limit };
+    let usage = runtime.block_on(client.telemetry_usage(query))?;
+    let mut parts = vec![text(&usage, is_filtered, names_hosts, now)];
+    if matches!(output.format, Format::Table) {
+        let loss = runtime.block_on(client.telemetry_loss(losses))?;
+        parts.extend(super::loss::summary(&loss, now));
+        if loss.total.lost > 0 {
+            parts.push(
+                "The rows of sources include lost records. `muster usage --loss` has the details.".to_owned(),
+            );
+        }
+    }
     let names = || usage.rows.iter().map(|row| sanitize(&row.name)).collect();
-    output::value(output.format, &usage, || text(&usage, is_filtered, names_hosts, now), names)
+    output::value(output.format, &usage, || parts.join("\n\n"), names)
 }
 
 fn text(usage: &TelemetryUsage, is_filtered: bool, names_hosts: bool, now: SystemTime) -> String {

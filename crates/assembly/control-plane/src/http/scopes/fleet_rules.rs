@@ -73,6 +73,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("PUT", "/packages/{name}/versions/{version}/signature", Unscoped),
     ("POST", "/restarts", Filtered),
     ("GET", "/restarts/{id}", Filtered),
+    ("GET", "/telemetry/loss", Filtered),
     ("GET", "/telemetry/usage", Filtered),
     ("GET", "/throughput", Unscoped),
     ("GET", "/token-rotations", Unscoped),
