@@ -94,6 +94,8 @@ require (
 	github.com/oklog/ulid/v2 v2.1.1 // indirect
 	github.com/open-telemetry/opamp-go v0.22.0 // indirect
 	github.com/open-telemetry/opentelemetry-collector-contrib/connector/countconnector v0.146.0
+	github.com/open-telemetry/opentelemetry-collector-contrib/connector/failoverconnector v0.146.0
+	github.com/open-telemetry/opentelemetry-collector-contrib/connector/roundrobinconnector v0.146.0
 	github.com/open-telemetry/opentelemetry-collector-contrib/extension/opampcustommessages v0.146.0 // indirect
 	github.com/open-telemetry/opentelemetry-collector-contrib/internal/common v0.146.0 // indirect
 	github.com/open-telemetry/opentelemetry-collector-contrib/internal/coreinternal v0.146.0 // indirect

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/countconnector"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/failoverconnector"
+	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/roundrobinconnector"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/connector/spanmetricsconnector"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/exporter/fileexporter"
 	"github.com/open-telemetry/opentelemetry-collector-contrib/extension/bearertokenauthextension"
@@ -93,7 +95,9 @@ func components() (all otelcol.Factories, err error) {
 	)
 	all.Connectors, all.ConnectorModules = register(&err,
 		countconnector.NewFactory(),
+		failoverconnector.NewFactory(),
 		forwardconnector.NewFactory(),
+		roundrobinconnector.NewFactory(),
 		spanmetricsconnector.NewFactory(),
 	)
 	return all, err
