@@ -34,6 +34,7 @@ class Backend(HttpServer):
         self.answered = b""
         self.keys = {KEY}
         self.records: set[int] = set()
+        self.paths: set[str] = set()
         backend = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -47,6 +48,7 @@ class Backend(HttpServer):
                 body = gzip.decompress(self.rfile.read(int(self.headers["content-length"])))
                 status = 503 if backend.is_down or b"poison" in body else 200 if self.headers["api-key"] in backend.keys else 401
                 if status == 200:
+                    backend.paths.add(self.path)
                     backend.records.update(int(number) for number in re.findall(rb"record-(\d+);", body))
                 self.send_response(status)
                 self.send_header("content-type", "application/x-protobuf")
