@@ -1,8 +1,11 @@
 //! What the settings of two revisions say about the data, without any sample. A plan prints it, and the gate expects it.
 
+mod changes;
 mod destination;
 mod listeners;
 pub mod local;
+mod protections;
+mod rotated_files;
 #[cfg(test)]
 mod tests;
 
@@ -104,6 +107,11 @@ impl Revisions {
         Some(Self { old: crate::gate::merged(old)?, new: crate::gate::merged(new)? })
     }
 
+    /// For a layer that its agents did not have.
+    pub fn of_added(new: Option<&ConfigFiles>) -> Option<Self> {
+        Some(Self { old: crate::yaml::map([]), new: crate::gate::merged(new)? })
+    }
+
     fn keeps(&self, path: &[&str]) -> bool {
         match (self.old.at(path), self.new.at(path)) {
             (Some(old), Some(new)) => old.is_equivalent(new),
@@ -187,7 +195,8 @@ impl Revisions {
             keeps_processing: self.keeps_processing(),
             keeps_old_pipelines: self.keeps_old_pipelines(),
             changes_scrapes: intervals(&self.old) != intervals(&self.new),
-            closes_listener: !self.closed_listeners().is_empty(),
+            closes_listener: !self.closed_listeners().is_empty()
+                || !crate::size_limits::lowered(&self.old, &self.new).is_empty(),
             // A changed processor may drop more than the plan named.
             reroutes: Signal::ALL.map(|signal| self.reroutes(signal) && self.keeps(&["processors"])),
             unmasks: Signal::ALL.map(|signal| self.unmasks(signal)),
@@ -205,7 +214,8 @@ impl Revisions {
         edit
     }
 
-    /// The destinations and listeners that the change replaces, the stored state that it abandons, and the masking that it removes.
+    /// The destinations and listeners that the change replaces, the stored state that it abandons, the masking and the
+    /// protections that it removes, and the old logs that it sends.
     pub fn effects(&self) -> Vec<DataEffect> {
         let effect = |kind: EffectKind, subject: &str, detail: String| DataEffect {
             kind: kind.into(),
@@ -215,6 +225,8 @@ impl Revisions {
         let mut effects = self.changed_destinations();
         effects.extend(self.closed_listeners());
         effects.extend(self.slowed_scrapes());
+        effects.extend(self.lost_protections());
+        effects.extend(self.gained_rotated_files());
         for signal in Signal::ALL.into_iter().filter(|signal| self.unmasks(*signal)).map(Signal::as_str) {
             let detail = format!("removes rules that mask or delete values in {}", noun(signal));
             effects.push(effect(EffectKind::LostMasking, signal, detail));
@@ -313,6 +325,8 @@ impl Revisions {
         let has_storage = |root: &Node| storage(root, "receivers", id).is_some();
         let excludes_less = !patterns(&self.old, "exclude").is_subset(&patterns(&self.new, "exclude"));
         let includes_more = !patterns(&self.new, "include").is_subset(&patterns(&self.old, "include"));
-        has_storage(&self.old) && has_storage(&self.new) && (excludes_less || includes_more)
+        let rereads = has_storage(&self.old) && has_storage(&self.new) && (excludes_less || includes_more);
+        // Rotated files are an effect by themselves.
+        rereads && self.gained_rotated_file(id, id).is_none()
     }
 }

@@ -32,6 +32,7 @@ pub mod sampling;
 pub mod scrub;
 pub mod secret;
 pub mod show;
+pub mod size_limits;
 pub mod yaml;
 
 pub use check::{Problem, Severity, check};

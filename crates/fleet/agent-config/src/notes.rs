@@ -27,6 +27,13 @@ pub fn decode(body: &[u8], clean: impl Fn(&str) -> String) -> Option<Notes> {
         pending.awaited.truncate(MAX_FINDINGS);
         texts.extend(&mut pending.awaited);
     }
+    if let Some(oversized) = &mut notes.oversized {
+        oversized.findings.truncate(MAX_FINDINGS);
+        for finding in &mut oversized.findings {
+            finding.exporters.clear();
+            texts.extend([&mut finding.subject, &mut finding.detail]);
+        }
+    }
     if let Some(comparison) = &mut notes.comparison {
         comparison.shrunk.truncate(MAX_FINDINGS);
         comparison.unseen.truncate(MAX_FINDINGS);

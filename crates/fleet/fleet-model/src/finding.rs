@@ -18,6 +18,7 @@ const MAX_ACCEPTED_MARGIN: u32 = 25;
 stored_states! {
     /// How the data changes, most serious first.
     pub enum Change {
+        Lost = "lost",
         DroppedErrors = "dropped errors",
         Unmasked = "unmasked",
         Dropped = "dropped",
@@ -41,7 +42,7 @@ stored_states! {
 impl Change {
     pub const fn kind(self) -> EffectKind {
         match self {
-            Self::DroppedErrors | Self::Dropped | Self::InputFell => EffectKind::DroppedRecords,
+            Self::Lost | Self::DroppedErrors | Self::Dropped | Self::InputFell => EffectKind::DroppedRecords,
             Self::Unmasked => EffectKind::LostMasking,
             Self::Removed => EffectKind::RemovedAttribute,
             Self::Overwritten => EffectKind::ChangedValues,
@@ -110,7 +111,12 @@ pub fn is_valid_declaration(pattern: &str) -> bool {
         return rest.split_once('/').is_some_and(|(signal, _)| Signal::of(signal).is_some());
     }
     match EffectKind::of(kind) {
-        Some(EffectKind::ChangedDestination | EffectKind::LostMasking | EffectKind::LostState) => true,
+        Some(
+            EffectKind::ChangedDestination
+            | EffectKind::LostMasking
+            | EffectKind::LostState
+            | EffectKind::LostProtection,
+        ) => true,
         Some(EffectKind::LostPipeline | EffectKind::LostExporter | EffectKind::LostReceiver) => rest != "*",
         _ => false,
     }
@@ -196,6 +202,10 @@ impl Finding {
 
     /// Whether it is no more than a drop in volume that an operator has accepted.
     fn is_within(&self, accepted: VolumeDrop) -> bool {
+        // Whoever accepts a filter or a sampler has not accepted failed requests.
+        if self.change == Change::Lost {
+            return false;
+        }
         let drop = u32::from(accepted.0[self.signal as usize]);
         let kept = 100u32.saturating_sub(drop);
         let seen = if self.change == Change::DroppedErrors { self.percent } else { self.volume() };
@@ -454,11 +464,12 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_drop_in_volume_does_not_cover_all_errors() {
+    fn an_accepted_drop_in_volume_does_not_cover_all_errors_or_a_loss() {
         let mut review = Review::default();
         review.add(logs(Change::Dropped, 78), VolumeDrop([0, 0, 20, 0]));
         review.add(logs(Change::DroppedErrors, 0), VolumeDrop([0, 0, 20, 0]));
-        assert_eq!(Vec::from_iter(review.open().map(|it| it.change)), [Change::DroppedErrors]);
+        review.add(logs(Change::Lost, 98), VolumeDrop([0, 0, 20, 0]));
+        assert_eq!(Vec::from_iter(review.open().map(|it| it.change)), [Change::Lost, Change::DroppedErrors]);
     }
 
     #[test]

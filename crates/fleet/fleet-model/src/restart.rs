@@ -5,8 +5,19 @@ use opamp_proto::wire::CommandStatuses;
 
 use crate::states::RestartState;
 
-/// The states of an agent that has no outcome yet.
+/// The states of an agent that was sent the command, and has no outcome yet.
 pub const OPEN: [&str; 2] = [RestartState::Requested.as_str(), RestartState::Executing.as_str()];
+
+/// The share of a selector's agents that restart together, unless the request names one.
+pub const DEFAULT_BATCH_PERCENT: u8 = 10;
+/// The outcomes that end a restart before its next stage, because the other agents may not come back either.
+pub const STOPPING: [&str; 3] =
+    [RestartState::Failed.as_str(), RestartState::Unhealthy.as_str(), RestartState::TimedOut.as_str()];
+
+/// Whether an agent waits for its stage, or has no outcome yet.
+pub fn is_pending(state: &str) -> bool {
+    OPEN.contains(&state) || state == RestartState::Waiting.as_str()
+}
 
 /// The state that a reported command status stands for; `None` if it is unset or unknown to this version.
 pub fn reported_state(status: i32) -> Option<RestartState> {

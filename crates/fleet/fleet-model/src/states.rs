@@ -26,6 +26,7 @@ states! {
         LostMasking = "lost masking",
         LostState = "lost state",
         ChangedDestination = "changed destination",
+        LostProtection = "lost protection",
     }
 
     /// Where an agent's value of a variable comes from.
@@ -66,6 +67,8 @@ states! {
         Offline = "offline",
         Unsupported = "unsupported",
         Unapproved = "unapproved",
+        Waiting = "waiting",
+        Skipped = "skipped",
     }
 
     /// The progress of an enrolment token rotation.

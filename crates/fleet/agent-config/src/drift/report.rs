@@ -177,6 +177,12 @@ impl ReportComparer {
             _ if is_null(offered) => {
                 !matches!(path, ["service", "pipelines", ..]) || reported.is_null_or_empty()
             }
+            // A supervisor raises it to count the requests above a lowered size limit.
+            (_, Value::Scalar(actual))
+                if path == crate::size_limits::LEVEL && actual.text.eq_ignore_ascii_case("detailed") =>
+            {
+                true
+            }
             (Value::Scalar(expected), Value::Scalar(actual)) => {
                 expected.is_equivalent(actual)
                     || is_mask(&actual.text)

@@ -193,3 +193,116 @@ fn a_scrape_interval_that_grows_beyond_five_minutes_is_named() {
         assert_eq!(effect.as_deref(), is_named.then_some("input fell/metrics/otlp"), "{before} to {after}");
     }
 }
+
+fn between(old: &str, new: &str) -> Revisions {
+    let [old, new] = [old, new].map(|text| crate::yaml::parse(text.as_bytes()).unwrap().unwrap());
+    Revisions { old, new }
+}
+
+#[test]
+fn a_removed_protection_is_named_and_a_tuned_one_is_not() {
+    for (list, old, new, consequence) in [
+        ("exporters", "a: {}", "a: {retry_on_failure: {enabled: false}}", "a no longer retries"),
+        ("exporters", "a: {}", "a/b: {retry_on_failure: {enabled: false}}", "a/b no longer retries"),
+        ("exporters", "a: {}", "a: {sending_queue: {enabled: false}}", "a no longer has a queue"),
+        ("exporters", "a: {sending_queue: {block_on_overflow: true}}", "a: {}", "a no longer waits"),
+        ("exporters", "a: {}", "a: {retry_on_failure: {max_elapsed_time: 10s}}", "a retries for only 10s"),
+        ("exporters", "a: {}", "a: {sending_queue: {queue_size: 10}}", "a queues only 10 requests"),
+        ("exporters", "a: {wal: {directory: /wal}}", "a: {}", "a no longer has a write-ahead log"),
+        ("receivers", "a: {retry_on_failure: {enabled: true}}", "a: {}", "a no longer retries"),
+        ("processors", "memory_limiter: {}", "batch: {}", "removes the memory limiter of logs"),
+        ("processors", "memory_limiter: {}", "memory_limiter/logs: {}", ""),
+        (
+            "exporters",
+            "a: {retry_on_failure: {enabled: false}}",
+            "a: {retry_on_failure: {enabled: false}}",
+            "",
+        ),
+        ("exporters", "a: {retry_on_failure: {enabled: true}}", "a: {}", ""),
+        ("exporters", "a: {}", "a: {retry_on_failure: {max_elapsed_time: 0}}", ""),
+        ("exporters", "a: {retry_on_failure: {max_elapsed_time: 1h}}", "a: {}", ""),
+        ("exporters", "a: {sending_queue: {queue_size: 9000}}", "a: {sending_queue: {queue_size: 5000}}", ""),
+    ] {
+        let found = swapping(list, [old, new]);
+        assert!(
+            found.starts_with(consequence) && found.is_empty() == consequence.is_empty(),
+            "{new}: {found}"
+        );
+    }
+}
+
+#[test]
+fn patterns_that_begin_to_take_rotated_files_are_named() {
+    for (old, new, copy) in [
+        ("[/log/web.log]", "['/log/web.log*']", Some("web.log.1")),
+        ("['${env:DIR}/*.log']", "['${env:DIR}/*']", Some("app.log.1")),
+        ("['/log/**/*.log']", "['/log/**/*.{log,gz}']", Some("app.log.2.gz")),
+        ("[/log/web.log]", "['/log/web*.log']", Some("web.1.log")),
+        ("[/log/web.log]", "[/log/web.log, '/db/db.log*']", Some("db.log.1")),
+        ("['/log/*'], exclude: ['/log/*.gz']", "['/log/*']", Some("app.2.gz")),
+        ("['${env:DIR}/web.log', '${env:DIR}/worker.log']", "['${env:DIR}/*.log']", None),
+        ("[/log/web.log]", "[/log/web.log, /log/db.log]", None),
+        ("['/log/web.log*']", "['/log/web.log*', /log/db.log]", None),
+        ("[/log/web.log]", "['/log/web.log*'], exclude: ['/log/web.log?*']", None),
+    ] {
+        let named = |setting: &str| {
+            let [old, new] = [old, new].map(|include| format!("file_log: {{{setting}, include: {include}}}"));
+            swapping("receivers", [&old, &new])
+        };
+        for setting in ["storage: file_storage", "start_at: beginning"] {
+            let found = named(setting);
+            let example = found.split_once("such as ").and_then(|(_, rest)| rest.split(',').next());
+            assert_eq!(example, copy, "{old} to {new}: {found}");
+        }
+        assert_eq!(named("start_at: end"), "");
+    }
+}
+
+const NODE: &str = "
+extensions: {file_storage: {directory: /state}}
+receivers: {otlp: {}, file_log: {include: [a]}, host_metrics: {}}
+processors: {batch: {timeout: 1s}, transform: {}, filter: {}, sampler: {percent: 50}}
+connectors: {span_metrics: {dimensions: [route]}}
+exporters: {out: {timeout: 5s}}
+service:
+  telemetry: {logs: {level: info}}
+  pipelines:
+    logs: {receivers: [otlp, file_log], processors: [transform, batch], exporters: [out]}
+    traces: {receivers: [otlp], processors: [sampler], exporters: [out, span_metrics]}
+    metrics: {receivers: [host_metrics, span_metrics], processors: [batch], exporters: [out]}";
+
+#[test]
+fn an_edit_names_its_components_and_spares_the_signals_that_avoid_them() {
+    for (from, to, names, spared) in [
+        ("[transform, batch]", "[filter, transform, batch]", "processor filter", "traces metrics"),
+        ("[transform, batch]", "[batch, transform]", "pipeline logs", "traces metrics"),
+        ("include: [a]", "include: [b]", "receiver file_log", "traces metrics"),
+        ("[otlp, file_log]", "[file_log]", "receiver otlp", "traces metrics"),
+        ("percent: 50", "percent: 5", "processor sampler", "logs"),
+        ("[route]", "[user]", "connector span_metrics", "logs"),
+        ("timeout: 1s", "timeout: 2s", "processor batch", "traces"),
+        ("timeout: 5s", "timeout: 6s", "exporter out", ""),
+        ("/state", "/other", "extension file_storage", ""),
+        ("level: info", "level: warn", "", ""),
+    ] {
+        let changed = between(NODE, &NODE.replace(from, to)).changed_components();
+        let suffix = changed.suffix(None);
+        assert_eq!(suffix.trim_start_matches(" (changed: ").trim_end_matches(')'), names);
+        let signals = [Signal::Traces, Signal::Metrics, Signal::Logs].into_iter();
+        let signals = Vec::from_iter(signals.filter(|signal| changed.spares(*signal)).map(Signal::as_str));
+        assert_eq!(signals.join(" "), spared, "{to}");
+    }
+}
+
+#[test]
+fn a_finding_names_only_the_changes_that_can_have_caused_it() {
+    let new = NODE.replace("percent: 50", "percent: 5").replace("5s", "6s").replace("[a]", "[b]");
+    let changed = between(NODE, &new).changed_components();
+    for (change, names) in
+        [(Change::Dropped, "processor sampler"), (Change::Lost, "processor sampler, exporter out")]
+    {
+        let mut finding = fleet_model::finding::Finding::new(change, Signal::Traces, "spans".to_owned());
+        changed.name_in(&mut finding);
+        assert_eq!(finding.detail, format!("spans (changed: {names})"));
+    }
+}

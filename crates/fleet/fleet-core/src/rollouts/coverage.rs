@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use agent_config::edit::Revisions;
 use agent_config::gate::{Effects, MAX_HOLD, have_same_exporters};
-use fleet_model::assignment::delivery::{Baseline, Expectations};
+use fleet_model::assignment::delivery::{Baseline, ChangedComponents, Expectations};
 use fleet_model::assignment::rollout::Coverage;
 use fleet_model::{Assignment, Slot};
 use fleet_plan::{Plan, to_config_files};
@@ -40,8 +40,20 @@ pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations
         scrape: own.scrape,
         keeps_exporters: is_change && have_same_exporters(old, new),
         edit: revisions.map(|revisions| revisions.edit()).unwrap_or_default(),
+        reach: changed_components(plan, assignment).reach(),
         has_pipelines: has_pipelines(plan, assignment),
     }
+}
+
+/// What an assignment's goal changes in its settled revision.
+pub(super) fn changed_components(plan: &Plan, assignment: &Assignment) -> ChangedComponents {
+    let [old, new] = [assignment.settled, assignment.goal()].map(|id| plan.revision(id?)?.files.as_ref());
+    let revisions = if assignment.slot.is_layer() && assignment.settled.is_none() {
+        Revisions::of_added(new)
+    } else {
+        Revisions::of(old, new).filter(|_| assignment.slot.is_config())
+    };
+    revisions.map(|revisions| revisions.changed_components()).unwrap_or_default()
 }
 
 /// Whether an assignment's agents run pipelines. A layer may only set values for those of a base.

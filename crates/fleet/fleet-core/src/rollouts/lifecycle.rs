@@ -87,6 +87,7 @@ impl Rollouts {
         };
         if !exists {
             rollout.set_expectations(super::coverage::expectations(plan, assignment));
+            rollout.changed = super::coverage::changed_components(plan, assignment);
         }
         rollout.configure(assignment);
         let mut fresh = Vec::new();

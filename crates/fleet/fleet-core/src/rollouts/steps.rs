@@ -54,10 +54,36 @@ impl Rollouts {
             }
             _ => VolumeDrop::default(),
         };
+        let notice = self.notice(assignment.id, &fault);
         let mut updated =
             Assignment { state, pause: Some(Fault { text, ..fault }), updated_at: now, ..assignment.clone() };
         updated.record_mut().observed_drop = observed_drop;
-        Ok(AssignmentChange { revert, event: event(plan, &updated), ..AssignmentChange::of(updated) })
+        let mut event = event(plan, &updated);
+        if let Some(event) = &mut event {
+            event.notice.line = plan.secrets.mask(&notice);
+        }
+        Ok(AssignmentChange { revert, event, ..AssignmentChange::of(updated) })
+    }
+
+    /// What chat and mail say about a fault: the findings or the symptom, and the changed components. It quotes no error
+    /// that a program has written.
+    fn notice(&self, id: AssignmentId, fault: &Fault) -> String {
+        let rollout = self.rollout(id);
+        let cause = match fault.kind {
+            FaultKind::Telemetry if fault.text.is_empty() => {
+                fault.agent.and_then(|uid| rollout?.delivery_cause(uid))
+            }
+            FaultKind::Telemetry => Some(fault.text.clone()),
+            _ => None,
+        };
+        let gate = fault.kind.as_str();
+        match cause {
+            Some(cause) => format!("The {gate} gate stopped it: {}.", sanitize_text(&cause)),
+            None => {
+                let changed = rollout.map(|rollout| rollout.changed.suffix(None)).unwrap_or_default();
+                format!("A gate stopped it: {gate}{changed}.")
+            }
+        }
     }
 
     /// What the gate or the agent has said about a fault.

@@ -3,12 +3,14 @@
 //! A [`Window`] turns an agent's reports into one `stream` per component and signal, which remembers its last success
 //! and any failure since. An agent's Delivering condition is [`Reading::delivery`] of those streams. The telemetry gate
 //! reads the same streams: a [`Trial`] compares them with the agent's [`Baseline`], and `suspicion` asks [`Witnesses`]
-//! whether a symptom is the revision's fault or a shared outage. `shift` finds the changes in volume that stop
-//! short of that, and `notes` has what a supervisor adds to the counters.
+//! whether a symptom is the revision's fault or a shared outage. `loss` finds the counted losses that stop
+//! short of that, `shift` the changes in volume that no counter of losses shows, and `notes` has what a supervisor adds.
 
 mod baseline;
 mod enlistment;
+mod loss;
 mod notes;
+mod reach;
 mod shift;
 mod stream;
 mod suspicion;
@@ -23,9 +25,10 @@ pub use baseline::Baseline;
 pub use enlistment::{Enlistment, MAX_REPORTING, Skipped};
 use model::time::RunningTime;
 pub use notes::{
-    CompareRequest, Comparison, ComponentError, MAX_ERRORS, MAX_SOURCE_WAIT, MAX_SOURCES, Notes, Pending,
-    source_key,
+    CompareRequest, Comparison, ComponentError, MAX_ERRORS, MAX_SOURCE_WAIT, MAX_SOURCES, Notes, Oversized,
+    Pending, source_key,
 };
+pub use reach::{ChangedComponent, ChangedComponents, Reach};
 use serde::{Deserialize, Serialize};
 pub use stream::Counts;
 pub use trial::{Edit, Expectations, Verdict};

@@ -197,7 +197,9 @@ impl Groups {
 
 impl DataPlan {
     fn add(&mut self, group: &Group, witness: &str, comparison: Comparison) {
-        let Comparison { effects, findings, drop, records, limits } = comparison;
+        let Comparison { effects, mut findings, drop, records, limits } = comparison;
+        let changed = group.revisions.as_ref().map(Revisions::changed_components).unwrap_or_default();
+        findings.iter_mut().for_each(|finding| changed.name_in(finding));
         let verdict = if effects.is_empty() { ": no loss was found" } else { "" };
         self.notes.push(format!("Compared on {records} sampled records from {witness}{verdict}."));
 

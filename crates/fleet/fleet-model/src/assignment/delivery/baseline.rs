@@ -17,6 +17,11 @@ const DEFAULT_INTERVAL_SECONDS: u16 = 10;
 /// An interval whose silence timeout covers the first report of a Collector that reports once a minute.
 const UNKNOWN_INTERVAL_SECONDS: u16 = 20;
 
+/// A stream's bit in a set of streams.
+const fn key_bit(key: u16) -> u64 {
+    1 << (key % 64)
+}
+
 /// How a stream behaved, in the order of importance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -163,6 +168,8 @@ pub struct Baseline {
     pub(super) discards: [bool; 4],
     /// The receivers that could not open a file, each by the [`bit`] of its ID.
     unreadable: u64,
+    /// The streams that had lost items lately, each by the bit of its key; `None` if that is unknown.
+    losing: Option<u64>,
     /// Whether its counters are compared with what they were. That is done in the first stage that leaves the settled
     /// revision, and in every stage if a listener closes.
     pub is_compared: bool,
@@ -183,6 +190,7 @@ impl Baseline {
         known.sort_by_key(|stream| stream.past);
         let lifetime = reading.flows(|stream| &stream.total);
         let (recent, _) = window.recent();
+        let losing = reading.streams.iter().filter(|stream| stream.has_lost_lately());
         Some(Self {
             taken: now,
             interval_seconds: reading.interval.as_secs() as u16,
@@ -194,6 +202,7 @@ impl Baseline {
             filters: Signal::ALL.map(|signal| reading.filtered(signal) > 0),
             discards: Signal::ALL.map(|signal| reading.discards(signal).next().is_some()),
             unreadable: reading.unreadable_files().fold(0, |set, error| set | bit(&[error.id.as_str()])),
+            losing: Some(losing.fold(0, |set, stream| set | key_bit(stream.key))),
             signals: Some(std::array::from_fn(|index| Volume::of(lifetime[index], recent[index]))),
             streams: std::array::from_fn(|index| known.get(index).copied()),
             ..Self::default()
@@ -217,8 +226,8 @@ impl Baseline {
         if earlier.is_blank || !earlier.has_metrics() {
             return self;
         }
-        let Self { total, signals, streams, filters, discards, unreadable, .. } = earlier;
-        Self { is_blank: false, total, signals, streams, filters, discards, unreadable, ..self }
+        let Self { total, signals, streams, filters, discards, unreadable, losing, .. } = earlier;
+        Self { is_blank: false, total, signals, streams, filters, discards, unreadable, losing, ..self }
     }
 
     /// Adds the unhealthy components to a delivery baseline. Returns `None` if there is nothing to store.
@@ -266,6 +275,16 @@ impl Baseline {
         self.unreadable & bit(&[error.id.as_str()]) != 0
     }
 
+    /// Whether a stream is known to have lost nothing lately. One that is new may be a losing one under another name.
+    pub(super) fn was_lossless(&self, stream: &Stream) -> bool {
+        let Some(losing) = self.losing else { return false };
+        if self.stream(stream.key).is_some() {
+            return losing & key_bit(stream.key) == 0;
+        }
+        let mut of_signal = self.streams().filter(|known| known.signal == stream.signal);
+        of_signal.all(|known| losing & key_bit(known.key) == 0)
+    }
+
     pub(super) fn volume(&self, signal: Signal) -> Volume {
         self.signals.map_or(self.total, |all| all[signal as usize])
     }
@@ -278,7 +297,7 @@ impl Baseline {
     pub(crate) fn sporadic(&self) -> u64 {
         self.streams()
             .filter(|known| known.past == Past::Irregular)
-            .fold(0, |set, known| set | (1 << (known.key % 64)))
+            .fold(0, |set, known| set | key_bit(known.key))
     }
 
     pub(super) fn stream(&self, key: u16) -> Option<&KnownStream> {

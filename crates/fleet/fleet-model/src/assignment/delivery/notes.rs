@@ -25,6 +25,17 @@ pub struct Notes {
     pub pending: Option<Pending>,
     /// The [`source_key`] of each source that sends much less than usual here. It can excuse an updated agent.
     pub low_sources: Vec<u32>,
+    pub oversized: Option<Oversized>,
+}
+
+/// The requests that receivers have rejected since a compared revision lowered their size limit. The Collector counts
+/// none of their items.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Oversized {
+    /// The ID of the [`CompareRequest`].
+    pub id: u32,
+    pub findings: Vec<Finding>,
 }
 
 /// A comparison that waits for slow sources.

@@ -105,6 +105,9 @@ pub(super) struct Stream {
     pub(super) increase: Counts,
     /// One bit for each report in which it handled items; the lowest is the latest.
     pub(super) history: u64,
+    /// The same for the reports in which it refused items or failed to export some.
+    #[serde(default)]
+    pub(super) loss_history: u64,
     /// The last interval in which a receiver accepted items, or an exporter sent most of them.
     pub(super) success: Option<Span>,
     /// Whether it has had a success since the Collector started.
@@ -129,6 +132,7 @@ impl Stream {
             total: Counts::default(),
             increase: Counts::default(),
             history: 0,
+            loss_history: 0,
             success: None,
             has_succeeded: false,
             failure: None,
@@ -155,6 +159,11 @@ impl Stream {
         self.role == Role::Receiver || self.is_backend()
     }
 
+    /// Whether it has lost items in its last 64 reports, or is about to.
+    pub(super) fn has_lost_lately(&self) -> bool {
+        self.loss_history != 0 || self.failure.is_some_and(|streak| streak.is_confirmed())
+    }
+
     /// The Collector has restarted. A failure outlives that: only a success ends it.
     pub(super) fn restart(&mut self) {
         self.total = Counts::default();
@@ -173,6 +182,7 @@ impl Stream {
         let flow = Flow::of(&self.increase);
         let is_active = flow != Flow::default();
         self.history = (self.history << 1) | u64::from(is_active);
+        self.loss_history = (self.loss_history << 1) | u64::from(flow.lost > 0);
         if is_active {
             self.is_lossy = Flow { sent: flow.sent.max(flow.accepted), ..flow }.loss() > LOSS_MARGIN;
         }

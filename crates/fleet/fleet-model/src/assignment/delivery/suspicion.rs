@@ -69,6 +69,7 @@ pub(super) struct Suspicion {
     unexcused_since: Option<RunningTime>,
 }
 
+/// It omits what the component logged.
 impl fmt::Display for Suspicion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reason = match self.symptom {
@@ -91,8 +92,7 @@ impl fmt::Display for Suspicion {
             }
             Some(id) => write!(f, " to {id})"),
             None => f.write_str(")"),
-        }?;
-        self.error.iter().try_for_each(|error| write!(f, ": {error}"))
+        }
     }
 }
 

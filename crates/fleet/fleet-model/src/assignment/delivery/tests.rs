@@ -283,7 +283,7 @@ fn verdicts(
     let judge = |(counts, number): (&Option<[u32; 4]>, i64)| {
         counts.iter().for_each(|counts| record(&mut window, number * 10, *counts));
         trial.observe(&baseline, window.reading(), update, at(number * 10));
-        (trial.judge(&Witnesses::default(), at(number * 10)), trial.reason())
+        (trial.judge(&Witnesses::default(), at(number * 10)), trial.reason(&ChangedComponents::default()))
     };
     after.iter().zip(21..).map(judge).collect()
 }

@@ -10,13 +10,15 @@ use model::time::RunningTime;
 
 pub use self::findings::Edit;
 use super::baseline::{KnownStream, Past};
+use super::loss::Losses;
 use super::shift::Shifts;
 use super::stream::Stream;
 use super::suspicion::Suspicion;
 use super::window::silence_timeout;
 use super::witnesses::{Group, Testimony, Witnesses};
-use super::{Baseline, Comparison, Flow, Reading, Role, Signal, Span, WAIT_LIMIT};
+use super::{Baseline, ChangedComponents, Comparison, Flow, Reach, Reading, Role, Signal, Span, WAIT_LIMIT};
 use crate::assignment::strategy::VolumeDrop;
+use crate::finding::Finding;
 
 /// The gate's verdict on one agent, from the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -53,6 +55,7 @@ pub struct Expectations {
     /// Whether it leaves all exporters as they were, so that it cannot have made a backend unreachable.
     pub keeps_exporters: bool,
     pub edit: Edit,
+    pub reach: Reach,
     /// Whether its agents run pipelines, so that there is a delivery to check.
     pub has_pipelines: bool,
 }
@@ -88,12 +91,13 @@ impl Update {
     }
 
     /// Whether the gate waits for a stream's traffic.
-    fn awaits(&self, known: &KnownStream) -> bool {
+    fn awaits(&self, known: &KnownStream, reading: &Reading) -> bool {
         let was_awaited = known.past == Past::Irregular && (self.awaited >> (known.key % 64)) & 1 == 1;
         known.past != Past::Idle
             && !was_awaited
             && !self.may_end(known.signal)
             && !self.expectations.edit.retires(known.key)
+            && !self.expectations.reach.spares(known.signal, reading)
     }
 
     fn may_end(&self, signal: Signal) -> bool {
@@ -145,6 +149,11 @@ struct Run {
     /// The streams whose wait has ended without traffic.
     quiet: Vec<u16>,
     shifts: Shifts,
+    losses: Losses,
+    /// Whether a first loss is so recent that the stage waits for a second.
+    awaits_losses: bool,
+    /// What its supervisor reports about requests above a lowered size limit.
+    oversized: Vec<Finding>,
     comparison: Option<Comparison>,
     awaits_comparison: bool,
     /// The sources for which its supervisor waits.
@@ -195,6 +204,7 @@ impl Trial {
         let logged = run.take_logged_losses();
         if is_new {
             run.advance(baseline, reading, &update);
+            run.count_losses(baseline, &update);
             run.compare_counters(baseline, &update);
         }
         run.check_logged_losses(baseline, reading, &logged);
@@ -214,7 +224,9 @@ impl Trial {
         let Some(run) = &self.run else { return false };
         let has_shrunk = run.comparison.as_ref().is_some_and(|comparison| !comparison.shrunk.is_empty());
         let may_have_findings = has_shrunk || (self.update.is_compared && !run.shifts.found.is_empty());
-        !run.suspicions.is_empty() || run.coverage == Verdict::NotJudged || may_have_findings
+        let has_lost = !run.oversized.is_empty()
+            || Signal::ALL.into_iter().any(|signal| run.losses.has_repeated(signal));
+        !run.suspicions.is_empty() || run.coverage == Verdict::NotJudged || may_have_findings || has_lost
     }
 
     /// Until when `judge` returns this verdict without a new report. `None` if it does not, or if there is a symptom,
@@ -249,6 +261,7 @@ impl Trial {
             }
             worst = worst.max(verdict);
         }
+        run.excuse_shared_losses(witnesses);
         // No stage passes on a lack of evidence while the others cannot deliver, unless the revision has delivered
         // somewhere: it may be what repairs them.
         let is_masked = worst == Verdict::NotJudged
@@ -271,10 +284,24 @@ impl Trial {
         })
     }
 
-    /// Why the verdict is `Failing`, for operators.
-    pub(crate) fn reason(&self) -> String {
-        let blamed = self.run.as_ref().zip(self.blamed).and_then(|(run, index)| run.suspicions.get(index));
-        blamed.map_or_else(|| "it stopped reporting its own metrics".to_owned(), Suspicion::to_string)
+    fn blamed(&self) -> Option<&Suspicion> {
+        self.run.as_ref()?.suspicions.get(self.blamed?)
+    }
+
+    /// Why the verdict is `Failing`, with the changes that can have caused it. It quotes nothing that the agent logged.
+    pub(crate) fn cause(&self, changed: &ChangedComponents) -> String {
+        match self.blamed() {
+            Some(suspicion) => format!("{suspicion}{}", changed.suffix(Some(suspicion.signal))),
+            None => format!("it stopped reporting its own metrics{}", changed.suffix(None)),
+        }
+    }
+
+    /// The cause, and what the failing component has logged.
+    pub(crate) fn reason(&self, changed: &ChangedComponents) -> String {
+        match self.blamed().and_then(|suspicion| suspicion.error.as_ref()) {
+            Some(error) => format!("{}: {error}", self.cause(changed)),
+            None => self.cause(changed),
+        }
     }
 
     /// The drop in volume of each signal; none if the agent fails for another reason.
@@ -292,6 +319,11 @@ impl Trial {
 
     pub(super) fn reading(&self) -> Option<&Reading> {
         self.run.as_ref().map(|run| &run.reading)
+    }
+
+    /// Whether any loss of this signal is older than the revision, or began after it had worked.
+    pub(super) fn is_loss_witness(&self, signal: Signal) -> bool {
+        self.run.as_ref().is_some_and(|run| !run.losses.began_with_update[signal as usize])
     }
 
     /// Whether a stream has worked on the revision, so that a later failure of it is evidence of an outage.
@@ -329,6 +361,9 @@ impl Run {
             coverage: Verdict::Pending,
             quiet: Vec::new(),
             shifts: Shifts::default(),
+            losses: Losses::default(),
+            awaits_losses: false,
+            oversized: Vec::new(),
             comparison: None,
             awaits_comparison: false,
             awaited: Vec::new(),

@@ -8,6 +8,11 @@ use model::time::RunningTime;
 use super::stream::Stream;
 use super::{ComponentError, Reading, Role, Signal, Trial, WAIT_LIMIT};
 
+/// An agent without traffic in this many reports cannot tell whether a backend rejects some.
+const RECENT_REPORTS: u32 = 7;
+/// A loss is shared if one in this many witnesses has it. A short outage misses those that sent nothing during it.
+const SHARED_LOSS: usize = 5;
+
 /// The streams that are compared between agents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Group {
@@ -64,6 +69,24 @@ struct RateSums {
     recent: f64,
 }
 
+/// The agents that have had a signal lately, and those of them that have lost some of it.
+#[derive(Debug, Clone, Copy, Default)]
+struct LossVotes {
+    active: usize,
+    losing: usize,
+}
+
+impl LossVotes {
+    fn add(&mut self, reading: &Reading, signal: Signal) {
+        let streams =
+            || reading.streams.iter().filter(|stream| stream.signal == signal && stream.is_watched());
+        let is_losing = streams().any(Stream::has_lost_lately);
+        let has_traffic = streams().any(|stream| stream.history.trailing_zeros() < RECENT_REPORTS);
+        self.active += usize::from(is_losing || has_traffic);
+        self.losing += usize::from(is_losing);
+    }
+}
+
 /// The evidence of an assignment's agents.
 #[derive(Debug, Default)]
 pub(crate) struct Witnesses {
@@ -76,6 +99,9 @@ pub(crate) struct Witnesses {
     rates: HashMap<u16, RateSums>,
     /// The sources that send much less than usual on some unchanged agent.
     low_sources: HashSet<u32>,
+    unchanged_losses: [LossVotes; 4],
+    /// Of the updated agents whose loss, if they have one, did not begin with their update.
+    updated_losses: [LossVotes; 4],
 }
 
 impl Witnesses {
@@ -91,6 +117,9 @@ impl Witnesses {
             } else {
                 witnesses.low_sources.extend(reading.notes.iter().flat_map(|notes| &notes.low_sources));
                 add_votes(&mut witnesses.unchanged_votes, reading, now, |_, _| true);
+                for signal in Signal::ALL {
+                    witnesses.unchanged_losses[signal as usize].add(reading, signal);
+                }
                 for stream in reading.streams.iter() {
                     let RateSums { usual, recent } = witnesses.rates.entry(stream.key).or_default();
                     *usual += f64::from(stream.rate.usual);
@@ -103,6 +132,9 @@ impl Witnesses {
                 add_votes(&mut witnesses.updated_votes, reading, now, |group, stream| {
                     trial.vouches_for(group, stream)
                 });
+                for signal in Signal::ALL.into_iter().filter(|signal| trial.is_loss_witness(*signal)) {
+                    witnesses.updated_losses[signal as usize].add(reading, signal);
+                }
             }
         }
         let tallies = witnesses.unchanged_votes.values_mut().chain(witnesses.updated_votes.values_mut());
@@ -153,6 +185,13 @@ impl Witnesses {
         } else {
             rates.recent > rates.usual * factor.sqrt()
         }
+    }
+
+    /// Whether others lose items of a signal too. Updated agents count only if no unchanged one has that signal.
+    pub(super) fn share_loss(&self, signal: Signal) -> bool {
+        let unchanged = self.unchanged_losses[signal as usize];
+        let votes = if unchanged.active > 0 { unchanged } else { self.updated_losses[signal as usize] };
+        votes.losing > 0 && votes.losing * SHARED_LOSS >= votes.active
     }
 
     /// Whether a source has also shrunk on an unchanged agent.

@@ -15,7 +15,9 @@ use pace::Pace;
 
 use super::released::{Gates, Incarnation, Released};
 use super::{APPLY_TIMEOUT, FaultKind, batch_size};
-use crate::assignment::delivery::{Baseline, Expectations, Reading, Update, Verdict, Witnesses};
+use crate::assignment::delivery::{
+    Baseline, ChangedComponents, Expectations, Reading, Update, Verdict, Witnesses,
+};
 use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord, Soaks, VolumeDrop};
 use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
 use crate::finding::Finding;
@@ -37,6 +39,8 @@ pub struct Rollout {
     drained: bool,
     record: RolloutRecord,
     expectations: Expectations,
+    /// What the revision changes, which findings and faults name.
+    pub changed: ChangedComponents,
     /// Number of unreleased agents that disconnected gracefully.
     others_departed: u64,
     pub(super) released: HashMap<InstanceUid, Released>,
@@ -284,7 +288,13 @@ impl Rollout {
     /// Why the telemetry gate fails an agent, if it does.
     pub fn delivery_fault(&self, uid: InstanceUid) -> Option<String> {
         let agent = self.released.get(&uid).filter(|agent| agent.verdict == Verdict::Failing)?;
-        Some(agent.trial.reason())
+        Some(agent.trial.reason(&self.changed))
+    }
+
+    /// Like [`Self::delivery_fault`], without what the agent has logged.
+    pub fn delivery_cause(&self, uid: InstanceUid) -> Option<String> {
+        let agent = self.released.get(&uid).filter(|agent| agent.verdict == Verdict::Failing)?;
+        Some(agent.trial.cause(&self.changed))
     }
 
     /// The largest drop in volume among the agents that fail the telemetry gate.
@@ -338,8 +348,12 @@ impl Rollout {
         }
         // A later rollback must not take the revision for one that worked on them.
         if self.finding_fault().is_some() && failures.is_empty() {
-            let unmarked = self.compared().filter(|(_, agent)| agent.failure.is_none());
-            failures.extend(unmarked.map(|(uid, _)| (*uid, FaultKind::Telemetry)));
+            let mut affected: Vec<_> = self.compared().map(|(uid, _)| *uid).collect();
+            affected.extend(self.findings.iter().map(|(_, uid)| *uid));
+            affected.sort_unstable();
+            affected.dedup();
+            affected.retain(|uid| self.released.get(uid).is_some_and(|agent| agent.failure.is_none()));
+            failures.extend(affected.into_iter().map(|uid| (uid, FaultKind::Telemetry)));
         }
         failures
     }

@@ -35,6 +35,8 @@ pub(super) enum Traffic {
 pub(super) enum Flaw {
     /// The backend rejects its requests for good.
     WrongKey,
+    /// The backend rejects one request for good in this many seconds.
+    RejectedEvery(i64),
     /// Its requests are retried in vain.
     DeadEndpoint,
     /// The backend answers with a partial success, for this many seconds after the start.
@@ -177,6 +179,10 @@ impl Running {
     fn export(&mut self, second: i64, outage: &Outage, rng: &mut Rng) {
         let is_down = outage.seconds.contains(&second);
         let is_retried = self.pipeline.flaw == Some(Flaw::DeadEndpoint) || (is_down && !outage.is_permanent);
+        let is_rejected = match self.pipeline.flaw {
+            Some(Flaw::RejectedEvery(seconds)) => second % seconds == 0,
+            flaw => flaw == Some(Flaw::WrongKey),
+        };
         let mut index = 0;
         while index < self.in_flight.len() || (self.waiting.0 > 0 && index < CONSUMERS) {
             if index == self.in_flight.len() {
@@ -197,7 +203,7 @@ impl Running {
             }
             if request.next_attempt > second && request.next_attempt <= request.first_attempt + MAX_ELAPSED {
                 index += 1;
-            } else if is_retried || is_down || self.pipeline.flaw == Some(Flaw::WrongKey) {
+            } else if is_retried || is_down || is_rejected {
                 self.failed += self.in_flight.swap_remove(index).items;
             } else {
                 self.sent += self.in_flight.swap_remove(index).items;

@@ -3,7 +3,8 @@
 use fastrand::Rng;
 
 use super::*;
-use crate::finding::OnFindings;
+use crate::finding::{Finding, OnFindings};
+use crate::states::Area;
 
 fn stopping(before: &[Pipeline], after: &[Pipeline]) -> Scenario {
     Scenario { on_findings: OnFindings::Stop, ..Scenario::new(before, after) }
@@ -64,6 +65,52 @@ fn a_sporadic_source_is_awaited_once_and_named() {
     let outcome = assert_ends(&Scenario { history: 60, ..scenario }, &End::NotJudged);
     assert!(outcome.second <= WAIT_LIMIT.as_secs() as i64 + 30, "{outcome:?}");
     assert!(outcome.review.lines().concat().contains("filelog/audit had no logs"), "{outcome:?}");
+}
+
+/// An edit that the revision's text shows to affect only logs.
+fn of_logs(area: Area, id: &str) -> ChangedComponents {
+    let signals = Signal::ALL.map(|signal| signal == Signal::Logs);
+    ChangedComponents { all: vec![ChangedComponent { area, id: id.to_owned(), signals }], is_complete: true }
+}
+
+const LOSSY: Pipeline = LOGS.with(Flaw::RejectedEvery(25));
+
+#[test]
+fn going_from_no_loss_to_some_stops_and_names_the_changed_component() {
+    for agents in [1, 2] {
+        let changed = of_logs(Area::Exporter, "otlp");
+        let scenario = Scenario { agents, changed, ..stopping(&[LOGS], &[LOSSY]) };
+        let outcome =
+            assert_rolled_back(&scenario, "logs, and none before the update (changed: exporter otlp)");
+        assert_eq!(Vec::from_iter(outcome.review.open().map(Finding::id)), ["lost/logs/exporter otlp"]);
+    }
+}
+
+#[test]
+fn a_loss_that_is_old_shared_or_single_is_no_finding() {
+    assert_ends(&stopping(&[LOSSY], &[LOSSY]), &End::Done);
+    let renamed = Pipeline { exporter: "otlp/new", ..LOSSY };
+    assert_ends(&Scenario { agents: 1, ..stopping(&[LOSSY], &[renamed]) }, &End::Done);
+    assert_ends(&Scenario { canary_before: Some(vec![LOGS]), ..stopping(&[LOSSY], &[LOSSY]) }, &End::Done);
+    for (agents, seconds) in [(1, 15..16), (2, 19..22), (2, 19..70)] {
+        let outage = Outage { seconds, is_permanent: true };
+        assert_ends(&Scenario { agents, outage, ..stopping(&[LOGS], &[LOGS]) }, &End::Done);
+    }
+}
+
+#[test]
+fn a_stage_waits_only_for_the_signals_that_the_edit_can_affect() {
+    let logs = Pipeline { exporter: "otlp/logs", ..LOGS };
+    let seconds = |changed| {
+        let no_scrape = Pipeline { traffic: Traffic::Idle, ..scraped(60) };
+        let scenario = Scenario { changed, ..stopping(&[logs, scraped(60)], &[logs, no_scrape]) };
+        let outcome = scenario.run();
+        (outcome.end == End::Done).then_some(outcome.second)
+    };
+    assert!(seconds(of_logs(Area::Processor, "filter")).is_some_and(|second| second <= 90));
+    assert_eq!(seconds(ChangedComponents::default()), None);
+    // The agent's local files send metrics to the exporter that the revision uses only for logs.
+    assert_eq!(seconds(of_logs(Area::Exporter, "otlp/metrics")), None);
 }
 
 /// The gate is told nothing about the edit, so every check applies.

@@ -7,7 +7,7 @@ use model::time::RunningTime;
 use opamp_proto::InstanceUid;
 
 use super::collector::{Collector, Flaw, Outage, Pipeline, Traffic, at};
-use crate::assignment::delivery::{Baseline, Edit, Expectations, Reading};
+use crate::assignment::delivery::{Baseline, ChangedComponents, Edit, Expectations, Reading};
 use crate::assignment::rollout::{APPLY_TIMEOUT, Doubt, batch_size};
 use crate::assignment::strategy::VolumeDrop;
 use crate::assignment::tests::assignment;
@@ -36,6 +36,7 @@ pub(super) struct Scenario {
     pub(super) server_restart: Option<i64>,
     pub(super) on_findings: OnFindings,
     pub(super) edit: Edit,
+    pub(super) changed: ChangedComponents,
     /// The size of every agent's requests once the rollout has started.
     pub(super) load: Option<u64>,
 }
@@ -107,8 +108,10 @@ impl Scenario {
             scrape,
             keeps_exporters,
             edit: self.edit,
+            reach: self.changed.reach(),
             has_pipelines: true,
         });
+        rollout.changed = self.changed.clone();
         rollout
     }
 

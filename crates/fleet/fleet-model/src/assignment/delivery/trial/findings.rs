@@ -1,4 +1,4 @@
-//! The findings of one updated agent: the shifts in its counters, and its supervisor's comparison of the content.
+//! The findings of one updated agent: its losses, the shifts in its counters, and its supervisor's comparison of the content.
 
 use std::time::Duration;
 
@@ -66,6 +66,23 @@ impl Edit {
 }
 
 impl Run {
+    pub(super) fn count_losses(&mut self, baseline: &Baseline, update: &Update) {
+        let reading = &self.reading;
+        let is_early = reading.span.from.since(self.begun) < update.confirm;
+        self.losses.advance(baseline, reading, is_early);
+        self.awaits_losses = self.losses.may_repeat(reading.at(), update.confirm + reading.interval);
+    }
+
+    /// The witnesses show an outage only for a while, so what it has cost is forgotten at once.
+    pub(super) fn excuse_shared_losses(&mut self, witnesses: &Witnesses) {
+        for signal in Signal::ALL {
+            let is_outage = self.suspicions.iter().any(|it| it.signal == signal && it.outage_at.is_some());
+            if is_outage || (self.losses.has_repeated(signal) && witnesses.share_loss(signal)) {
+                self.losses.excuse(signal);
+            }
+        }
+    }
+
     /// A baseline ages, so the result stands after the first minutes of a long soak.
     pub(super) fn compare_counters(&mut self, baseline: &Baseline, update: &Update) {
         let is_over = self.reading.at().since(self.begun) > update.wait_limit();
@@ -76,6 +93,7 @@ impl Run {
             let is_sound = |signal: Signal| {
                 self.signals[signal as usize].blocked_at == RunningTime::default()
                     && self.suspicions.iter().all(|suspicion| suspicion.signal != signal)
+                    && !self.losses.has_repeated(signal)
             };
             self.shifts.advance(baseline, &self.reading, update, is_sound);
             // A later stage's soak is too short to show that a quiet sender is missing.
@@ -88,6 +106,10 @@ impl Run {
             let reported = reading.notes.as_ref().and_then(|notes| notes.comparison.as_ref());
             self.comparison =
                 reported.filter(|comparison| Some(comparison.id) == baseline.comparison).cloned();
+        }
+        let oversized = reading.notes.as_ref().and_then(|notes| notes.oversized.as_ref());
+        if let Some(oversized) = oversized.filter(|oversized| Some(oversized.id) == baseline.comparison) {
+            self.oversized.clone_from(&oversized.findings);
         }
         let timeout =
             baseline.quiet_seconds.map_or(COMPARISON_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
@@ -104,7 +126,7 @@ impl Run {
 
     /// The verdict as far as it needs no witnesses.
     pub(super) fn verdict(&self) -> Verdict {
-        if self.awaits_comparison || self.awaits_counters {
+        if self.awaits_comparison || self.awaits_counters || self.awaits_losses {
             self.coverage.max(Verdict::Pending)
         } else {
             self.coverage
@@ -160,6 +182,17 @@ impl Trial {
 
     pub(crate) fn comparison(&self) -> Option<&Comparison> {
         self.run.as_ref()?.comparison.as_ref()
+    }
+
+    /// The losses that began after the update. Where delivery may have stopped, that verdict comes first.
+    pub(crate) fn loss_findings(&self) -> Vec<Finding> {
+        let Some(run) = &self.run else { return Vec::new() };
+        let delivers = |signal: &Signal| run.suspicions.iter().all(|suspicion| suspicion.signal != *signal);
+        Signal::ALL.into_iter().filter(delivers).flat_map(|signal| run.losses.findings(signal)).collect()
+    }
+
+    pub(crate) fn oversized_findings(&self) -> impl Iterator<Item = Finding> {
+        self.run.iter().flat_map(|run| &run.oversized).cloned()
     }
 
     pub(crate) fn content_findings(&self) -> impl Iterator<Item = Finding> {

@@ -34,7 +34,7 @@ impl Run {
         let may_be_idle = baseline.streams().any(|known| update.may_end(known.signal));
         let mut coverage = if has_sent || may_be_idle { Verdict::Delivering } else { Verdict::NotJudged };
         self.quiet.clear();
-        for known in baseline.streams().filter(|known| update.awaits(known)) {
+        for known in baseline.streams().filter(|known| update.awaits(known, reading)) {
             let verdict = self.check_traffic(baseline, known, update);
             if verdict == Verdict::NotJudged {
                 self.quiet.push(known.key);

@@ -59,7 +59,8 @@ impl Rollout {
         let awaits_content =
             self.compared().any(|(_, agent)| agent.is_judged() && agent.trial.awaits_comparison());
         for (uid, agent) in self.compared() {
-            findings.extend(agent.trial.content_findings().map(|finding| (finding, *uid)));
+            let reported = agent.trial.content_findings().chain(agent.trial.oversized_findings());
+            findings.extend(reported.map(|finding| (finding, *uid)));
             let counted = self.compares_counters(agent).then(|| agent.trial.counter_findings(witnesses));
             let shrunk = (agent.batch == self.stage).then(|| agent.trial.source_findings(witnesses));
             for finding in counted.into_iter().chain(shrunk).flatten() {
@@ -78,7 +79,23 @@ impl Rollout {
         if !awaits_content {
             self.add_unexplained_drops(&mut findings);
         }
+        findings.extend(self.losses());
+        findings.iter_mut().for_each(|(finding, _)| self.changed.name_in(finding));
         self.findings = findings;
+    }
+
+    /// The new losses of every stage's agents. They need no long soak, and may begin only under load.
+    fn losses(&self) -> Vec<(Finding, InstanceUid)> {
+        let mut losses = BTreeMap::<_, Vec<_>>::new();
+        let mut in_stage = 0;
+        for (uid, agent) in self.released.iter().filter(|(_, agent)| agent.is_measured(self.gates())) {
+            in_stage += usize::from(agent.batch == self.stage);
+            for finding in agent.trial.loss_findings() {
+                losses.entry(finding.id()).or_default().push((finding, *uid));
+            }
+        }
+        let common = losses.into_values().filter(|same| same.len() * QUORUM >= in_stage);
+        common.filter_map(|same| same.into_iter().min()).collect()
     }
 
     /// Adds what a filter drops of a signal for which no drop is known.
