@@ -9,6 +9,7 @@ use agent_config::comparison::waiting::{RECENT, Waiting, describe};
 use agent_config::comparison::{Method, Setup};
 use agent_config::data_diff::{LiveInput, compare_live, confirm};
 use agent_config::replay::{Input, Replay, Replayed};
+use agent_config::size_limits::Lowered;
 use fleet_model::assignment::delivery::{CompareRequest, Comparison, MAX_SOURCE_WAIT, Pending};
 use tokio::time::{Instant, sleep_until};
 
@@ -27,6 +28,8 @@ pub(crate) struct Job {
     /// The time in which its copies scrape each Prometheus target once.
     pub(crate) scrape_round: Duration,
     pub(crate) waiting: Waiting,
+    /// The size limits that the new configuration lowers.
+    pub(crate) limits: Vec<Lowered>,
     pub(crate) meter: SharedMeter,
     pub(crate) host: String,
     pub(crate) progress: Progress,

@@ -20,39 +20,45 @@ const MEMORY_LIMITER: &str = "memorylimiter";
 /// A boolean setting that protects data while it is on.
 struct Switch {
     section: &'static str,
-    path: [&'static str; 2],
+    path: &'static [&'static str],
     is_default: bool,
     consequence: &'static str,
 }
 
-const SWITCHES: [Switch; 5] = [
+const SWITCHES: [Switch; 6] = [
     Switch {
         section: "exporters",
-        path: ["retry_on_failure", "enabled"],
+        path: &["retry_on_failure", "enabled"],
         is_default: true,
         consequence: "no longer retries, so a failed request loses its data",
     },
     Switch {
         section: "exporters",
-        path: ["sending_queue", "enabled"],
+        path: &["sending_queue", "enabled"],
         is_default: true,
         consequence: "no longer has a queue, so an outage of its backend can lose data at once",
     },
     Switch {
         section: "exporters",
-        path: ["remote_write_queue", "enabled"],
+        path: &["remote_write_queue", "enabled"],
         is_default: true,
         consequence: "no longer has a queue, so an outage of its backend can lose data at once",
     },
     Switch {
         section: "exporters",
-        path: ["sending_queue", "block_on_overflow"],
+        path: &["sending_queue", "block_on_overflow"],
         is_default: false,
         consequence: "no longer waits when its queue is full, and rejects data instead",
     },
     Switch {
+        section: "processors",
+        path: &["block_on_overflow"],
+        is_default: true,
+        consequence: "no longer waits when its queue is full, and rejects data instead",
+    },
+    Switch {
         section: "receivers",
-        path: ["retry_on_failure", "enabled"],
+        path: &["retry_on_failure", "enabled"],
         is_default: false,
         consequence: "no longer retries, so data that its pipeline refuses is lost",
     },
@@ -69,7 +75,7 @@ impl<'a> Settings<'a> {
 
     /// `None` for a reference that only the agent can resolve.
     fn is_on(self, switch: &Switch) -> Option<bool> {
-        self.text(&switch.path).map_or(Some(switch.is_default), |text| text.to_ascii_lowercase().parse().ok())
+        self.text(switch.path).map_or(Some(switch.is_default), |text| text.to_ascii_lowercase().parse().ok())
     }
 
     fn retry_time(self) -> Option<Duration> {
@@ -142,7 +148,7 @@ fn effect(subject: &str, detail: String) -> DataEffect {
 impl Revisions {
     pub(super) fn lost_protections(&self) -> Vec<DataEffect> {
         let mut effects = Vec::new();
-        for section in ["receivers", "exporters"] {
+        for section in ["receivers", "processors", "exporters"] {
             for [old_id, new_id] in self.successors(section) {
                 let old = Settings(self.old.at(&[section, old_id]));
                 let new = Settings(self.new.at(&[section, new_id]));

@@ -211,6 +211,13 @@ fn a_removed_protection_is_named_and_a_tuned_one_is_not() {
         ("exporters", "a: {wal: {directory: /wal}}", "a: {}", "a no longer has a write-ahead log"),
         ("receivers", "a: {retry_on_failure: {enabled: true}}", "a: {}", "a no longer retries"),
         ("processors", "memory_limiter: {}", "batch: {}", "removes the memory limiter of logs"),
+        (
+            "processors",
+            "queue_batch: {}",
+            "queue_batch: {block_on_overflow: false}",
+            "queue_batch no longer waits",
+        ),
+        ("processors", "batch: {}", "queue_batch: {}", ""),
         ("processors", "memory_limiter: {}", "memory_limiter/logs: {}", ""),
         (
             "exporters",

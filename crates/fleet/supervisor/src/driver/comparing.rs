@@ -9,9 +9,10 @@ use agent_config::comparison::Setup;
 use agent_config::comparison::waiting::{RECENT, Waiting};
 use agent_config::gate::Effects;
 use agent_config::sampling::{MAX_SECONDS, Stream};
+use agent_config::size_limits::{self, Lowered};
 use agent_config::{notes, own_metrics};
 use fleet_model::assignment::delivery::{
-    CompareRequest, Comparison, MAX_SOURCES, Notes, Report, Role, Signal, source_key,
+    CompareRequest, Comparison, MAX_SOURCES, Notes, Oversized, Report, Role, Signal, source_key,
 };
 use fleet_model::remote_config::{METRICS_CAPABILITY, NOTES_TYPE};
 use model::document::tree::Node;
@@ -48,6 +49,15 @@ pub(super) struct Comparing {
     result: Option<(Comparison, Instant)>,
     has_sent_notes: bool,
     pub(super) removal: TapRemoval,
+    limits: Option<WatchedLimits>,
+}
+
+/// The size limits that the running Collector's revision has lowered.
+struct WatchedLimits {
+    request: u32,
+    lowered: Vec<Lowered>,
+    /// In Unix nanoseconds.
+    started: u64,
 }
 
 /// Even for a closed tap, a Collector copies every request. Only a restart ends that, which a busy one is worth.
@@ -123,10 +133,14 @@ fn failure(reason: &str) -> Vec<String> {
     vec![format!("the content, because {}", reason.replace('\n', " "))]
 }
 
-/// The plan with a tap that opens now; `None` if the comparison needs none.
+/// The plan with a tap that opens now, and the metrics that show rejected requests; `None` if it needs neither.
 fn with_tap(plan: &LaunchPlan, job: &Job) -> Option<LaunchPlan> {
     let until = crate::description::unix_nanos() / 1_000_000_000 + job.tap_time().as_secs();
-    plan.with_root(&*job.setup.tapped(&job.listener.sink, until)?)
+    let tapped = job.setup.tapped(&job.listener.sink, until);
+    if job.limits.is_empty() {
+        return plan.with_root(&*tapped?);
+    }
+    plan.with_root(&size_limits::with_request_metrics(tapped.unwrap_or_else(|| job.setup.roots[1].clone())))
 }
 
 impl Driver {
@@ -168,9 +182,9 @@ impl Driver {
         let duration = Duration::from_secs(request.seconds.clamp(2, longest).into());
         let carried = self.usage.meter.lock().carried(RECENT, crate::meter::now());
         let waiting = Waiting::new(&setup, &carried, &request, (duration, Effects::of_merged(&new).hold));
-        if setup.sources.is_empty()
-            && (waiting.watched.is_empty() || !self.launcher.settings.allows_comparison)
-        {
+        let limits = size_limits::lowered(&old, &new);
+        let has_counts = !waiting.watched.is_empty() || !limits.is_empty();
+        if setup.sources.is_empty() && (!has_counts || !self.launcher.settings.allows_comparison) {
             return Err(setup.not_compared.into_iter().collect());
         }
         if !self.launcher.settings.allows_comparison {
@@ -186,6 +200,7 @@ impl Driver {
             listener,
             duration,
             waiting,
+            limits,
             meter: self.usage.meter.clone(),
             host: crate::description::host_name(&self.launcher.settings.agent),
             progress: Progress::default(),
@@ -218,6 +233,9 @@ impl Driver {
                 tracing::warn!("comparing without a tap: {reason}");
                 job.setup.skip_taps("a tap takes Collector 0.146 with the filter processor");
                 job.waiting.expected.clear();
+                if !std::mem::take(&mut job.limits).is_empty() {
+                    job.setup.not_compared.insert("the requests above a lowered size limit".to_owned());
+                }
             }
             Ok(Box::new(Prepared { comparison: Some(job), ..prepared }))
         });
@@ -228,10 +246,16 @@ impl Driver {
     pub(super) fn start_comparison(&mut self, plan: &Arc<LaunchPlan>) -> Arc<LaunchPlan> {
         // An earlier tap is in no plan, so it ends with this start.
         self.comparing.removal = TapRemoval::None;
+        self.comparing.limits = None;
         let trial = self.trial.as_mut().filter(|trial| Arc::ptr_eq(&trial.plan, plan));
         let Some(job) = trial.and_then(|trial| trial.prepared.comparison.take()) else { return plan.clone() };
         let request = self.comparing.request.take().unwrap_or_default();
         let tapped = with_tap(plan, &job);
+        self.comparing.limits = (!job.limits.is_empty()).then(|| WatchedLimits {
+            request: request.id,
+            lowered: job.limits.clone(),
+            started: crate::description::unix_nanos(),
+        });
         let lifetime = Duration::from_secs(request.seconds.min(MAX_SECONDS).into()) * TAP_LIFETIME;
         self.comparing.removal =
             TapRemoval::IfBusy { after: Instant::now() + lifetime, streams: job.setup.removable_taps() };
@@ -263,6 +287,13 @@ impl Driver {
             .collect()
     }
 
+    fn oversized(&self) -> Option<Oversized> {
+        let limits = self.comparing.limits.as_ref()?;
+        let findings =
+            size_limits::findings(&limits.lowered, &self.metrics.as_ref()?.borrow(), limits.started);
+        (!findings.is_empty()).then_some(Oversized { id: limits.request, findings })
+    }
+
     pub(super) async fn send_notes(&mut self) {
         self.comparing.result.take_if(|(_, at)| at.elapsed() > REPEAT);
         let run = self.run.as_ref().filter(|_| self.launcher.settings.reports_output());
@@ -271,6 +302,7 @@ impl Driver {
             errors: run.map(|run| run.errors.current()).unwrap_or_default(),
             pending: self.comparing.progress.get(),
             low_sources: self.low_sources(),
+            oversized: self.oversized(),
         };
         let has_notes = current != Notes::default();
         if self.is_connected && (has_notes || self.comparing.has_sent_notes) {

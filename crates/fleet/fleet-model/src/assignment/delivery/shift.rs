@@ -1,5 +1,6 @@
 //! Changes in volume, from counters alone: a receiver's rate against its past, and an exporter's output against what
-//! its input would have given before the update.
+//! its input would have given before the update. That covers only what no counter of losses shows: data that never
+//! arrives, that a processor drops, or that is sent twice. A signal with a counted loss is left to `loss`.
 //!
 //! Counters do not say which receivers feed an exporter. The expected output is therefore a range: the least assumes
 //! that it is fed by the receivers whose traffic has fallen most, and the greatest by those whose traffic has grown most.
@@ -259,9 +260,13 @@ impl Check<'_> {
         }
         let least = self.expected(signal, known.rate(), self.flushed?, Bound::Least).fed;
         let tolerated = if was_filtering { FURTHER_DROP } else { UNCOUNTED_DROP };
-        // Metrics may come from a connector, and a long queue may hold what is missing.
-        let is_explained = filtered == 0.0 && (signal == Signal::Metrics || stream.total.queued > Some(10));
-        (!is_explained && least >= MIN_ITEMS && sent < least * (1.0 - tolerated)).then(|| found(fed))
+        // A queue's unit is at least one item. Behind unanswered requests, it may hold any number more.
+        let queued = stream.total.queued.unwrap_or(0);
+        let has_backlog = stream.total.is_retrying() && queued > stream.total.in_flight.unwrap_or(0);
+        // Metrics may come from a connector.
+        let is_explained = filtered == 0.0 && (signal == Signal::Metrics || has_backlog);
+        let is_missing = sent + (queued as f64) < least * (1.0 - tolerated);
+        (!is_explained && least >= MIN_ITEMS && is_missing).then(|| found(fed))
     }
 
     fn multiplied(&self, known: &KnownStream, stream: &Stream) -> Option<Shift> {
