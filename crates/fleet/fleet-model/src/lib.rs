@@ -11,6 +11,7 @@ pub mod data_diff;
 pub mod failures;
 pub mod finding;
 pub mod health;
+pub mod pair;
 pub mod remote_config;
 pub mod replacement;
 pub mod restart;

@@ -18,6 +18,8 @@ pub const DRAIN_CAPABILITY: &str = "io.muster.supervisor.drain";
 pub const COMPARE_CAPABILITY: &str = "io.muster.supervisor.compare";
 /// The custom capability with which it reports what each source sends. See [`crate::usage::report`].
 pub const USAGE_CAPABILITY: &str = "io.muster.supervisor.usage";
+/// The custom capability with which a server tells it which build and configuration belong together. See [`crate::pair`].
+pub const PAIR_CAPABILITY: &str = "io.muster.supervisor.pair";
 /// The type of a [`METRICS_CAPABILITY`] message that holds `delivery::Notes`.
 pub const NOTES_TYPE: &str = "notes";
 

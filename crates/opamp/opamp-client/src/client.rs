@@ -64,6 +64,16 @@ impl Client {
         self.command(Input::ConfigApplied { hash, outcome: ConfigOutcome::Failed(error.into()) });
     }
 
+    /// Forgets a configuration that has failed, so that the server offers it again. Call it when the cause may be gone.
+    pub fn retry_config(&self) {
+        self.command(Input::RetryConfig);
+    }
+
+    /// Lets the next offer of packages retry those that have failed, without the usual pause.
+    pub fn retry_packages(&self) {
+        let _ = self.commands.send(Request::RetryPackages);
+    }
+
     /// Reports that the agent runs again after the [`crate::Notification::Restart`] with this ID.
     pub fn command_completed(&self, id: Bytes) {
         self.command(Input::CommandFinished { id, result: Ok(()) });

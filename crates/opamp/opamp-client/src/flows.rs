@@ -1,5 +1,6 @@
 //! Starts the optional features that the application enabled, and performs the session's actions for them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
@@ -50,6 +51,8 @@ pub(crate) struct OptionalFeatures {
     on_trial: bool,
     jobs: mpsc::UnboundedSender<Job>,
     package_offers: watch::Sender<wire::PackagesAvailable>,
+    /// Whether the next of those offers retries failed packages.
+    may_retry_packages: Arc<AtomicBool>,
     workers: JoinSet<()>,
     pub(crate) results: mpsc::Receiver<Request>,
     next_renewal_check: Moment,
@@ -97,11 +100,14 @@ impl OptionalFeatures {
             routes.map_err(|reason| format!("stored connection settings: {reason}"))?,
         ));
         let (package_offers, mut workers) = (watch::Sender::default(), JoinSet::new());
+        let may_retry_packages = Arc::new(AtomicBool::new(false));
         #[cfg(feature = "packages")]
         if let Some(packages) = options.packages.take() {
             let (offers, routes, sender) = (package_offers.subscribe(), accepted.subscribe(), sender.clone());
+            let may_retry = may_retry_packages.clone();
             let worker =
-                blocking(move || packages::worker::Worker::open(packages, offers, routes, sender)).await?;
+                blocking(move || packages::worker::Worker::open(packages, offers, routes, sender, may_retry))
+                    .await?;
             session.enable_packages();
             session.handle(Moment::default(), worker.status());
             workers.spawn(worker.run());
@@ -125,6 +131,7 @@ impl OptionalFeatures {
             on_trial: false,
             jobs,
             package_offers,
+            may_retry_packages,
             workers,
             results,
             next_renewal_check: Moment::default(),
@@ -139,6 +146,10 @@ impl OptionalFeatures {
         if let Some(check) = &mut self.attestation {
             check.reset();
         }
+    }
+
+    pub(crate) fn retry_packages(&self) {
+        self.may_retry_packages.store(true, Ordering::SeqCst);
     }
 
     /// The route for the next OpAMP connection.

@@ -32,6 +32,7 @@ pub(crate) enum Request {
     Received(Endpoint, Bytes),
     Custom(opamp_proto::wire::CustomMessage, oneshot::Sender<Result<(), CustomMessageError>>),
     RenewCertificate,
+    RetryPackages,
     Prepared(Prepared),
     Notify(Notification),
 }
@@ -140,6 +141,7 @@ impl Runner {
                 let _ = reply.send(self.session.send_custom_message(now, message));
             }
             Request::RenewCertificate => self.features.renew(&mut self.session, now, true),
+            Request::RetryPackages => self.features.retry_packages(),
             Request::Prepared(prepared) => self.session.handle(now, self.features.prepared(prepared)),
             Request::Notify(notification) => self.events.notify(notification),
         }

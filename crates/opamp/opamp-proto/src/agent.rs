@@ -182,6 +182,7 @@ impl AgentSession {
             Input::SetCapabilities(capabilities) => self.set_capabilities(capabilities),
             Input::SetStatus(status) => self.parts.set(status),
             Input::ConfigApplied { hash, outcome } => self.config_applied(&hash, outcome),
+            Input::RetryConfig => self.retry_config(),
             Input::SettingsPrepared(result) => self.settings_prepared(now, result),
             Input::RequestCertificate { csr, private_key } => self.request_certificate(csr, private_key),
             Input::CommandFinished { id, result } => self.command_finished(&id, result),

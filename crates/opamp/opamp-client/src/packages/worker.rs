@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use opamp_proto::Moment;
@@ -28,6 +29,7 @@ pub(crate) struct Worker {
     routes: watch::Receiver<Arc<Routes>>,
     results: mpsc::Sender<Request>,
     started_at: Instant,
+    may_retry: Arc<AtomicBool>,
 }
 
 impl Worker {
@@ -37,6 +39,7 @@ impl Worker {
         offers: watch::Receiver<PackagesAvailable>,
         routes: watch::Receiver<Arc<Routes>>,
         results: mpsc::Sender<Request>,
+        may_retry: Arc<AtomicBool>,
     ) -> Result<Self, String> {
         let (store, mut sync) = (Store(options.directory.clone()), PackageSync::default());
         let installed =
@@ -51,7 +54,7 @@ impl Worker {
         if let Ok(Some(statuses)) = store.statuses() {
             sync.restore(statuses);
         }
-        Ok(Self { options, store, sync, offers, routes, results, started_at: Instant::now() })
+        Ok(Self { options, store, sync, offers, routes, results, started_at: Instant::now(), may_retry })
     }
 
     pub(crate) fn status(&self) -> Input {
@@ -201,6 +204,9 @@ impl Worker {
 
     fn take_offer(&mut self) {
         let offer = self.offers.borrow_and_update().clone();
+        if self.may_retry.swap(false, Ordering::SeqCst) {
+            self.sync.allow_retry();
+        }
         self.sync.offer(self.now(), offer);
     }
 

@@ -31,6 +31,13 @@ pub(super) struct RemoteConfig {
     interrupted: Option<(Bytes, u32)>,
 }
 
+impl SavedConfig {
+    /// Whether a session that resumes while this configuration is being applied reports it as FAILED.
+    pub const fn is_last_attempt(&self) -> bool {
+        self.interruptions + 1 >= MAX_INTERRUPTIONS
+    }
+}
+
 impl RemoteConfig {
     /// Resumes from persisted state. The returned status, if any, belongs in the first report.
     ///
@@ -40,8 +47,9 @@ impl RemoteConfig {
     pub(super) fn resume(saved: Option<SavedConfig>) -> (Self, Option<wire::RemoteConfigStatus>) {
         let Some(mut saved) = saved else { return (Self::default(), None) };
         if saved.status == RemoteConfigStatuses::Applying {
+            let is_last_attempt = saved.is_last_attempt();
             saved.interruptions += 1;
-            if saved.interruptions < MAX_INTERRUPTIONS {
+            if !is_last_attempt {
                 let interrupted = Some((saved.hash, saved.interruptions));
                 let unset = wire::RemoteConfigStatus::default();
                 return (Self { interrupted, ..Self::default() }, Some(unset));
@@ -124,6 +132,14 @@ impl AgentSession {
         let next = SavedConfig { hash: hash.clone(), status, error, interruptions: 0 };
         if *last != next {
             self.set_config_status(next);
+        }
+    }
+
+    pub(super) fn retry_config(&mut self) {
+        if self.config.last.as_ref().is_some_and(|last| last.status == RemoteConfigStatuses::Failed) {
+            self.config = RemoteConfig::default();
+            self.parts.set_remote_config_status(&wire::RemoteConfigStatus::default());
+            self.persist();
         }
     }
 

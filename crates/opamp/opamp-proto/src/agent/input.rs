@@ -38,6 +38,8 @@ pub enum Input {
         /// Whether the configuration was applied.
         outcome: ConfigOutcome,
     },
+    /// If the last configuration has failed, forget it and report no hash, so that the server offers it again.
+    RetryConfig,
     /// The outcome of [`super::Action::PrepareSettings`]: the candidate with any omitted private key filled in, or why
     /// it is unusable.
     SettingsPrepared(Result<Box<ConnectionSettingsOffers>, String>),

@@ -108,6 +108,11 @@ impl PackageSync {
         self.offered = Some(offer.packages);
     }
 
+    /// Lets a repeated offer retry what has failed, however recently.
+    pub fn allow_retry(&mut self) {
+        self.retry_at = Moment::default();
+    }
+
     /// Starts the next step: installs first, then removals. `None` while one is active or when all is done.
     pub fn next_step(&mut self) -> Option<PackageStep> {
         if self.active.is_some() {

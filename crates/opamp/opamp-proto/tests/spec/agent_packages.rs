@@ -236,3 +236,16 @@ fn pkgstat_35_a_state_of_a_later_version_is_not_read_as_installed() {
     assert_eq!(PackageStatus { status: 7, ..Default::default() }.known_status(), None);
     assert_eq!(PackageStatus::default().known_status(), Some(State::Installed));
 }
+
+#[test]
+fn an_allowed_retry_does_not_wait_for_the_pause() {
+    let mut sync = PackageSync::default();
+    sync.offer(Moment(0), single("a"));
+    sync.next_step().unwrap();
+    sync.finish(Moment(0), Err("broken".to_owned()));
+    sync.offer(Moment(1), single("a"));
+    assert_eq!(sync.next_step(), None);
+    sync.allow_retry();
+    sync.offer(Moment(2), single("a"));
+    assert_eq!(sync.next_step().unwrap().name, "a");
+}

@@ -197,3 +197,17 @@ fn long_error_message_is_truncated_at_char_boundary() {
     let text = report(&outputs).remote_config_status.unwrap().error_message;
     assert_eq!(text, "ä".repeat(2048));
 }
+
+#[test]
+fn only_a_failed_configuration_is_forgotten_for_a_retry() {
+    let mut agent = Agent::ws_online();
+    agent.receive(&offer(b"h1", "a"));
+    agent.applied(b"h1", ConfigOutcome::Failed("address in use".to_owned()));
+    let outputs = agent.input(Input::RetryConfig);
+    assert_eq!(saved(&outputs).remove(0).remote_config, None);
+    assert_eq!(report(&outputs).remote_config_status, Some(RemoteConfigStatus::default()));
+    assert!(agent.receive(&offer(b"h1", "a")).contains(&apply(b"h1", "a")));
+    agent.applied(b"h1", ConfigOutcome::Applied);
+    assert!(saved(&agent.input(Input::RetryConfig)).is_empty());
+    assert!(!agent.receive(&offer(b"h1", "a")).contains(&apply(b"h1", "a")));
+}
