@@ -28,6 +28,7 @@ export const RULE_TOPICS: Record<Schema['AlertRuleName'], string> = {
   agents_gone: 'guide/troubleshooting#an-agent-does-not-connect', agents_unhealthy: 'guide/troubleshooting#an-agent-does-not-work', agents_not_delivering: 'guide/troubleshooting#an-agent-does-not-work',
   agents_not_configured: 'guide/configurations#states', agents_drifted: 'guide/configurations#drift', agents_pending: 'guide/certificates#approve-new-agents',
   source_silent: 'guide/usage#find-what-went-silent-or-floods', source_flooding: 'guide/usage#find-what-went-silent-or-floods', scrape_target_down: 'reference/usage#scrape-targets',
+  data_lost: 'guide/loss',
   rollout_failed: 'guide/rollout-stopped', rollout_stalled: 'guide/rollouts#results',
   service_down: 'guide/site-down', service_degraded: 'guide/troubleshooting#a-service-is-down-or-unreachable',
   deployment_failed: 'guide/undo#automatic-rollback', image_outdated: 'guide/deploy#follow-an-image-tag', image_check_failed: 'guide/deploy#follow-an-image-tag', job_failed: 'guide/jobs#failures',

@@ -33,6 +33,7 @@
   /** By config state, the condition that the Status tab explains in full. */
   const EXPLAINED: Record<string, string> = { failed: 'Configured', drifted: 'InSync' };
   const loadSamples = () => import('../components/Samples.svelte');
+  const loadLoss = () => import('../components/Loss.svelte');
   let agent = $state.raw<AgentDetail | null>(null);
   let error = $state.raw<ApiError | null>(null);
   const paced = new Paced(700, load, 15_000);
@@ -89,6 +90,7 @@
     </Conditions>
     <PartsNav label="Agent pages" parts={Object.entries(TABS).map(([id, name]) => ({ name, href: agentHref(uid) + (id && `?tab=${id}`), here: id === tab }))} />
     {#if tab === ''}<Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} files={agent.effective_config?.files} />{/if}
+    {#if tab === ''}<LazyPage load={loadLoss} props={{ agent: uid }} />{/if}
     {#if tab === 'offered'}<RenderedConfig {uid} />
     {:else if tab === 'samples'}<LazyPage load={loadSamples} props={{ uid, version: agent.version ?? '' }} />
     {:else}<AgentReport {agent} {tab} ondone={() => paced.soon()} />{/if}

@@ -32,6 +32,7 @@
   const loadCapacity = () => import('../components/Capacity.svelte');
   const loadTraffic = () => import('../components/TrafficCharts.svelte');
   const loadThroughput = () => import('../components/ThroughputCharts.svelte');
+  const loadLoss = () => import('../components/Loss.svelte');
   const loadRollout = () => import('../components/RolloutLine.svelte');
   const loadBreakdown = () => import('../components/FleetBreakdown.svelte');
   const seen = $derived(fleet.overview);
@@ -111,6 +112,7 @@
       {/each}
     </ul>
     {#if agents > 0 && !session.scope}<LazyPage load={loadThroughput} props={{}} />{/if}
+    {#if agents > 0}<LazyPage load={loadLoss} props={{}} />{/if}
     {#if served.length > 0 && (!session.scope || served.length <= MOST_CHARTED)}<LazyPage load={loadTraffic} props={{ paths: session.scope ? served : [''] }} />{/if}
     {#if hosts.length > 0}<LazyPage load={loadCapacity} props={{ hosts }} />{/if}
   </div>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
+  import Loss from '../components/Loss.svelte';
   import ManualLink from '../components/ManualLink.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Prose from '../components/Prose.svelte';
@@ -103,6 +104,7 @@
       {#if assumesSizes(usage.rows)}<p>A source with large records ranks too low until its size is measured, by a sample or by a rollout that changes its pipeline.</p>{/if}
       {#each usage.notes as note, at (at)}<p><bdi><Prose text={oneLine(note, 600)} /></bdi></p>{/each}
     </div>
+    {#if !query.source}<Loss {query} />{/if}
     {#if usage.rollouts.length > 0}<Section title="Rollouts" aside="in this range"><UsageRollouts rollouts={usage.rollouts} /></Section>{/if}
     <AsCommand command={usageCommand(query)} call={curl(window.location.origin, api.base + path)} />
   {:else if !watched.error}<p class="muted" role="status">Loading usage</p>{/if}

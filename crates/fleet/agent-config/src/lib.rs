@@ -16,6 +16,7 @@ pub mod drift;
 pub mod edit;
 pub mod effects;
 pub mod expectations;
+pub mod exporter_traits;
 pub mod files;
 pub mod gate;
 pub mod graph;

@@ -6,8 +6,8 @@ use serde_json::Value as Json;
 
 const MAX_MESSAGE_BYTES: usize = 400;
 /// The fields in which an OTLP exporter logs what a partial success rejected.
-const DISCARDED: [&str; 4] =
-    ["dropped_log_records", "dropped_spans", "dropped_data_points", "dropped_profiles"];
+const DISCARDED: [&str; 5] =
+    ["dropped_log_records", "dropped_spans", "dropped_data_points", "dropped_profiles", "dropped_samples"];
 
 pub fn encode(message: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(message).unwrap_or_default()
@@ -54,6 +54,16 @@ pub fn decode(body: &[u8], clean: impl Fn(&str) -> String) -> Option<Notes> {
     Some(notes)
 }
 
+/// The end of a request that did not succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// A partial success, with the number of rejected records.
+    Discarded(u64),
+    GaveUp {
+        is_retryable: bool,
+    },
+}
+
 /// A line in which a component reports an error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoggedError {
@@ -63,6 +73,8 @@ pub struct LoggedError {
     text: String,
     /// Whether a backend has discarded data that it accepted.
     pub is_discard: bool,
+    /// What became of an exporter's request, unless it is tried again.
+    pub outcome: Option<Outcome>,
     /// The file that a receiver could not open.
     pub file: Option<String>,
 }
@@ -76,11 +88,17 @@ impl LoggedError {
         let fields: Json = serde_json::from_str(line.rsplit('\t').next()?).ok()?;
         let field = |key: &str| fields[key].as_str();
         let id = field("otelcol.component.id").filter(|id| !id.contains(crate::sampling::TAP))?;
-        let is_discard = DISCARDED.iter().any(|key| fields[*key].as_u64() > Some(0));
+        let discarded = DISCARDED.iter().find_map(|key| fields[*key].as_u64().filter(|records| *records > 0));
+        let is_discard = discarded.is_some();
         let text = match is_discard {
             true => format!("partial success: {}", field("message").unwrap_or_default()),
             false => field("error")?.to_owned(),
         };
+        // At the default level of metrics, only the text of `consumererror.permanent` tells the two apart.
+        let gave_up = ["dropped_items", "rejected_items"]
+            .iter()
+            .any(|key| fields[*key].is_u64())
+            .then(|| Outcome::GaveUp { is_retryable: !text.contains("Permanent error") });
         // Go's `PathError`.
         let file = text.strip_prefix("open ").and_then(|rest| Some(rest.rsplit_once(": ")?.0.to_owned()));
         Some(Self {
@@ -90,6 +108,7 @@ impl LoggedError {
             file: file.filter(|_| field("component") == Some("fileconsumer")),
             text,
             is_discard,
+            outcome: discarded.map(Outcome::Discarded).or(gave_up),
         })
     }
 
@@ -115,6 +134,19 @@ mod tests {
             let error =
                 parse(prefix, r#""error":"https://app:hunter2@api.test responded with 401""#).unwrap();
             assert!(error.message().ends_with("401") && !error.message().contains("hunter2"), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_end_of_a_request_has_an_outcome() {
+        let gave_up = |is_retryable| Some(Outcome::GaveUp { is_retryable });
+        for (fields, outcome) in [
+            (r#""message":"too old","dropped_spans":3"#, Some(Outcome::Discarded(3))),
+            (r#""error":"not retryable error: Permanent error: 400","rejected_items":3"#, gave_up(false)),
+            (r#""error":"interrupted due to shutdown: 503","dropped_items":3"#, gave_up(true)),
+            (r#""error":"503","interval":"5s""#, None),
+        ] {
+            assert_eq!(parse("", fields).unwrap().outcome, outcome, "{fields}");
         }
     }
 

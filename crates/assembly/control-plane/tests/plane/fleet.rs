@@ -20,6 +20,7 @@ mod labels;
 mod late_statuses;
 mod layers;
 mod limits;
+mod loss;
 pub(crate) mod offers;
 mod packages;
 mod persistence;

@@ -8,6 +8,7 @@
 
 mod baseline;
 mod enlistment;
+mod flows;
 mod loss;
 mod notes;
 mod reach;

@@ -19,7 +19,7 @@ use crate::fixture::{PASSWORD, TestServer, attribute, simulate, uid};
 const MINUTE_MS: u64 = 60_000;
 const USAGE: &str = "/telemetry/usage";
 
-async fn supervised(server: &TestServer, operator: &Operator, number: u8, team: &str) -> Poller {
+pub(super) async fn supervised(server: &TestServer, operator: &Operator, number: u8, team: &str) -> Poller {
     let mut agent = poller(server, number, &[]).await;
     agent.state.custom_capabilities =
         Some(wire::CustomCapabilities { capabilities: vec![USAGE_CAPABILITY.to_owned()] });
@@ -49,7 +49,7 @@ async fn send(agent: &mut Poller, body: impl ToString) {
 }
 
 /// Sends a report, and waits until it is stored.
-async fn deliver(agent: &mut Poller, report: &Value) {
+pub(super) async fn deliver(agent: &mut Poller, report: &Value) {
     send(agent, report).await;
     let ack = until_some("an acknowledgement", async || agent.poll().await.custom_message).await;
     assert_eq!(serde_json::from_slice::<Value>(&ack.data).unwrap()["id"], report["id"]);

@@ -22,6 +22,9 @@ pub struct Counts {
     pub refused: u64,
     pub sent: u64,
     pub failed: u64,
+    /// The part of `failed` that an exporter's queue did not take.
+    #[serde(default)]
+    pub unqueued: u64,
     /// A gauge: the size of an exporter's queue, if it has one.
     pub queued: Option<u64>,
     /// A gauge: the requests that an exporter is sending or retrying. Older Collectors do not report it.
@@ -36,6 +39,7 @@ impl Counts {
             refused: operation(self.refused, other.refused),
             sent: operation(self.sent, other.sent),
             failed: operation(self.failed, other.failed),
+            unqueued: operation(self.unqueued, other.unqueued),
             ..self
         }
     }
@@ -99,6 +103,9 @@ pub(super) struct Stream {
     pub(super) key: u16,
     /// Whether the running Collector reports it.
     pub(super) is_present: bool,
+    /// Whether it has reported a queue since the Collector started. The report of a shutdown has none.
+    #[serde(default)]
+    pub(super) has_queue: bool,
     /// Since the Collector started.
     pub(super) total: Counts,
     /// In the latest interval.
@@ -129,6 +136,7 @@ impl Stream {
             id,
             signal,
             is_present: false,
+            has_queue: false,
             total: Counts::default(),
             increase: Counts::default(),
             history: 0,
@@ -167,6 +175,7 @@ impl Stream {
     /// The Collector has restarted. A failure outlives that: only a success ends it.
     pub(super) fn restart(&mut self) {
         self.total = Counts::default();
+        self.has_queue = false;
         self.has_succeeded = false;
         self.rate = Rate::default();
     }
@@ -177,6 +186,7 @@ impl Stream {
         let is_resting = is_delta && self.is_present && self.total.queued.is_none() && self.history != 0;
         self.is_present = counts.is_some() || is_resting;
         let counts = counts.unwrap_or_default();
+        self.has_queue |= counts.queued.is_some();
         self.increase = if is_delta { counts } else { counts.combine(self.total, u64::saturating_sub) };
         self.total = self.increase.combine(self.total, u64::saturating_add);
         let flow = Flow::of(&self.increase);
