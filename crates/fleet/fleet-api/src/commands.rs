@@ -16,7 +16,10 @@ pub struct NewAgentRestart {
     pub agents: Option<Vec<String>>,
     /// Agent selector; empty matches every agent. Conflicts with `agents`.
     pub selector: Option<String>,
-    /// Time allowed for agents to reconnect: 1 to 3600 seconds. Default: 120.
+    /// The share of the agents in each stage: 1 to 100. Default: 10 with `selector`, and 100 with `agents`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch_percent: Option<u32>,
+    /// Time allowed for a stage's agents to reconnect: 1 to 3600 seconds. Default: 120.
     pub timeout_seconds: Option<u64>,
     /// Restart even if that loses data queued for a failing exporter. Otherwise such a request fails with 409.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -45,9 +48,9 @@ pub struct RestartedAgent {
     /// `host.name`.
     #[schema(required)]
     pub host: Option<String>,
-    /// `requested` at first. An agent that reports the result goes on to `executing`, and `restarted`, `failed` or
+    /// `waiting` until its stage, and then `requested`. An agent that reports the result goes on to `executing`, and `restarted`, `failed` or
     /// `unsupported`. For other agents the server infers `restarted`, `reconnected` or `unhealthy`. Without either it is
-    /// `timed out`. An agent that was not sent the command is `offline`, `unsupported` or `unapproved`.
+    /// `timed out`. An agent that was not sent the command is `offline`, `unsupported`, `unapproved` or `skipped`.
     #[schema(value_type = states::RestartState)]
     pub state: String,
     /// Whether the agent reports the result of the command.

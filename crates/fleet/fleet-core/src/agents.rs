@@ -11,6 +11,7 @@ pub(crate) mod silence;
 mod summary;
 mod timeline;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -160,7 +161,18 @@ impl Fleet {
         Ok(all)
     }
 
-    /// Makes every server flush session ends from its write-behind buffer. Returns `false` on timeout.
+    /// For the connected ones of these agents, whether the store has an effective configuration from their present
+    /// session. `None` if the reports cannot be stored in time.
+    pub async fn store_effective_configs(
+        &self,
+        uids: Vec<InstanceUid>,
+    ) -> Option<HashMap<InstanceUid, sessions::EffectiveConfig>> {
+        let live = sessions::find(&self.server, uids).await;
+        let states = live.into_iter().map(|(uid, session)| (uid, session.effective_config)).collect();
+        self.flush().await.then_some(states)
+    }
+
+    /// Makes every server flush its write-behind buffer. Returns `false` on timeout.
     async fn flush(&self) -> bool {
         let flushed = async {
             self.server.handler().write_queue.flush().await;

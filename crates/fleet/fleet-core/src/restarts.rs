@@ -1,16 +1,20 @@
 //! Restart commands. Each is sent once, because an agent may run a repeated one again. Whichever server holds the
 //! agent's session stores the result that it reports. The leader settles timeouts, and agents that report no result.
+//! It begins the next stage once every agent of the last has come back, and ends the restart if one has not.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use agent_config::effects::Effect;
 use agent_config::secret::Scrubber;
+use fleet_model::assignment::rollout::batch_size;
+use fleet_model::remote_config::DRAIN_CAPABILITY;
 use fleet_model::restart::reported_state;
 use fleet_model::states::RestartState;
-use fleet_store::{CommandId, RestartReport, RestartTarget};
-use opamp_proto::InstanceUid;
-use opamp_proto::wire::{self, AgentCapabilities as Bit};
+use fleet_store::{CommandId, DueRestart, RestartReport, RestartStages, RestartTarget};
+use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
+use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use server_base::{clock, lock, random};
 use store::{AuditEntry, StoreError};
@@ -25,7 +29,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of reports of one agent that wait to be stored.
 const MAX_UNSTORED: usize = 64;
 
-/// Why a restart was not begun.
+/// Why a restart, or a stage of one, was not begun.
 #[derive(Debug, thiserror::Error)]
 pub enum BeginError {
     #[error(transparent)]
@@ -34,43 +38,142 @@ pub enum BeginError {
     Random(#[from] std::io::Error),
 }
 
-/// Records a restart, sends the commands and returns the restart's ID.
+/// How a restart is to go through its agents.
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    pub batch_percent: u8,
+    /// For each stage.
+    pub timeout: Duration,
+    pub keeps_queues: bool,
+}
+
+/// Records a restart, sends the commands of its first stage and returns the restart's ID.
 pub async fn begin(
     server: &Server<Endpoint>,
     uids: Vec<InstanceUid>,
-    timeout: Duration,
+    options: Options,
     entry: AuditEntry,
 ) -> Result<i64, BeginError> {
     let endpoint = server.handler();
-    let uids = wrap(uids);
+    let known = connected(server, &uids).await;
+    let ready = known.values().filter(|readiness| readiness.state() == RestartState::Requested).count();
+    let batch_size = batch_size(ready as u64, options.batch_percent);
+    let mut targets = Vec::new();
+    let mut requested = 0;
+    for uid in uids {
+        let readiness = known.get(&uid).copied();
+        let is_ready = readiness.map(Readiness::state) == Some(RestartState::Requested);
+        requested += u64::from(is_ready);
+        let waits = is_ready && requested > batch_size;
+        targets.push(if waits { unsent(uid, RestartState::Waiting) } else { target(uid, readiness)? });
+    }
+    let commands = commands(&targets);
+    let deadline = clock::now().after(options.timeout);
+    let stages = RestartStages { batch_size, keeps_queues: options.keeps_queues, deadline };
+    let id = endpoint.store.begin_restart(targets, stages, entry).await?;
+    endpoint.restart_started.notify_one();
+    send_everywhere(server, &commands).await;
+    Ok(id)
+}
+
+/// Begins a restart's next stage, or ends the restart.
+async fn advance(server: &Server<Endpoint>, restart: DueRestart) -> Result<(), BeginError> {
+    let targets = next_stage(server, &restart).await?;
+    if targets.is_empty() {
+        return Ok(());
+    }
+    let commands = commands(&targets);
+    server.handler().store.begin_restart_stage(restart.id, targets, clock::now()).await?;
+    send_everywhere(server, &commands).await;
+    Ok(())
+}
+
+/// The agents whose wait ends now, each with its next state.
+async fn next_stage(
+    server: &Server<Endpoint>,
+    restart: &DueRestart,
+) -> Result<Vec<RestartTarget>, BeginError> {
+    // The lost part of the history may have sent these commands already.
+    let is_restored =
+        server.handler().configs.recovery().lost_at.is_some_and(|at| restart.requested_at <= at);
+    if restart.has_failure || is_restored {
+        return Ok(restart.waiting.iter().map(|uid| unsent(*uid, RestartState::Skipped)).collect());
+    }
+    let known = connected(server, &restart.waiting).await;
+    let mut blocked = HashSet::new();
+    if restart.stages.keeps_queues {
+        blocked.extend(queue_losses(server, &restart.waiting).await?.into_iter().map(|(uid, _)| uid));
+    }
+    let available = restart.waiting.iter().filter(|uid| known.contains_key(*uid) && !blocked.contains(*uid));
+    let mut targets = Vec::new();
+    for uid in available.take(restart.stages.batch_size as usize) {
+        targets.push(target(*uid, known.get(uid).copied())?);
+    }
+    // Until the timeout, the others may reconnect or drain their queues.
+    if targets.is_empty() && clock::now() >= restart.stages.deadline {
+        for uid in &restart.waiting {
+            let state = if known.contains_key(uid) { RestartState::Skipped } else { RestartState::Offline };
+            targets.push(unsent(*uid, state));
+        }
+    }
+    Ok(targets)
+}
+
+/// The agents whose restart would lose queued data now. Muster's supervisor delays a restart itself.
+pub async fn queue_losses(
+    server: &Server<Endpoint>,
+    uids: &[InstanceUid],
+) -> Result<Vec<(InstanceUid, Vec<Effect>)>, StoreError> {
+    let endpoint = server.handler();
+    let mut losses = Vec::new();
+    for (uid, effects) in endpoint.configs.restart_losses(uids).await {
+        let agent = endpoint.store.get_agent(uid).await?;
+        let part = agent.and_then(|agent| agent.parts.get(Part::CustomCapabilities).cloned());
+        let custom = wire::CustomCapabilities::decode(part.unwrap_or_default()).unwrap_or_default();
+        if custom.capabilities.iter().all(|capability| capability != DRAIN_CAPABILITY) {
+            losses.push((uid, effects));
+        }
+    }
+    Ok(losses)
+}
+
+/// The readiness of those agents that are connected to any server.
+async fn connected(server: &Server<Endpoint>, uids: &[InstanceUid]) -> HashMap<InstanceUid, Readiness> {
+    let uids = wrap(uids.iter().copied());
     let (local, remote) = tokio::join!(
         states(server, uids.clone()),
-        endpoint.peers.cluster.call_all::<Vec<_>>(route::RESTARTABLE, &uids, TIMEOUT)
+        server.handler().peers.cluster.call_all::<Vec<_>>(route::RESTARTABLE, &uids, TIMEOUT)
     );
-    let known: HashMap<_, _> = remote
+    remote
         .into_iter()
         .flat_map(|(_, states)| states.unwrap_or_default())
         .chain(local)
         .map(|(Uid(uid), state)| (uid, state))
-        .collect();
-    let mut targets = Vec::new();
-    for Uid(uid) in uids {
-        let (state, command_id) = match known.get(&uid) {
-            None => (RestartState::Offline, None),
-            Some(Readiness::Unapproved) => (RestartState::Unapproved, None),
-            Some(Readiness::Unsupported) => (RestartState::Unsupported, None),
-            Some(Readiness::Ready) => (RestartState::Requested, None),
-            Some(Readiness::ReportsResult) => (RestartState::Requested, Some(random::bytes()?)),
-        };
-        targets.push(RestartTarget { uid, state, command_id });
-    }
+        .collect()
+}
+
+const fn unsent(uid: InstanceUid, state: RestartState) -> RestartTarget {
+    RestartTarget { uid, state, command_id: None }
+}
+
+/// An agent whose turn it is.
+fn target(uid: InstanceUid, readiness: Option<Readiness>) -> Result<RestartTarget, BeginError> {
+    let state = readiness.map_or(RestartState::Offline, Readiness::state);
+    let command_id = match readiness {
+        Some(Readiness::ReportsResult) => Some(random::bytes()?),
+        _ => None,
+    };
+    Ok(RestartTarget { uid, state, command_id })
+}
+
+fn commands(targets: &[RestartTarget]) -> Vec<Command> {
     let requested = targets.iter().filter(|target| target.state == RestartState::Requested);
-    let commands: Vec<Command> = requested.map(|target| (Uid(target.uid), target.command_id)).collect();
-    let id = endpoint.store.begin_restart(targets, clock::now().after(timeout), entry).await?;
-    endpoint.restart_started.notify_one();
-    send(server, &commands);
-    endpoint.peers.call_reachable::<()>(route::RESTART, &commands).await;
-    Ok(id)
+    requested.map(|target| (Uid(target.uid), target.command_id)).collect()
+}
+
+async fn send_everywhere(server: &Server<Endpoint>, commands: &[Command]) {
+    send(server, commands);
+    server.handler().peers.call_reachable::<()>(route::RESTART, &commands).await;
 }
 
 /// An agent to restart, and the ID under which it reports the result.
@@ -83,6 +186,17 @@ pub(crate) enum Readiness {
     Unsupported,
     Ready,
     ReportsResult,
+}
+
+impl Readiness {
+    /// The state of an agent once it is its turn.
+    const fn state(self) -> RestartState {
+        match self {
+            Self::Unapproved => RestartState::Unapproved,
+            Self::Unsupported => RestartState::Unsupported,
+            Self::Ready | Self::ReportsResult => RestartState::Requested,
+        }
+    }
 }
 
 fn readiness(agent: &LiveAgent) -> Readiness {
@@ -162,15 +276,25 @@ pub(crate) async fn store_reports(server: Server<Endpoint>) {
     }
 }
 
-/// Records outcomes while any restart is open, including those from before the server started.
+/// Records outcomes and begins stages while any restart is open, including those from before the server started.
 pub(crate) async fn run(server: Server<Endpoint>) {
-    let endpoint = server.handler();
     loop {
-        match endpoint.store.settle_restarts(clock::now()).await {
-            Ok(0) => endpoint.restart_started.notified().await,
+        match step(&server).await {
+            Ok(0) => server.handler().restart_started.notified().await,
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "cannot record restart outcomes; retrying"),
+            Err(error) => tracing::debug!(%error, "cannot advance restarts; retrying"),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns how many agents had no outcome.
+async fn step(server: &Server<Endpoint>) -> Result<usize, BeginError> {
+    let store = &server.handler().store;
+    let mut pending = store.settle_restarts(clock::now()).await?;
+    for restart in store.due_restarts().await? {
+        pending += restart.waiting.len();
+        advance(server, restart).await?;
+    }
+    Ok(pending)
 }

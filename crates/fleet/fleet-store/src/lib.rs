@@ -37,7 +37,7 @@ pub use configs::types::{
 pub use credentials::NewCredential;
 pub use packages::{PackageFile, PackageRow};
 pub use rejections::Rejection;
-pub use restarts::{CommandId, RestartReport, RestartRow, RestartTarget};
+pub use restarts::{CommandId, DueRestart, RestartReport, RestartRow, RestartStages, RestartTarget};
 pub use token_rotations::TokenRotation;
 pub use views::{CreateViewOutcome, NewView, ViewRow};
 

@@ -1,6 +1,6 @@
 //! Restart commands and their outcomes.
 
-use fleet_model::restart::{OPEN, Observation};
+use fleet_model::restart::{OPEN, Observation, STOPPING};
 use fleet_model::states::RestartState;
 use model::RunningTime;
 use opamp_proto::InstanceUid;
@@ -30,6 +30,28 @@ pub struct RestartTarget {
     pub command_id: Option<CommandId>,
 }
 
+/// How a restart goes through its agents.
+#[derive(Debug, Clone, Copy)]
+pub struct RestartStages {
+    pub batch_size: u64,
+    /// Whether an agent waits while its restart would lose queued data.
+    pub keeps_queues: bool,
+    /// When the latest stage times out.
+    pub deadline: RunningTime,
+}
+
+/// A restart whose latest stage has ended, with agents that wait for theirs.
+#[derive(Debug, Clone)]
+pub struct DueRestart {
+    pub id: i64,
+    pub stages: RestartStages,
+    /// When the latest stage began.
+    pub requested_at: RunningTime,
+    /// Whether an agent has not come back.
+    pub has_failure: bool,
+    pub waiting: Vec<InstanceUid>,
+}
+
 /// What an agent reported about a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestartReport {
@@ -57,13 +79,16 @@ impl Store {
     pub async fn begin_restart(
         &self,
         agents: Vec<RestartTarget>,
-        deadline: RunningTime,
+        stages: RestartStages,
         entry: AuditEntry,
     ) -> Result<i64, StoreError> {
         self.write(Durability::Durable, agents.len(), move |db| {
             let conn = db.conn;
-            let sql = "INSERT INTO restart (requested_at, deadline) VALUES (?1, ?2) RETURNING id";
-            let id: i64 = conn.query_row(sql, (entry.at.0, deadline.0), |row| row.get(0))?;
+            let sql = "INSERT INTO restart (requested_at, deadline, batch_size, keeps_queues)
+                       VALUES (?1, ?2, ?3, ?4) RETURNING id";
+            let values =
+                (entry.at.0, stages.deadline.0, signed(stages.batch_size), i64::from(stages.keeps_queues));
+            let id: i64 = conn.query_row(sql, values, |row| row.get(0))?;
             conn.execute(
                 "DELETE FROM restart WHERE id <= ?1 AND deadline < ?2",
                 (id - MAX_HISTORY, entry.at.0),
@@ -78,6 +103,72 @@ impl Store {
             }
             audit::record(db, &entry.with_object(format!("restart/{id}")))?;
             Ok(id)
+        })
+        .await
+    }
+
+    /// The restarts whose next stage is due.
+    pub async fn due_restarts(&self) -> Result<Vec<DueRestart>, StoreError> {
+        self.read_snapshot(|reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT r.id, r.batch_size, r.keeps_queues, r.deadline, r.requested_at,
+                     (SELECT count(*) FROM restart_agent a WHERE a.restart_id = r.id AND a.state IN (?4, ?5, ?6))
+                 FROM restart r
+                 WHERE EXISTS (SELECT 1 FROM restart_agent a WHERE a.restart_id = r.id AND a.state = ?1)
+                     AND NOT EXISTS (SELECT 1 FROM restart_agent a WHERE a.restart_id = r.id AND a.state IN (?2, ?3))
+                 ORDER BY r.id",
+            )?;
+            let waiting = RestartState::Waiting.as_str();
+            let states = (waiting, OPEN[0], OPEN[1], STOPPING[0], STOPPING[1], STOPPING[2]);
+            let rows = statement.query_map(states, |row| {
+                let stages = RestartStages {
+                    batch_size: unsigned(row.get(1)?),
+                    keeps_queues: row.get::<_, i64>(2)? != 0,
+                    deadline: RunningTime(row.get(3)?),
+                };
+                Ok(DueRestart {
+                    id: row.get(0)?,
+                    stages,
+                    requested_at: RunningTime(row.get(4)?),
+                    has_failure: row.get::<_, i64>(5)? > 0,
+                    waiting: Vec::new(),
+                })
+            })?;
+            let mut due = rows.collect::<Result<Vec<_>, _>>()?;
+            let mut agents = reader
+                .conn
+                .prepare_cached("SELECT uid FROM restart_agent WHERE restart_id = ?1 AND state = ?2 ORDER BY uid")?;
+            for restart in &mut due {
+                let uids = agents.query_and_then((restart.id, waiting), |row| value::uid(&row.get::<_, [u8; 16]>(0)?))?;
+                restart.waiting = uids.collect::<Result<_, StoreError>>()?;
+            }
+            Ok(due)
+        })
+        .await
+    }
+
+    /// Gives waiting agents their next state and their current start time, and starts the timeout again. Durable.
+    pub async fn begin_restart_stage(
+        &self,
+        id: i64,
+        agents: Vec<RestartTarget>,
+        now: RunningTime,
+    ) -> Result<(), StoreError> {
+        self.write(Durability::Durable, agents.len(), move |db| {
+            let conn = db.conn;
+            conn.execute(
+                "UPDATE restart SET deadline = deadline - requested_at + ?2, requested_at = ?2 WHERE id = ?1",
+                (id, now.0),
+            )?;
+            let mut update = conn.prepare_cached(
+                "UPDATE restart_agent SET state = ?3, started_before = ?4, command_id = ?5
+                 WHERE restart_id = ?1 AND uid = ?2",
+            )?;
+            for RestartTarget { uid, state, command_id } in &agents {
+                let started = observe(conn, uid.as_bytes(), now)?.started;
+                update.submit((id, uid.as_bytes(), state.as_str(), signed(started), command_id))?;
+            }
+            Ok(())
         })
         .await
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_config::effects::Effect;
 use agent_config::restore::with_secret_references;
+use fleet_core::agents::sessions::EffectiveConfig;
 use fleet_model::Assignment;
 use fleet_model::assignment::recovery::Answer;
 use fleet_plan::Plan;
@@ -102,9 +103,10 @@ fn assignment_hold(plan: &Plan, assignment: &Assignment, agents: u64) -> Hold {
         None => (format!("agents return to what rollout {id} left them with"), "They return at once."),
     };
     let (companions, import) = match assignment.slot.is_config() {
-        true => {
-            (", with the layers and secrets in the database", ", and it is imported as a new configuration")
-        }
+        true => (
+            ", with the layers and secrets in the database",
+            ", and what the connected ones run is imported as a new configuration",
+        ),
         false => ("", ""),
     };
     Hold {
@@ -233,6 +235,32 @@ async fn renew_pins(context: &Context, caller: &Caller, plan: &Plan) -> Result<(
     Ok(())
 }
 
+/// One of a hold's agents for each configuration that they have reported in their present session. Any older report may
+/// be the backup's.
+async fn reporting_samples(context: &Context, id: AssignmentId) -> Result<Vec<InstanceUid>, ApiError> {
+    let too_early =
+        || ApiError::conflict("the agents are still reporting what they run; try again in a moment");
+    let uids = context.store.kept_agents(Some(id)).await?.into_iter().map(|(uid, _)| uid).collect();
+    let reports = context.fleet.store_effective_configs(uids).await.ok_or_else(too_early)?;
+    // Their hashes are stored with those reports.
+    let agents = context.store.kept_agents(Some(id)).await?;
+    let mut hashes = HashSet::new();
+    let mut samples = Vec::new();
+    for (uid, hash) in &agents {
+        if reports.get(uid) == Some(&EffectiveConfig::Reported) && hashes.insert(hash) {
+            samples.push(*uid);
+        }
+    }
+    if agents
+        .iter()
+        .any(|(uid, hash)| reports.get(uid) == Some(&EffectiveConfig::Awaited) && !hashes.contains(hash))
+    {
+        return Err(too_early());
+    }
+    samples.truncate(MAX_IMPORTS);
+    Ok(samples)
+}
+
 /// Saves what the agents run as new configurations. Nothing is offered, because a report can lack settings and secrets.
 async fn import(
     context: &Context,
@@ -243,7 +271,7 @@ async fn import(
     let written = assignment.goal().and_then(|id| plan.revision(id)?.files.as_ref());
     let stem: String = resource_name(plan, assignment).chars().take(MAX_STEM).collect();
     let mut number = 1;
-    for uid in samples(context, Some(assignment.id), MAX_IMPORTS).await? {
+    for uid in reporting_samples(context, assignment.id).await? {
         while context.store.config(&format!("{stem}-recovered-{number}")).await?.is_some() {
             number += 1;
         }

@@ -6,14 +6,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use fleet_api::commands::{AgentRestart, NewAgentRestart, RestartedAgent};
-use fleet_core::restarts::{self, BeginError};
-use fleet_model::remote_config::DRAIN_CAPABILITY;
-use fleet_model::restart::OPEN;
+use fleet_core::restarts::{self, BeginError, Options};
+use fleet_model::restart::{DEFAULT_BATCH_PERCENT, is_pending};
 use fleet_model::states::RestartState;
 use fleet_store::RestartRow;
 use model::Role;
-use opamp_proto::wire::{CustomCapabilities, Message as _};
-use opamp_proto::{InstanceUid, Part};
+use opamp_proto::InstanceUid;
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -30,7 +28,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(create)).routes(routes!(show))
 }
 
-/// Sends a restart command to all selected agents simultaneously. Requires the operator role.
+/// Restarts the selected agents in stages, and stops if one does not come back. Requires the operator role.
 #[utoipa::path(post, path = "/restarts", operation_id = "restart_agents", tag = "agents", request_body = NewAgentRestart,
     responses((status = CREATED, description = "The restart. Poll it until it is done.", body = AgentRestart)))]
 async fn create(
@@ -46,19 +44,30 @@ async fn create(
             "the timeout must be between 1 second and 1 hour",
         ));
     }
+    let batch_percent = match new.batch_percent {
+        Some(percent @ 1..=100) => percent as u8,
+        Some(_) => {
+            return Err(ApiError::parameter("batch_percent", "the batch size must be between 1 and 100"));
+        }
+        None if new.selector.is_some() => DEFAULT_BATCH_PERCENT,
+        None => 100,
+    };
+    let options =
+        Options { batch_percent, timeout: Duration::from_secs(seconds), keeps_queues: !new.lose_queues };
     let entry = caller.entry("agent.restart", "restart").with(None, Some(json!(new)));
     let uids = targets::resolve(&context.store, &caller, new.agents, new.selector, false).await?;
     if uids.is_empty() {
         return Err(ApiError::not_found("no agents match"));
     }
     if uids.len() > MAX_AGENTS {
-        let detail = format!("{} agents match; at most {MAX_AGENTS} can be restarted at once", uids.len());
+        let detail =
+            format!("{} agents match; at most {MAX_AGENTS} can be restarted in one request", uids.len());
         return Err(ApiError::parameter("selector", detail));
     }
     if !new.lose_queues {
         require_no_loss(&context, &uids).await?;
     }
-    let id = match restarts::begin(&context.server, uids, Duration::from_secs(seconds), entry).await {
+    let id = match restarts::begin(&context.server, uids, options, entry).await {
         Ok(id) => id,
         Err(BeginError::Store(error)) => return Err(error.into()),
         Err(error) => return Err(ApiError::internal(&error)),
@@ -67,26 +76,13 @@ async fn create(
 }
 
 async fn require_no_loss(context: &Context, uids: &[InstanceUid]) -> Result<(), ApiError> {
-    let mut losses = Vec::new();
-    for loss in context.configs.restart_losses(uids).await {
-        if !waits_for_queues(context, loss.0).await? {
-            losses.push(loss);
-        }
-    }
+    let losses = restarts::queue_losses(&context.server, uids).await?;
     let Some((uid, effects)) = losses.first() else { return Ok(()) };
     let effects = Vec::from_iter(effects.iter().map(ToString::to_string)).join(", ");
     let others = if losses.len() > 1 { format!(" and {} more", losses.len() - 1) } else { String::new() };
     Err(ApiError::conflict(format!(
         "on agent {uid}{others}, {effects}; wait until it is sent, or use `muster agents restart --lose-queues`"
     )))
-}
-
-/// Muster's supervisor delays a restart itself.
-async fn waits_for_queues(context: &Context, uid: InstanceUid) -> Result<bool, ApiError> {
-    let part =
-        context.store.get_agent(uid).await?.and_then(|it| it.parts.get(Part::CustomCapabilities).cloned());
-    let custom = CustomCapabilities::decode(part.unwrap_or_default()).unwrap_or_default();
-    Ok(custom.capabilities.iter().any(|it| it == DRAIN_CAPABILITY))
 }
 
 /// Shows the outcome of a restart. The last 100 are kept.
@@ -108,7 +104,7 @@ async fn show(
     if rows.is_empty() {
         return Err(ApiError::not_found(format!("restart {id} not found")));
     }
-    let done = rows.iter().all(|row| !OPEN.contains(&row.state.as_str()));
+    let done = rows.iter().all(|row| !is_pending(&row.state));
     Ok(Json(AgentRestart { id, done, agents: rows.into_iter().map(restarted_agent).collect() }))
 }
 
@@ -117,6 +113,9 @@ fn restarted_agent(row: RestartRow) -> RestartedAgent {
     let evidence = match (reports_result, RestartState::of(&state)) {
         (true, Some(RestartState::TimedOut)) => {
             Some("the agent has not reported a result yet; the command may be lost, and is not sent again")
+        }
+        (_, Some(RestartState::Skipped)) => {
+            Some("not sent: an earlier stage failed, its queue did not drain, or the server was restored")
         }
         (true, _) => None,
         (false, Some(RestartState::Requested)) => Some("this agent reports no result"),

@@ -28,7 +28,10 @@ pub(crate) struct AgentTargets {
 pub(crate) struct AgentsRestart {
     #[command(flatten)]
     pub(crate) targets: AgentTargets,
-    /// How long agents have to come back
+    /// Batch size, as a percentage of the agents [default: 10 with --selector or --all, otherwise 100]
+    #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) batch_percent: Option<u32>,
+    /// How long each stage's agents have to come back
     #[arg(long, value_name = "DURATION", default_value = "2m")]
     pub(crate) timeout: String,
     /// Restart even if that loses data queued for a failing exporter

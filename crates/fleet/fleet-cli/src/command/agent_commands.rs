@@ -17,7 +17,7 @@ use fleet_api::agents::{AgentQuery, ForgetAgents};
 use fleet_api::commands::{
     AgentRestart, CustomMessage, MAX_CUSTOM_DATA_BYTES, NewAgentRestart, NewCustomMessage,
 };
-use fleet_model::restart::OPEN;
+use fleet_model::restart::{DEFAULT_BATCH_PERCENT, is_pending};
 
 use super::agents::resolve_uid;
 use super::selection;
@@ -116,8 +116,16 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
         Some(agents) => agents.len() as u64,
         None => client.agents(&query).await?.total,
     };
-    let new = NewAgentRestart { agents, selector, timeout_seconds, lose_queues: args.lose_queues };
-    let plan = format!("Restart {}.", pluralize(count, "agent", "agents at once"));
+    let batch_percent = args.batch_percent;
+    let percent =
+        batch_percent.unwrap_or(if selector.is_some() { DEFAULT_BATCH_PERCENT.into() } else { 100 });
+    let new =
+        NewAgentRestart { agents, selector, batch_percent, timeout_seconds, lose_queues: args.lose_queues };
+    let plan = if count > 1 && percent < 100 {
+        format!("Restart {count} agents in stages of {percent}%, and stop if one does not come back.")
+    } else {
+        format!("Restart {}.", pluralize(count, "agent", "agents at once"))
+    };
     let needs_confirmation = args.confirmation.dry_run || (new.selector.is_some() && count > 0);
     if needs_confirmation && !confirm_changes_as(args.confirmation, args.output.format, &new, &plan)? {
         return Ok(());
@@ -125,7 +133,7 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
     let mut restart = client.restart_agents(&new).await?;
     let mut last_waiting = 0;
     while !restart.done && !args.no_wait {
-        let waiting = restart.agents.iter().filter(|agent| OPEN.contains(&agent.state.as_str())).count();
+        let waiting = restart.agents.iter().filter(|agent| is_pending(&agent.state)).count();
         if std::mem::replace(&mut last_waiting, waiting) != waiting {
             output::note(&format!("Waiting for {}...", pluralize(waiting, "agent", "agents")));
         }
@@ -148,9 +156,10 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
 
 fn check_outcome(restart: &AgentRestart) -> Result<(), Failure> {
     let states = restart.agents.iter().map(|agent| agent.state.as_str());
-    let failed: Vec<_> = states
-        .filter(|state| !["requested", "executing", "restarted", "reconnected"].contains(state))
-        .collect();
+    let mut failed: Vec<_> =
+        states.filter(|state| !is_pending(state) && !["restarted", "reconnected"].contains(state)).collect();
+    // The hint is for the cause.
+    failed.sort_by_key(|state| *state == "skipped");
     let (kind, hint) = match failed.first().copied() {
         None => return Ok(()),
         Some("offline") => (Kind::Conflict, "Only connected agents can be restarted."),

@@ -2,16 +2,21 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use fleet_model::ConfigPlacement;
 use model::RunningTime;
-use opamp_proto::InstanceUid;
+use opamp_proto::wire::AgentCapabilities as Bit;
+use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
 use server_base::clock;
 
-use crate::opamp::{Endpoint, transport_of};
+use crate::opamp::{Endpoint, LiveAgent, transport_of};
 use crate::peers::{Uid, route, wrap};
+
+/// How long a new session's full state is awaited. It is longer than the default poll interval.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Session {
@@ -24,6 +29,34 @@ pub struct Session {
     pub(super) sequence_num: Option<u64>,
     #[serde(rename = "place")]
     pub(super) placement: ConfigPlacement,
+    #[serde(default)]
+    pub(super) effective_config: EffectiveConfig,
+}
+
+/// Whether an agent has reported what it runs in its present session.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EffectiveConfig {
+    Reported,
+    /// It has only just connected.
+    Awaited,
+    #[default]
+    Unreported,
+}
+
+fn effective_config(agent: &LiveAgent) -> EffectiveConfig {
+    let (is_reported, is_capable) = agent.read(|session| {
+        (
+            session.part(Part::EffectiveConfig).is_some(),
+            session.capabilities().has(Bit::ReportsEffectiveConfig),
+        )
+    });
+    if is_reported {
+        EffectiveConfig::Reported
+    } else if is_capable && agent.data().connected_for() < REPORT_TIMEOUT {
+        EffectiveConfig::Awaited
+    } else {
+        EffectiveConfig::Unreported
+    }
 }
 
 /// Returns the session on this server, unless its credential was revoked. A polling agent's session lingers after
@@ -43,6 +76,7 @@ pub(crate) fn local(server: &Server<Endpoint>, uid: InstanceUid) -> Option<Sessi
         silent: data.is_silent(),
         sequence_num: agent.read(|session| session.sequence_num()),
         placement,
+        effective_config: effective_config(&agent),
     })
 }
 

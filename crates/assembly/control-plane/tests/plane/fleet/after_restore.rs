@@ -243,6 +243,28 @@ async fn discarding_imports_what_runs_without_its_secrets_and_a_new_rollout_goes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn discarding_waits_for_a_report_from_after_the_restore() {
+    let mut fleet = Fleet::start(1).await;
+    fleet.back_up();
+    fleet.move_on().await;
+    let running = fleet.agents[0].state.effective_config.take();
+    let mut fleet = fleet.restart().await;
+    fleet.until_holds(&["restored-1"]).await;
+    let holds = fleet.operator.call_ok("GET", "/holds", Value::Null).await;
+    let hold = holds["items"].as_array().unwrap().iter().find(|hold| hold["kind"] == "agents").unwrap();
+    let seen = json!({ "effects": hold["effects"] });
+    let (status, problem) = fleet.operator.call("POST", "/holds/agents:restored-1/discard", seen).await;
+    assert!(status == 409 && problem.to_string().contains("still reporting"), "{problem}");
+
+    // The report is not stored yet when the hold is discarded.
+    fleet.agents[0].state.effective_config = running;
+    fleet.agents[0].poll().await;
+    fleet.answer("agents:restored-1", "discard").await;
+    let import = fleet.operator.call_ok("GET", "/configs/web-recovered-1", Value::Null).await;
+    assert!(import["files"].to_string().contains("second"), "{import}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agents_that_match_the_backup_are_not_held_and_its_rollout_waits_for_a_person() {
     let fleet = Fleet::start(2).await;
     revise(&fleet.operator, SECOND).await;

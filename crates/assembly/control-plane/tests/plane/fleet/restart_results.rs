@@ -11,9 +11,9 @@ use crate::fixture::{TestServer, simulate};
 
 const REPORTING: [Bit; 2] = [Bit::AcceptsRestartCommand, Bit::ReportsCommandStatus];
 
-/// Restarts all agents, and returns the restart's path.
+/// Restarts all agents at once, and returns the restart's path.
 async fn restart(operator: &Operator, timeout_seconds: u64) -> String {
-    let new = json!({ "selector": "", "timeout_seconds": timeout_seconds });
+    let new = json!({ "selector": "", "batch_percent": 100, "timeout_seconds": timeout_seconds });
     format!("/restarts/{}", operator.call_ok("POST", "/restarts", new).await["id"].as_str().unwrap())
 }
 
@@ -125,4 +125,56 @@ async fn only_a_known_status_for_the_right_id_is_a_success_and_a_late_one_replac
     report(&mut agent, &id, Status::Completed.into(), "").await;
     until_states(&operator, &path, &["restarted", "timed out"]).await;
     server.stop().await;
+}
+
+#[tokio::test]
+async fn selector_restarts_in_stages_across_a_server_restart_and_stops_at_a_failure() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let password = server.first_start.admin_password.clone().unwrap();
+    let operator = first_admin(&server).await;
+    let mut agents = [1, 2, 3].map(|number| Poller::new(&server, number, "amd64", &REPORTING));
+    for agent in &mut agents {
+        agent.poll().await;
+    }
+    let new = json!({ "selector": "", "timeout_seconds": 3600 });
+    let begun = operator.call_ok("POST", "/restarts", new).await;
+    let path = format!("/restarts/{}", begun["id"].as_str().unwrap());
+    let states = |restart: &Value| {
+        let agents = restart["agents"].as_array().unwrap().iter();
+        let mut states = Vec::from_iter(agents.map(|agent| agent["state"].as_str().unwrap().to_owned()));
+        states.sort();
+        states
+    };
+    assert_eq!(states(&begun), ["requested", "waiting", "waiting"]);
+    let (first, id) = next_command(&mut agents).await;
+
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = super::operator(&server, &password).await;
+    agents.iter_mut().for_each(|agent| agent.address = server.opamp);
+    report(&mut agents[first], &id, Status::Completed.into(), "").await;
+    let (second, id) = next_command(&mut agents).await;
+    assert_ne!(first, second);
+    report(&mut agents[second], &id, Status::Failed.into(), "no space").await;
+    let ended = operator.poll_until("the end", &path, |restart| restart["done"] == true).await;
+    assert_eq!(states(&ended), ["failed", "restarted", "skipped"]);
+    for agent in &mut agents {
+        assert_eq!(agent.poll().await.command, None);
+    }
+    server.stop().await;
+}
+
+/// The index of the next agent that gets a command, and the command's ID.
+async fn next_command(agents: &mut [Poller]) -> (usize, Bytes) {
+    until_some("a command", async || {
+        for (index, agent) in agents.iter_mut().enumerate() {
+            if let Some(command) = agent.poll().await.command {
+                return Some((index, command.command_id));
+            }
+        }
+        None
+    })
+    .await
 }
