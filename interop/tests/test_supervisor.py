@@ -19,7 +19,7 @@ from test_client_telemetry import Sink, attributes
 from world import BIN, check, equal, starts_first, stays, wait_for
 
 COLLECTOR = BIN / "collector"
-OWN_CAPABILITIES = [f"io.muster.supervisor.{name}" for name in ("validate", "metrics", "output", "usage", "drain", "compare", "sample")]
+OWN_CAPABILITIES = [f"io.muster.supervisor.{name}" for name in ("validate", "metrics", "output", "usage", "drain", "compare", "pair", "sample")]
 
 
 def faulty_collector(world):

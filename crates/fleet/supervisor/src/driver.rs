@@ -1,5 +1,5 @@
-//! The event loop: feeds offers, process events and timers to the state machine, and executes its actions. Offers are
-//! tried one at a time, so a failure always has one cause.
+//! The event loop: feeds offers, process events and timers to the state machine, and executes its actions. Changes are
+//! tried one at a time, so a failure always has one cause. A build and its configuration are one change.
 
 mod agent;
 mod comparing;
@@ -7,6 +7,7 @@ mod custom;
 mod drain;
 mod launcher;
 mod oom;
+mod pair;
 mod restarts;
 mod sampling;
 mod standby;
@@ -22,7 +23,8 @@ use agent_config::own_metrics;
 use bytes::Bytes;
 use fleet_model::assignment::delivery::Comparison;
 use fleet_model::remote_config::{
-    COMPARE_CAPABILITY, DRAIN_CAPABILITY, OUTPUT_CAPABILITY, USAGE_CAPABILITY, VALIDATE_CAPABILITY,
+    COMPARE_CAPABILITY, DRAIN_CAPABILITY, OUTPUT_CAPABILITY, PAIR_CAPABILITY, USAGE_CAPABILITY,
+    VALIDATE_CAPABILITY,
 };
 use launcher::{Identity, Launcher};
 use nix::sys::signal::Signal;
@@ -64,6 +66,7 @@ struct Driver {
     /// The last reported health, without the status of a deferred restart.
     health: wire::ComponentHealth,
     drain: drain::Drain,
+    pairing: pair::Pairing,
     restarts: restarts::Restarts,
     oom: oom::OomWatch,
     sampling: sampling::Sampling,
@@ -185,7 +188,7 @@ impl Driver {
         match wakeup {
             Wakeup::Agent(event) => self.handle_event(event).await,
             Wakeup::Server(notification) => self.handle_notification(notification),
-            Wakeup::Offer(job) => self.queue.push_back(job),
+            Wakeup::Offer(job) => self.receive_job(job),
             Wakeup::Metrics(export) => {
                 let now = self.now();
                 if let Some(report) = own_metrics::decode(&export) {
@@ -232,10 +235,13 @@ impl Driver {
             self.launcher.storage.record_connection(Err(reason));
         }
         let change = match notification {
-            Notification::Event(Event::RemoteConfig(offer)) => Change::Remote(wire::AgentRemoteConfig {
-                config: Some(offer.config),
-                config_hash: offer.hash,
-            }),
+            Notification::Event(Event::RemoteConfig(offer)) => {
+                let remote = wire::AgentRemoteConfig { config: Some(offer.config), config_hash: offer.hash };
+                return self.pairing.offer_config(remote);
+            }
+            Notification::PackageFailed { name, version, reason } => {
+                return self.pairing.package_failed(name, version, reason);
+            }
             Notification::Restart { id } => return self.request_restart(id),
             Notification::RestartResumed { id } => return self.resume_restart(id),
             Notification::Event(Event::InstanceUidChanged { new, .. }) => {
@@ -275,6 +281,7 @@ impl Driver {
             VALIDATE_CAPABILITY => self.request_validation(message.data),
             OUTPUT_CAPABILITY => self.send_output(&message.data),
             DRAIN_CAPABILITY => self.drain.confirm(message.data),
+            PAIR_CAPABILITY => self.handle_pair_message(&message),
             COMPARE_CAPABILITY => self.handle_compare_request(&message.data),
             USAGE_CAPABILITY => self.handle_usage_ack(&message.data),
             agent_config::sampling::CAPABILITY => self.handle_sample_message(message),
@@ -296,6 +303,7 @@ impl Driver {
     /// Executes pending actions and starts queued jobs. Returns false when the supervisor should exit.
     fn advance(&mut self) -> bool {
         loop {
+            self.review_pair();
             self.review_deferred();
             while let Some(action) = self.machine.poll_action() {
                 if action == Action::Exit {
@@ -303,6 +311,7 @@ impl Driver {
                 }
                 self.perform(action);
             }
+            self.review_pair();
             self.complete_restarts();
             self.publish_tap_state();
             if self.machine.is_busy() || self.drain.is_waiting() {
@@ -319,24 +328,24 @@ impl Driver {
     }
 
     fn propose(&mut self, job: Job) {
+        if let Some(candidate) = job.change.candidate() {
+            self.pairing.machine.begin_trial(candidate);
+        }
         let (settings, mut desired) = (&self.launcher.settings, self.current.desired.clone());
-        if matches!(job.change, Change::Remote(_) | Change::Restart | Change::Reread) {
+        if job.change.remote().is_some() || matches!(job.change, Change::Restart | Change::Reread) {
             desired.reread(&settings.mode);
+        }
+        if let Some(remote) = job.change.remote() {
+            desired.remote = Some(remote.clone());
+            desired.fallback = false;
         }
         let is_restart = matches!(job.change, Change::Restart);
         match &job.change {
-            Change::Restart | Change::Reread => {}
+            // The removal of the running package comes as a build.
+            Change::Restart | Change::Reread | Change::Remote(_) | Change::Uninstall(_) => {}
             Change::Connections(connections) => desired.connections.clone_from(connections),
-            Change::Remote(remote) => {
-                desired.remote = Some(remote.clone());
-                desired.fallback = false;
-            }
             Change::Telemetry(telemetry) => desired.telemetry.clone_from(telemetry),
-            Change::Executable(path) => desired.executable.clone_from(path),
-            Change::Uninstall(directory) if desired.executable.starts_with(directory) => {
-                desired.executable.clone_from(&settings.agent.executable);
-            }
-            Change::Uninstall(_) => {}
+            Change::Build { executable, .. } => desired.executable.clone_from(executable),
             Change::InstanceUid(uid) => desired.instance_uid = *uid,
             Change::Fallback(fallback) => desired.fallback = *fallback,
             Change::Tap(tap) => desired.tap.clone_from(tap),
@@ -371,7 +380,7 @@ impl Driver {
                 self.feed(Input::Propose(transition));
             }
             Err(reason) => {
-                if let Change::Remote(remote) = &job.change {
+                if let Some(remote) = job.change.remote() {
                     self.launcher.storage.record_refusal(&remote.config_hash);
                 }
                 self.leave_unchanged(job, Err(reason));
@@ -422,8 +431,12 @@ impl Driver {
             Action::Kill => self.signal(Signal::SIGKILL),
             Action::Check => self.check_agent(),
             Action::Commit => {
+                let storage = &self.launcher.storage;
                 let result = match self.trial.as_ref().map(|trial| &trial.job.change) {
-                    Some(Change::Remote(remote)) => self.launcher.storage.commit(remote),
+                    Some(Change::Remote(remote)) => storage.commit(remote),
+                    Some(Change::Build { remote, .. }) => {
+                        storage.commit_build(&self.current.desired.executable, remote.as_ref())
+                    }
                     _ => Ok(()),
                 };
                 self.feed(Input::Committed(result));
@@ -488,18 +501,11 @@ impl Driver {
         if let Err(reason) = &result {
             tracing::warn!("change rejected: {reason}");
         }
-        if matches!(job.change, Change::Remote(_)) {
-            self.config_error = result.clone().err();
-            if self.config_error.is_some() && self.current.files.is_none() {
-                self.report_idle();
-            }
+        if job.change.candidate().is_some() {
+            self.pairing.machine.finish_trial(result);
+            return self.perform_pair_actions();
         }
         match (job.change, job.reply, result) {
-            (Change::Remote(remote), _, Ok(())) => {
-                tracing::info!("remote configuration applied");
-                self.client.config_applied(remote.config_hash);
-            }
-            (Change::Remote(remote), _, Err(reason)) => self.client.config_failed(remote.config_hash, reason),
             (Change::Tap(_), _, Err(reason)) => self.tap_failed(&reason),
             (_, Some(reply), result) => drop(reply.send(result)),
             (_, None, _) => {}

@@ -17,8 +17,8 @@ pub(crate) use agent::base_name;
 pub(crate) use attestation::Attestation;
 use bytes::Bytes;
 use fleet_model::remote_config::{
-    COMPARE_CAPABILITY, DRAIN_CAPABILITY, METRICS_CAPABILITY, OUTPUT_CAPABILITY, USAGE_CAPABILITY,
-    VALIDATE_CAPABILITY,
+    COMPARE_CAPABILITY, DRAIN_CAPABILITY, METRICS_CAPABILITY, OUTPUT_CAPABILITY, PAIR_CAPABILITY,
+    USAGE_CAPABILITY, VALIDATE_CAPABILITY,
 };
 use model::document::tree::Node;
 use nix::sys::signal::Signal;
@@ -250,6 +250,11 @@ impl Settings {
             (USAGE_CAPABILITY, self.relays_metrics()),
             (DRAIN_CAPABILITY, self.relays_metrics()),
             (COMPARE_CAPABILITY, self.relays_metrics()),
+            (
+                PAIR_CAPABILITY,
+                self.capabilities.has(Bit::AcceptsRemoteConfig)
+                    || self.capabilities.has(Bit::AcceptsPackages),
+            ),
             // Announced even if nothing is allowed, so that the supervisor can say which setting is missing.
             (agent_config::sampling::CAPABILITY, matches!(self.mode, Mode::Collector(_))),
         ];

@@ -3,6 +3,8 @@
 //! ```text
 //! lock                           held by the supervisor and by the watchdogs of its children
 //! remote-config                  the last healthy remote configuration; replacing it commits a trial
+//! undo                           the previous executable and its configuration, after both were replaced
+//! pair, failed-with              the server's last target and the failed builds; the executable that rejected an offer
 //! opamp-state, opamp-connection  the OpAMP client's identity, statuses and connection settings
 //! packages/                      the OpAMP client's packages
 //! config/, candidate/, probe/    rendered files, rewritten at every start
@@ -16,6 +18,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -30,6 +33,9 @@ pub(crate) const SUBDIRECTORY: &str = "muster";
 pub(crate) const LAST_CONNECTION: &str = "last-connection";
 const REFUSED: &str = "refused";
 const REMOTE_CONFIG: &str = "remote-config";
+const UNDO: &str = "undo";
+const PAIR: &str = "pair";
+const FAILED_WITH: &str = "failed-with";
 /// Longer than the watchdog of a killed supervisor takes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -49,6 +55,12 @@ fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(format!("cannot read {}: {error}", path.display())),
     }
+}
+
+/// Changes when the file is replaced.
+fn fingerprint(executable: &Path) -> String {
+    let version = executable.metadata().ok().map(|file| (file.len(), file.mtime()));
+    format!("{} {version:?}", executable.display())
 }
 
 impl Storage {
@@ -85,13 +97,81 @@ impl Storage {
 
     /// After a crash at any point, the old or the new configuration is on disk.
     pub(crate) fn commit(&self, remote: &AgentRemoteConfig) -> Result<(), String> {
-        let path = self.directory.join(REMOTE_CONFIG);
+        self.remove(UNDO)?;
+        self.replace(REMOTE_CONFIG, &remote.encode_length_delimited_to_vec())
+    }
+
+    /// Commits the configuration that comes with the successor of `previous`. The client commits the build afterwards,
+    /// so [`Self::recover`] has to be able to take the configuration back.
+    pub(crate) fn commit_build(
+        &self,
+        previous: &Path,
+        remote: Option<&AgentRemoteConfig>,
+    ) -> Result<(), String> {
+        let Some(remote) = remote else { return self.remove(UNDO) };
+        let mut undo = previous.as_os_str().as_bytes().to_vec();
+        undo.push(0);
+        undo.extend(read_optional(&self.directory.join(REMOTE_CONFIG))?.unwrap_or_default());
+        self.replace(UNDO, &undo)?;
+        self.replace(REMOTE_CONFIG, &remote.encode_length_delimited_to_vec())
+    }
+
+    /// Restores the configuration of the installed executable, if a crash came between the two commits of a pair.
+    pub(crate) fn recover(&self, installed: &Path) -> Result<(), String> {
+        let Some(undo) = read_optional(&self.directory.join(UNDO))? else { return Ok(()) };
+        match undo.strip_prefix(installed.as_os_str().as_bytes()) {
+            Some([0]) => self.remove(REMOTE_CONFIG)?,
+            Some([0, config @ ..]) => self.replace(REMOTE_CONFIG, config)?,
+            _ => {}
+        }
+        self.remove(UNDO)
+    }
+
+    pub(crate) fn pair_state(&self) -> Option<Vec<u8>> {
+        fs::read(self.directory.join(PAIR)).ok()
+    }
+
+    pub(crate) fn write_pair_state(&self, state: &[u8]) -> Result<(), String> {
+        self.replace(PAIR, state)
+    }
+
+    /// Records the executable with which the last offer has failed; `None` after a success.
+    pub(crate) fn record_failed_executable(&self, executable: Option<&Path>) {
+        let path = self.directory.join(FAILED_WITH);
+        let _ = match executable {
+            Some(executable) => fs::write(path, fingerprint(executable)),
+            None => fs::remove_file(path),
+        };
+    }
+
+    /// Whether the last offer has failed with another executable. If so, that is forgotten.
+    pub(crate) fn take_other_failed_executable(&self, installed: &Path) -> bool {
+        let recorded = fs::read_to_string(self.directory.join(FAILED_WITH));
+        let is_other = recorded.is_ok_and(|recorded| recorded != fingerprint(installed));
+        if is_other {
+            self.record_failed_executable(None);
+        }
+        is_other
+    }
+
+    fn replace(&self, name: &str, content: &[u8]) -> Result<(), String> {
+        let path = self.directory.join(name);
         let write = || {
             let mut file = AtomicWriteFile::open(&path)?;
-            file.write_all(&remote.encode_length_delimited_to_vec())?;
+            file.write_all(content)?;
             file.commit()
         };
         write().map_err(|error: io::Error| format!("cannot write {}: {error}", path.display()))
+    }
+
+    fn remove(&self, name: &str) -> Result<(), String> {
+        let path = self.directory.join(name);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(format!("cannot remove {}: {error}", path.display()))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn record_refusal(&self, hash: &[u8]) {
@@ -165,6 +245,42 @@ impl Takeover {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_configuration_whose_build_was_not_committed_is_taken_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = Storage::open(dir.path().join("muster")).unwrap();
+        let remote = |hash: &'static str| AgentRemoteConfig { config: None, config_hash: hash.into() };
+        let (old, new) = (Path::new("/bin/otelcol-old"), Path::new("/bin/otelcol"));
+        let recovered = |installed: &Path| {
+            storage.recover(installed).unwrap();
+            storage.remote_config().unwrap()
+        };
+        storage.commit_build(old, Some(&remote("2"))).unwrap();
+        assert_eq!(recovered(old), None);
+        storage.commit(&remote("1")).unwrap();
+        storage.commit_build(old, Some(&remote("2"))).unwrap();
+        assert_eq!(recovered(old), Some(remote("1")));
+        storage.commit_build(old, Some(&remote("2"))).unwrap();
+        assert_eq!(recovered(new), Some(remote("2")));
+        // A later return to the old build alone keeps the configuration.
+        storage.commit_build(old, Some(&remote("3"))).unwrap();
+        storage.commit_build(new, None).unwrap();
+        assert_eq!(recovered(old), Some(remote("3")));
+    }
+
+    #[test]
+    fn a_failure_is_not_held_against_a_replaced_executable() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = Storage::open(dir.path().join("muster")).unwrap();
+        let executable = dir.path().join("otelcol");
+        fs::write(&executable, "old").unwrap();
+        storage.record_failed_executable(Some(executable.as_path()));
+        assert!(!storage.take_other_failed_executable(&executable));
+        fs::write(&executable, "newer").unwrap();
+        assert!(storage.take_other_failed_executable(&executable));
+        assert!(!storage.take_other_failed_executable(&executable));
+    }
 
     #[test]
     fn rewriting_a_directory_follows_no_symbolic_link() {

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use fleet_model::pair::Build;
+use fleet_model::pair::machine::Candidate;
 use http::HeaderValue;
 use opamp_client::{
     Builder, Client, FileStorage, HookFuture, OtherConnections, OwnTelemetry, Package, PackageHook, Packages,
@@ -18,7 +20,12 @@ pub(crate) enum Change {
     Remote(wire::AgentRemoteConfig),
     Telemetry(Box<TelemetrySettings>),
     Connections(OtherConnections),
-    Executable(PathBuf),
+    /// Another executable, and the configuration that goes with it.
+    Build {
+        build: Build,
+        executable: PathBuf,
+        remote: Option<wire::AgentRemoteConfig>,
+    },
     /// Go back to the local executable if the running one is in this directory.
     Uninstall(PathBuf),
     InstanceUid(InstanceUid),
@@ -32,6 +39,25 @@ pub(crate) enum Change {
 impl Change {
     pub(crate) fn is_same_kind(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
+    }
+
+    /// The remote configuration that it applies.
+    pub(crate) const fn remote(&self) -> Option<&wire::AgentRemoteConfig> {
+        match self {
+            Self::Remote(remote) => Some(remote),
+            Self::Build { remote, .. } => remote.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The halves of the pair that it changes, if any.
+    pub(crate) fn candidate(&self) -> Option<Candidate> {
+        let config = self.remote().map(|remote| remote.config_hash.to_vec());
+        match self {
+            Self::Remote(_) => Some(Candidate { config, build: None }),
+            Self::Build { build, .. } => Some(Candidate { config, build: Some(build.clone()) }),
+            _ => None,
+        }
     }
 }
 
@@ -67,7 +93,9 @@ impl PackageHook for Upgrades {
     fn activate(&self, package: Package) -> HookFuture {
         match executable_in(&package, &self.binary) {
             _ if package.kind != PackageType::TopLevel => Box::pin(async { Ok(()) }),
-            Ok(executable) => self.jobs.submit(Change::Executable(executable)),
+            Ok(executable) => {
+                self.jobs.submit(Change::Build { build: build_of(&package), executable, remote: None })
+            }
             Err(reason) => Box::pin(async { Err(reason) }),
         }
     }
@@ -80,6 +108,10 @@ impl PackageHook for Upgrades {
     fn remove(&self, package: Package) -> HookFuture {
         self.jobs.submit(Change::Uninstall(package.path.parent().unwrap_or(&package.path).to_owned()))
     }
+}
+
+pub(crate) fn build_of(package: &Package) -> Build {
+    Build::Package { name: package.name.clone(), version: package.version.clone() }
 }
 
 /// Resolves the `current` link, so that the path keeps naming this version during the next upgrade.

@@ -23,7 +23,6 @@ use super::{Driver, Prepared};
 use crate::comparison::{Job, Progress};
 use crate::plan::LaunchPlan;
 use crate::sidecar::Listener;
-use crate::uplink::Change;
 
 /// For how long a result is repeated, in case the server restarts.
 const REPEAT: Duration = Duration::from_mins(10);
@@ -212,7 +211,7 @@ impl Driver {
         let trial = self
             .trial
             .as_ref()
-            .filter(|it| matches!(it.job.change, Change::Remote(_)) && it.prepared.comparison.is_none());
+            .filter(|it| it.job.change.remote().is_some() && it.prepared.comparison.is_none());
         let Some((plan, request)) = trial.map(|it| it.plan.clone()).zip(self.comparing.request.clone())
         else {
             return false;

@@ -68,14 +68,11 @@ impl Driver {
         if tap.as_ref().is_some_and(|tap| tap.as_ref() != self.sampling.wanted() || !self.queue.is_empty()) {
             return self.requeue();
         }
-        let now = self.now();
-        let queues = self.drain.queues.as_ref().filter(|_| self.must_keep_queues());
-        let is_remote = |job: &Job| matches!(job.change, Change::Remote(_));
-        let is_superseded = self.trial.as_ref().is_some_and(|trial| is_remote(&trial.job))
-            && self.queue.iter().any(is_remote);
-        if queues.is_some() && is_superseded {
+        if self.pairing.is_trial_outdated() {
             return self.requeue();
         }
+        let now = self.now();
+        let queues = self.drain.queues.as_ref().filter(|_| self.must_keep_queues());
         match queues
             .map_or(DrainVerdict::Restart, |queues| queues.verdict(now, deferred.since, &deferred.next))
         {
@@ -103,7 +100,9 @@ impl Driver {
 
     fn must_keep_queues(&self) -> bool {
         let is_exempt = match self.trial.as_ref().map(|trial| &trial.job.change) {
-            Some(Change::Remote(remote)) => self.drain.confirmed.as_ref() == Some(&remote.config_hash),
+            Some(Change::Remote(remote) | Change::Build { remote: Some(remote), .. }) => {
+                self.drain.confirmed.as_ref() == Some(&remote.config_hash)
+            }
             // The client times these offers out, and handles no new credentials until they have a result.
             Some(Change::Connections(_) | Change::Telemetry(_)) => true,
             _ => false,
@@ -127,6 +126,10 @@ impl Driver {
         // A tap that is still needed is proposed again once the queue is empty.
         if matches!(job.change, Change::Tap(_)) {
             return;
+        }
+        // `review_pair` queues whichever halves are next.
+        if job.change.candidate().is_some() {
+            return self.pairing.machine.withdraw_trial();
         }
         if job.reply.is_some() || !self.queue.iter().any(|later| later.change.is_same_kind(&job.change)) {
             self.queue.push_back(job);

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fleet_model::pair::Build;
 use opamp_client::{FileStorage, Packages, Saved, Storage as _, TelemetrySettings};
 use opamp_proto::wire::{AgentCapabilities as Bit, AgentRemoteConfig, PackageType, RemoteConfigStatuses};
 use opamp_proto::{InstanceUid, Moment};
@@ -12,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::launcher::{Identity, Launcher};
+use super::pair::{self, Pairing};
 use super::telemetry::Telemetry;
 use super::{Driver, oom};
 use crate::collector::link::Link;
@@ -40,7 +42,7 @@ pub(super) async fn start(
     let (sender, offers) = mpsc::unbounded_channel();
     let packages = uplink::packages(settings, directory, &Jobs(sender.clone()))?;
     let out_of_memory = oom::take_note(directory);
-    let (desired, LastOffer { interrupted, error }) =
+    let (desired, LastOffer { interrupted, error, pairing }) =
         restore(&launcher, takeover, packages.as_ref(), out_of_memory.as_ref())?;
     let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone());
     let (current, rejection) = match LaunchPlan::render(settings, desired.clone(), launcher.port()) {
@@ -99,6 +101,7 @@ pub(super) async fn start(
         config_error,
         health: Default::default(),
         drain: Default::default(),
+        pairing,
         restarts: Default::default(),
         comparing: Default::default(),
         sampling: super::sampling::Sampling::new(components),
@@ -138,6 +141,7 @@ struct LastOffer {
     /// The supervisor ended while it was applying it.
     interrupted: bool,
     error: Option<String>,
+    pairing: Pairing,
 }
 
 fn restore(
@@ -166,27 +170,36 @@ fn restore(
     };
     let installed = packages.map(Packages::installed).transpose();
     let installed = installed.map_err(|error| format!("cannot read the installed packages: {error}"))?;
-    let executable = match installed.iter().flatten().find(|package| package.kind == PackageType::TopLevel) {
+    let package = installed.iter().flatten().find(|package| package.kind == PackageType::TopLevel);
+    let executable = match package {
         Some(package) => uplink::executable_in(package, &settings.agent.package_binary)?,
         None => settings.agent.executable.clone(),
     };
+    storage.recover(&executable)?;
     let enabled = |bit| settings.capabilities.has(bit);
     let mut telemetry = TelemetrySettings::default();
     telemetry.metrics = accepted.own_metrics.filter(|_| enabled(Bit::ReportsOwnMetrics));
     telemetry.traces = accepted.own_traces.filter(|_| enabled(Bit::ReportsOwnTraces));
     telemetry.logs = accepted.own_logs.filter(|_| enabled(Bit::ReportsOwnLogs));
     let stored = storage.remote_config()?;
-    if let Some(reset) = saved
-        .clone()
-        .and_then(|saved| reset_stale_status(saved, stored.as_ref(), storage.take_refusal().as_deref()))
-    {
-        client_state.save(&reset).map_err(|error| error.to_string())?;
+    let pair_state = pair::load(storage);
+    let excuses = Excuses {
+        refused: storage.take_refusal(),
+        had_other_executable: storage.take_other_failed_executable(&executable),
+        awaited_build: pair_state.is_config_waiting,
+    };
+    let reset = saved.clone().and_then(|saved| reset_stale_status(saved, stored.as_ref(), &excuses));
+    if let Some(reset) = &reset {
+        client_state.save(reset).map_err(|error| error.to_string())?;
     }
+    let resumed = reset.as_ref().or(saved.as_ref()).and_then(|saved| saved.remote_config.as_ref());
+    let offer = resumed.and_then(|resumed| pair::resumed_offer(resumed, stored.as_ref()));
     let remote = stored.filter(|_| enabled(Bit::AcceptsRemoteConfig));
     let last = saved.and_then(|saved| saved.remote_config);
     let last = LastOffer {
         interrupted: last.as_ref().is_some_and(|it| it.status == RemoteConfigStatuses::Applying),
         error: last.filter(|it| it.status == RemoteConfigStatuses::Failed).map(|it| it.error),
+        pairing: Pairing::new(pair_state, package.map_or(Build::Local, uplink::build_of), offer),
     };
     let mut connections = accepted.other_connections;
     connections.retain(|_, _| enabled(Bit::AcceptsOtherConnectionSettings));
@@ -215,18 +228,30 @@ fn blame(saved: &mut Saved, culprit: &Bytes) {
     }
 }
 
-/// Makes the server offer its configuration again if the stored copy is missing, or if an allow list refused it, since
-/// the operator may have changed the list. Marks the attempt as interrupted, so that the client requests a new offer.
+/// Why the last offer's failure or interruption may say nothing about it.
+struct Excuses {
+    /// The hash of an offer that an allow list refused. The operator may have changed the list.
+    refused: Option<Vec<u8>>,
+    had_other_executable: bool,
+    awaited_build: bool,
+}
+
+/// Makes the server offer its configuration again if the stored copy is missing, or if the offer has an excuse. Marks
+/// the attempt as interrupted, so that the client requests a new offer.
 fn reset_stale_status(
     mut saved: Saved,
     stored: Option<&AgentRemoteConfig>,
-    refused: Option<&[u8]>,
+    excuses: &Excuses,
 ) -> Option<Saved> {
     let last = saved.remote_config.as_mut()?;
-    let lost =
-        last.status == RemoteConfigStatuses::Applied && stored.is_none_or(|it| it.config_hash != last.hash);
-    let was_refused = last.status == RemoteConfigStatuses::Failed && refused == Some(&last.hash[..]);
-    if !lost && !was_refused {
+    let is_stale = match last.status {
+        RemoteConfigStatuses::Applied => stored.is_none_or(|it| it.config_hash != last.hash),
+        RemoteConfigStatuses::Failed => {
+            excuses.had_other_executable || excuses.refused.as_deref() == Some(&last.hash[..])
+        }
+        _ => excuses.awaited_build,
+    };
+    if !is_stale {
         return None;
     }
     last.status = RemoteConfigStatuses::Applying;
