@@ -238,7 +238,7 @@ def test_cluster_commands_packages_and_events_work_through_any_server(world):
         check(f"hello-{number}" in said, said)
     for number, operator in enumerate(operators, 1):
         operator.server.api("POST", "/api/v1/labels", {"agents": [front.named(it.name)["instance_uid"] for it in go], "set": {"round": str(number)}})
-        equal(operator.cli(f"agents restart --selector round={number} --yes").count("restarted "), 6, "restarted agents")
+        equal(operator.cli(f"agents restart --selector round={number} --batch 50 --yes").count("restarted "), 6, "restarted agents")
         wait_for("the agents' output", lambda number=number: all(len(agent.of("command")) >= number for agent in go))
         equal([len(agent.of("command")) for agent in go], [number] * 6, "restart commands")
     restart = front.api("POST", "/api/v1/restarts", {"agents": [front.named(it.name)["instance_uid"] for it in ours]})

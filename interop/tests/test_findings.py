@@ -1,5 +1,8 @@
 """With real Collectors, default flags and no sample: harmful edits stop, harmless ones pass, and each fault shows its cause."""
 
+import contextlib
+import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -34,7 +37,7 @@ def stops(nodes, edit, *words, history=10):
 
 
 def inverted_filter_stops_and_is_rolled_back(nodes):
-    result = stops(nodes, "inverted-filter", "drops 100 % of error logs", "all logs with the severity warn")
+    result = stops(nodes, "inverted-filter", "drops 100 % of error logs", "all logs with the severity warn", "(changed: processor filter)")
     check("record-" not in json.dumps(result.rollout), "a record left the machine")
     equal(sum(it.read_text().count("Everything is ready") for it in nodes.world.folder.glob(f"{nodes.name}-?/muster/agent.log")), 3, "starts")
     equal([it["config"]["state"] for it in nodes.agents()], ["in sync"] * 2, "the states, with a tap")
@@ -53,6 +56,30 @@ def overwritten_service_name_stops(nodes):
     stops(nodes, "service-name-overwritten", "service.name of spans of service web from web to node")
 
 
+def low_request_size_limit_stops(nodes):
+    """One in four requests of one service is large. That is too little of all spans to show in their rate."""
+    nodes.connect(1)
+    nodes.open(3)
+
+    def send():
+        for number in itertools.count():
+            if nodes.done.wait(0.5):
+                return
+            span = {"traceId": f"{number + 1:032x}", "spanId": "1" * 16, "name": "POST /invoices",
+                    "attributes": [sampled.attribute("document", "x" * (20_000 if number % 4 == 0 else 10))]}
+            resource = {"resource": {"attributes": [sampled.attribute("service.name", "billing")]}, "scopeSpans": [{"spans": [span]}]}
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", nodes.ports[0], timeout=10)) as link:
+                with contextlib.suppress(OSError, http.client.HTTPException):
+                    link.request("POST", "/v1/traces", json.dumps({"resourceSpans": [resource]}), {"content-type": "application/json"})
+                    link.getresponse().read()
+
+    threading.Thread(target=send, daemon=True).start()
+    result = nodes.attempt(edits.put("receivers.otlp.protocols.http.max_request_body_size", 16_384))
+    found = {finding["id"]: finding["detail"] for finding in result.rollout["stage"].get("findings", [])}
+    detail = found.get("lost/traces/receiver otlp", "")
+    check(result.is_stopped and "max_request_body_size" in detail and detail.endswith("(changed: receiver otlp)"), f"{found}: {result}")
+
+
 def mistyped_path_stops(nodes):
     stops(nodes, "mistyped-path", "drops all logs of file worker.log")
 
@@ -64,7 +91,8 @@ def dropped_service_stops_where_it_runs(nodes):
     first = nodes.attempt(wide, "--soak 30s --later-soak 15s").rollout
     nodes.cli(f"assignments accept {nodes.assignment} --yes")
     second = nodes.ends("paused")
-    equal(sorted(it["pause"]["text"] for it in (first, second)), [f"drops all spans of service {name} for otlp_http" for name in ("payments", "worker")], "the stops")
+    equal(sorted(it["pause"]["text"] for it in (first, second)),
+          [f"drops all spans of service {name} for otlp_http (changed: processor filter)" for name in ("payments", "worker")], "the stops")
 
 
 def joined_stack_traces_pass_and_scaled_metrics_do_not(nodes):
@@ -115,7 +143,8 @@ def local_policy_forbids_the_comparison(nodes):
 
 @starts_first
 def test_findings_stop_a_harmful_edit_at_the_first_stage_without_a_sample(world):
-    harmful = [inverted_filter_stops_and_is_rolled_back, operator_that_drops_errors_stops_and_is_accepted, overwritten_service_name_stops]
+    harmful = [inverted_filter_stops_and_is_rolled_back, operator_that_drops_errors_stops_and_is_accepted, overwritten_service_name_stops,
+               low_request_size_limit_stops]
     harmless = [busy_collector_sheds_its_tap]
     if FULL:
         harmful += [mistyped_path_stops, dropped_service_stops_where_it_runs, joined_stack_traces_pass_and_scaled_metrics_do_not]
@@ -383,3 +412,5 @@ def test_findings_of_sixty_everyday_edits(world):
     missed = [name for name in edits.HARMFUL if not results[name].is_caught]
     stopped = [name for name in edits.HARMLESS if results[name].is_stopped]
     check(len(missed) <= 1 and len(stopped) <= 1, f"missed {missed}, stopped {stopped}")
+    findings = [(name, it["detail"]) for name, result in results.items() for it in result.rollout["stage"].get("findings", [])]
+    equal([it for it in findings if "(changed: " not in it[1]], [], "the findings that name no component")

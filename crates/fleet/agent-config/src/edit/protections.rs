@@ -15,6 +15,7 @@ use crate::sampling::{component_type, listed};
 /// The Collector's defaults.
 const RETRY_TIME: Duration = Duration::from_mins(5);
 const QUEUE_SIZE: u64 = 1000;
+const REQUESTS: &str = "requests";
 const MEMORY_LIMITER: &str = "memorylimiter";
 
 /// A boolean setting that protects data while it is on.
@@ -89,7 +90,7 @@ impl<'a> Settings<'a> {
     }
 
     fn queue_unit(self) -> &'a str {
-        self.text(&["sending_queue", "sizer"]).unwrap_or("requests")
+        self.text(&["sending_queue", "sizer"]).unwrap_or(REQUESTS)
     }
 
     fn has_write_ahead_log(self) -> bool {
@@ -114,8 +115,10 @@ fn weakened(section: &str, old: Settings<'_>, new: Settings<'_>) -> Vec<(String,
         let consequence = format!("retries for only {after:?}, so a longer outage loses data");
         found.push(("retry_on_failure.max_elapsed_time".to_owned(), consequence));
     }
+    // The default says nothing about a queue of items or bytes.
+    let has_other_unit = new.queue_unit() != REQUESTS && new.queue_unit() == old.queue_unit();
     if let (Some(before), Some(after)) = (old.queue_size(), new.queue_size())
-        && after < before.min(QUEUE_SIZE)
+        && (after < before.min(QUEUE_SIZE) || (has_other_unit && after <= before / 10))
     {
         let consequence =
             format!("queues only {after} {}, so a shorter outage loses data", name(new.queue_unit()));

@@ -208,6 +208,12 @@ fn a_removed_protection_is_named_and_a_tuned_one_is_not() {
         ("exporters", "a: {sending_queue: {block_on_overflow: true}}", "a: {}", "a no longer waits"),
         ("exporters", "a: {}", "a: {retry_on_failure: {max_elapsed_time: 10s}}", "a retries for only 10s"),
         ("exporters", "a: {}", "a: {sending_queue: {queue_size: 10}}", "a queues only 10 requests"),
+        (
+            "exporters",
+            "a: {sending_queue: {sizer: items, queue_size: 1000000}}",
+            "a: {sending_queue: {sizer: items, queue_size: 5000}}",
+            "a queues only 5000 items",
+        ),
         ("exporters", "a: {wal: {directory: /wal}}", "a: {}", "a no longer has a write-ahead log"),
         ("receivers", "a: {retry_on_failure: {enabled: true}}", "a: {}", "a no longer retries"),
         ("processors", "memory_limiter: {}", "batch: {}", "removes the memory limiter of logs"),

@@ -13,6 +13,7 @@ use tokio::time::Interval;
 
 use super::*;
 use crate::fleet::rollout_gates::poller;
+use crate::webhooks::alerts::{create_channel, requests};
 
 const ASSIGNMENT: &str = "/assignments/1";
 const SCRAPE_SECONDS: u64 = 6;
@@ -323,6 +324,19 @@ async fn a_finding_stops_the_first_stage_until_it_is_accepted() {
         let ended = fleet.until(|it| it["state"] != "rolling").await;
         assert!(ended["state"] == state && ended["stage"]["findings"][0]["accepted"] == accepts, "{ended}");
     }
+}
+
+#[tokio::test]
+async fn chat_hears_of_the_finding_and_the_changed_component() {
+    let mut fleet = Fleet::start("good").await;
+    let chat = create_channel(&fleet.operator, "all", "slack", json!({})).await;
+    fleet.roll_out_filter(2, "a third").await;
+    let sent = requests(&chat, 1).await;
+    let body = &sent[0].body;
+    assert!(
+        body.contains("gate stopped it: logs to") && body.contains("changed: connector forward"),
+        "{body}"
+    );
 }
 
 #[tokio::test]
