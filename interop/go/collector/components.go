@@ -55,7 +55,7 @@ func register[T component.Factory](errs *error, list ...T) (map[component.Type]T
 			delete(factories, name)
 			continue
 		}
-		modules[name] = "muster.invalid/interop v" + version
+		modules[name] = "muster.invalid/interop/" + factory.Type().String() + " v" + version
 	}
 	return factories, modules
 }

@@ -147,7 +147,15 @@ pub(super) async fn apply(work: &mut Work<'_>) -> Result<(), SyncError> {
         for ManifestAssignment { selector, layer, priority, batch_percent, strategy } in config.assignments {
             let config = if layer { format!("layer/{name}") } else { name.clone() };
             let selector = narrowed(api.caller.scope(), selector);
-            let desired = NewAssignment { config, revision, selector, priority, batch_percent, strategy };
+            let desired = NewAssignment {
+                config,
+                revision,
+                selector,
+                priority,
+                batch_percent,
+                configs: Vec::new(),
+                strategy,
+            };
             steps.push(work.attempts.configs.step(desired, &all, &mut unmatched, is_repeated));
         }
     }
@@ -289,7 +297,7 @@ async fn effects(
         limit: None,
         strategy: desired.strategy.clone(),
         with: others.collect(),
-        files: Vec::new(),
+        ..PreviewRequest::default()
     };
     let mut impact = preview(api, &request).await?;
     // Conflicts that the agents already run with have been accepted.
@@ -343,7 +351,7 @@ async fn roll_out(api: &LocalApi, step: &Step) -> Result<String, SyncError> {
     let (priority, batch_percent) = (desired.priority, desired.batch_percent);
     // The revision comes first, so that a higher priority does not hand the old one to more agents in the meantime.
     if step.needs_rollout {
-        let change = SetRevision { revision, batch_percent, strategy: strategy.clone() };
+        let change = SetRevision { revision, batch_percent, configs: Vec::new(), strategy: strategy.clone() };
         api.post::<Value>(&format!("{path}/revision"), &change).await?;
     }
     // A declaration belongs to one rollout, and not to the assignment.

@@ -4,6 +4,7 @@
 //! what undoes a first rollout. Pure, and bounded on untrusted input.
 
 pub mod bridge;
+pub mod build_check;
 pub mod check;
 pub mod collector;
 pub mod comparison;
@@ -27,6 +28,7 @@ pub mod notes;
 pub mod outline;
 pub mod own_metrics;
 pub mod records;
+pub mod renames;
 pub mod replay;
 pub mod restore;
 pub mod sampling;

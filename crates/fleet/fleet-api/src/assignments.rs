@@ -20,6 +20,7 @@ pub use self::staged::{
 use crate::components::MissingComponents;
 use crate::impact::{Impact, ImpactList};
 use crate::states;
+use crate::upgrades::{BuildCheck, CarriedConfig, PairedRevision};
 
 /// Query of `GET /assignments`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
@@ -111,6 +112,9 @@ pub struct Assignment {
     /// The secret whose next value it rolls out. Its layer is then Muster's own, and not to be edited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staged_secret: Option<String>,
+    /// If a package's rollout has carried one of its revisions: what its agents get with each build.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paired_revisions: Vec<PairedRevision>,
     /// For a package, the version of `revision`.
     #[serde(default)]
     #[schema(required)]
@@ -223,6 +227,9 @@ pub struct NewAssignment {
     /// 1 to 100. Default: 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_percent: Option<u32>,
+    /// For a package, the configurations that move with its build.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub configs: Vec<CarriedConfig>,
     /// For this rollout, and the default for later ones.
     #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
     pub strategy: RolloutStrategy,
@@ -256,6 +263,9 @@ pub struct SetRevision {
     /// for an older one that has run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_percent: Option<u32>,
+    /// For a package, the configurations that move with its build.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub configs: Vec<CarriedConfig>,
     /// For this rollout only.
     #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
     pub strategy: RolloutStrategy,
@@ -387,6 +397,13 @@ pub struct PreviewRequest {
     /// Plan these files as the next revision, without saving them. Conflicts with `revision` and `with`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<crate::configs::NewFile>,
+    /// For a package, the configurations that move with its build.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub configs: Vec<CarriedConfig>,
+    /// For a top-level package: one supervisor for each distinct configuration downloads the build and validates that
+    /// with it. Requires the operator role.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check_build: bool,
 }
 
 /// A rollout that starts together with the previewed one.
@@ -456,6 +473,9 @@ pub struct Preview {
     /// Connection settings that agents would keep against expectation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The answer to `check_build`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build_check: Option<BuildCheck>,
     /// What the rollout's gates would cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gates: Option<GateCoverage>,

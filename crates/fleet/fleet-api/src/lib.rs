@@ -23,6 +23,7 @@ pub mod strategy;
 pub mod telemetry;
 pub mod tokens;
 pub mod trust;
+pub mod upgrades;
 pub mod usage;
 pub mod views;
 

@@ -9,6 +9,7 @@ publish! {
     AssignmentState = fleet_model::AssignmentState::ALL,
     AttestationSource = fleet_model::states::AttestationSource::ALL,
     AttributeType = model::states::AttributeType::ALL,
+    BuildCheckState = fleet_model::assignment::pairing::BuildCheckState::ALL,
     ChangeKind = fleet_model::states::ChangeKind::ALL,
     ConfigState = fleet_model::ConfigState::ALL,
     ConnectionKind = [fleet_model::states::AssignmentKind::Opamp, fleet_model::states::AssignmentKind::Telemetry, fleet_model::states::AssignmentKind::Other],

@@ -27,6 +27,7 @@ mod rollout_control;
 mod samples;
 mod selection;
 pub mod tokens;
+mod upgrade;
 mod usage;
 pub mod views;
 

@@ -2,6 +2,7 @@
 //! agents.
 
 mod history;
+mod pairing;
 
 use std::collections::HashSet;
 
@@ -588,6 +589,10 @@ pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
         assignment.rollout_strategy.review.as_ref().filter(|review| !review.findings.is_empty())
     {
         json["findings"] = json!(fleet_api::strategy::findings(review));
+    }
+    if let Some(pairing) = assignment.active_pairing() {
+        let revisions: Vec<_> = pairing.pairs.iter().map(|pair| number(Some(pair.revision))).collect();
+        json["paired_revisions"] = json!(revisions);
     }
     if let Some(drop) = assignment.rollout_strategy.accepted_drop {
         json["accepted_drop"] = json!(drop.by_signal());

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
-use agent_config::sampling;
+use agent_config::{build_check, sampling};
 use bytes::Bytes;
 use fleet_api::commands::MAX_CUSTOM_DATA_BYTES;
 use fleet_model::remote_config::{
@@ -107,7 +107,7 @@ impl CustomMessages {
     pub(crate) fn received(&self, agent: &LiveAgent, message: wire::CustomMessage) {
         if matches!(
             message.capability.as_str(),
-            VALIDATE_CAPABILITY | OUTPUT_CAPABILITY | sampling::CAPABILITY
+            VALIDATE_CAPABILITY | OUTPUT_CAPABILITY | sampling::CAPABILITY | build_check::CAPABILITY
         ) {
             self.handle_response(agent, message);
         } else if agent.data().is_approved()

@@ -1,19 +1,20 @@
 //! Package downloads on the OpAMP port. Each offer carries a credential for its file, valid while that version is
-//! assigned. Enrolment tokens are not accepted, since an agent may hold one without being approved or selected.
+//! assigned. The check of a build has one that expires. Enrolment tokens are not accepted, since an agent may hold one
+//! without being approved or selected.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use fleet_plan::catalogue::{DOWNLOADS, is_authentic};
+use fleet_plan::catalogue::{DOWNLOADS, is_authentic, is_for_check};
 use http::request::Parts;
 use http::{Method, StatusCode, header};
 use http_body_util::BodyExt;
 use opamp_server::Server;
 use server_base::blobs::download;
 use server_base::blobs::files::FileBlobs;
-use server_base::error_chain;
+use server_base::{clock, error_chain};
 use tokio::time::Instant;
 
 use crate::configs::{Configs, Plan};
@@ -29,10 +30,10 @@ pub(crate) fn mount(server: &Server<Endpoint>, configs: Arc<Configs>, blobs: Fil
     let lag = if server.handler().peers.cluster.is_shared() { PLAN_LAG } else { Duration::ZERO };
     server.set_fallback(format!("{OPAMP_PATH}{DOWNLOADS}"), move |request| {
         let (configs, blobs) = (configs.clone(), blobs.clone());
-        let hash = authenticate(&configs.plan(), &request);
+        let access = authenticate(&configs.plan(), &request);
         async move {
-            let sha256 = match hash {
-                Some(hash) => wait_for(lag, || assigned_blob(&configs.plan(), &hash)).await,
+            let sha256 = match access {
+                Some((hash, purpose)) => wait_for(lag, || blob(&configs.plan(), &hash, purpose)).await,
                 None => None,
             };
             respond(&blobs, sha256, request).await.map(|body| body.map_err(io::Error::other).boxed_unsync())
@@ -40,16 +41,27 @@ pub(crate) fn mount(server: &Server<Endpoint>, configs: Arc<Configs>, blobs: Fil
     });
 }
 
-/// The requested package hash, if the request has its credential.
-fn authenticate(plan: &Plan, request: &Parts) -> Option<[u8; 32]> {
-    let hash = hex::decode(request.uri.path().rsplit('/').next()?).ok()?.try_into().ok()?;
-    let presented = request.headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    is_authentic(plan, &hash, presented).then_some(hash)
+/// What a credential was issued for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Install,
+    Check,
 }
 
-fn assigned_blob(plan: &Plan, hash: &[u8; 32]) -> Option<String> {
+/// The requested package hash, if the request has a credential for it.
+fn authenticate(plan: &Plan, request: &Parts) -> Option<([u8; 32], Purpose)> {
+    let hash = hex::decode(request.uri.path().rsplit('/').next()?).ok()?.try_into().ok()?;
+    let presented = request.headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    if is_authentic(plan, &hash, presented) {
+        return Some((hash, Purpose::Install));
+    }
+    is_for_check(plan, &hash, presented, clock::wall()).then_some((hash, Purpose::Check))
+}
+
+fn blob(plan: &Plan, hash: &[u8; 32], purpose: Purpose) -> Option<String> {
     let build = plan.catalogue.by_hash(hash)?;
-    plan.revision(build.row.revision).map(|_| build.row.file.sha256.clone())
+    let is_allowed = purpose == Purpose::Check || plan.revision(build.row.revision).is_some();
+    is_allowed.then(|| build.row.file.sha256.clone())
 }
 
 async fn wait_for<T>(limit: Duration, find: impl Fn() -> Option<T>) -> Option<T> {

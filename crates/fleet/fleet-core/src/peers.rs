@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 pub mod route {
     pub(crate) const BACKLOGS: &str = "/backlogs";
     pub(crate) const CATCH_UP: &str = "/catch-up";
+    pub(crate) const CHECK_BUILD: &str = "/check-build";
     pub const COUNT: &str = "/count";
     pub(crate) const COVERAGE: &str = "/coverage";
     pub(crate) const FLUSH: &str = "/flush";

@@ -1,5 +1,6 @@
 //! Computes which agents an assignment would reach, for previews and for sizing a new rollout.
 
+pub mod build_check;
 pub mod change;
 pub mod missing_components;
 pub(crate) mod render;

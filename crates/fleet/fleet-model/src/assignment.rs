@@ -165,14 +165,23 @@ impl Assignment {
         pairing.zip(revision).is_some_and(|(pairing, revision)| pairing.has(revision))
     }
 
-    /// This assignment with one more pair, which also closes its last rollout. `None` if that has left its agents on
-    /// different revisions, or with none.
+    /// The revision that its agents have; `None` if its last rollout has left them on different ones, or with none.
+    pub fn resting_revision(&self) -> Option<RevisionId> {
+        match self.state {
+            AssignmentState::Done => self.goal(),
+            AssignmentState::RolledBack => self.settled,
+            _ => None,
+        }
+    }
+
+    /// Whether no stage of a rollout to this revision is left.
+    pub fn is_done_with(&self, revision: RevisionId) -> bool {
+        self.state == AssignmentState::Done && self.settled == Some(revision)
+    }
+
+    /// This assignment with one more pair, which also closes its last rollout. `None` without a resting revision.
     pub fn with_pair(&self, pair: pairing::Pair, now: RunningTime) -> Option<Self> {
-        let settled = match self.state {
-            AssignmentState::Done => self.goal()?,
-            AssignmentState::RolledBack => self.settled?,
-            _ => return None,
-        };
+        let settled = self.resting_revision()?;
         let pairing = self.active_pairing().filter(|pairing| pairing.settled == settled).cloned();
         Some(Self {
             state: AssignmentState::Done,

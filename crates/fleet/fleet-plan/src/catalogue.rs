@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use fleet_store::{PackageRow, Store};
-use model::{RevisionId, Selector, TokenHash};
+use model::{RevisionId, Selector, TokenHash, WallTime};
 use opamp_proto::server::PackagesOffer;
 use opamp_proto::wire;
 use server_base::secrets::Sealer;
@@ -14,6 +14,8 @@ use store::StoreError;
 pub const ANY_PLATFORM: &str = "any";
 /// Path prefix for downloads, relative to the OpAMP endpoint.
 pub const DOWNLOADS: &str = "/packages/";
+/// How long the credential for a check is valid, in milliseconds.
+const CHECK_LIFETIME: i64 = 30 * 60 * 1000;
 
 /// Names from Go, Rust, Node.js and uname that agents report, and their spelling in the semantic conventions.
 const ALIASES: [(&str, &str); 7] = [
@@ -44,6 +46,21 @@ pub fn is_authentic(plan: &super::Plan, hash: &[u8; 32], presented: &str) -> boo
     TokenHash::of(presented) == TokenHash::of(&authorization(&plan.secrets.sealer, hash))
 }
 
+/// The Authorization header with which an agent downloads a build for a check, although it is not assigned.
+fn check_authorization(sealer: &Sealer, hash: &[u8; 32], expires: i64) -> String {
+    let signed = [&hash[..], &expires.to_be_bytes()[..]].concat();
+    format!("Bearer {}.{expires}", hex::encode(sealer.fingerprint("package-check", &signed)))
+}
+
+/// Whether a server issued this header for a check of the build, and it has not expired.
+pub fn is_for_check(plan: &super::Plan, hash: &[u8; 32], presented: &str, now: WallTime) -> bool {
+    let Some(expires) = presented.rsplit('.').next().and_then(|text| text.parse::<i64>().ok()) else {
+        return false;
+    };
+    let expected = check_authorization(&plan.secrets.sealer, hash, expires);
+    now.0 < expires && TokenHash::of(presented) == TokenHash::of(&expected)
+}
+
 /// One version of a package for one platform.
 pub struct Build {
     pub row: PackageRow,
@@ -66,6 +83,17 @@ impl Build {
         build.hash.copy_from_slice(&hash);
         build.authorization = authorization(sealer, &build.hash);
         build
+    }
+
+    /// The entry with which an agent downloads it for a check.
+    pub fn for_check(&self, endpoint: &str, sealer: &Sealer, now: WallTime) -> wire::PackageAvailable {
+        let value = check_authorization(sealer, &self.hash, now.0 + CHECK_LIFETIME);
+        let mut entry = self.available(endpoint, false);
+        if let Some(file) = &mut entry.file {
+            file.headers =
+                Some(wire::Headers { headers: vec![wire::Header { key: "Authorization".into(), value }] });
+        }
+        entry
     }
 
     /// Returns the offer entry for an agent that uses `endpoint`. The download credential is included only if

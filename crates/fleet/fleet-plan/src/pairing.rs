@@ -23,6 +23,11 @@ impl Plan {
         })
     }
 
+    /// Whether a change in a slot can change configurations.
+    pub fn shapes_configs(&self, slot: Slot) -> bool {
+        slot.is_config() || self.followers(slot).next().is_some()
+    }
+
     /// Whether a package's unfinished rollout, or its rollback, also moves the agents of a configuration.
     pub fn moves_together(&self, config: AssignmentId, package: AssignmentId) -> bool {
         let Some(package) = self.assignment(package) else { return false };

@@ -17,6 +17,7 @@ mod rollouts;
 pub(crate) mod scope;
 pub(super) mod strategy;
 mod targeting;
+mod upgrades;
 
 pub(crate) use assignments::find;
 pub(crate) use revisions::import_files;

@@ -2,6 +2,7 @@
 //! tried one at a time, so a failure always has one cause. A build and its configuration are one change.
 
 mod agent;
+mod build_check;
 mod comparing;
 mod custom;
 mod drain;
@@ -76,6 +77,7 @@ struct Driver {
     was_connected: bool,
     is_connected: bool,
     validator: mpsc::Sender<Desired>,
+    build_checker: mpsc::Sender<build_check::Job>,
     /// The Collector's own metrics.
     metrics: Option<watch::Receiver<Bytes>>,
 }
@@ -279,6 +281,7 @@ impl Driver {
     fn handle_custom_message(&mut self, message: wire::CustomMessage) {
         match message.capability.as_str() {
             VALIDATE_CAPABILITY => self.request_validation(message.data),
+            agent_config::build_check::CAPABILITY => self.request_build_check(&message.data),
             OUTPUT_CAPABILITY => self.send_output(&message.data),
             DRAIN_CAPABILITY => self.drain.confirm(message.data),
             PAIR_CAPABILITY => self.handle_pair_message(&message),

@@ -238,13 +238,15 @@ impl Settings {
 
     /// The supervisor's own custom capabilities.
     pub(crate) fn custom_capabilities(&self) -> Vec<String> {
-        let validates = self.capabilities.has(Bit::AcceptsRemoteConfig)
-            && match &self.mode {
-                Mode::Collector(mode) => mode.validate,
-                Mode::Generic(mode) => !mode.validate.is_empty(),
-            };
+        let can_validate = match &self.mode {
+            Mode::Collector(mode) => mode.validate,
+            Mode::Generic(mode) => !mode.validate.is_empty(),
+        };
+        let validates = can_validate && self.capabilities.has(Bit::AcceptsRemoteConfig);
+        let checks_builds = can_validate && self.capabilities.has(Bit::AcceptsPackages);
         let all = [
             (VALIDATE_CAPABILITY, validates),
+            (agent_config::build_check::CAPABILITY, checks_builds),
             (METRICS_CAPABILITY, self.relays_metrics()),
             (OUTPUT_CAPABILITY, self.reports_output()),
             (USAGE_CAPABILITY, self.relays_metrics()),

@@ -42,7 +42,7 @@ pub use opamp_proto::agent::{CommandLog, ConnectionState, CustomMessageError, Sa
 #[cfg(feature = "own-telemetry")]
 pub use opentelemetry;
 #[cfg(feature = "packages")]
-pub use packages::{InvalidPackageKey, Package, PackageHook, PackageLimits, Packages};
+pub use packages::{InvalidPackageKey, Package, PackageFetcher, PackageHook, PackageLimits, Packages};
 pub use storage::{FileStorage, MemoryStorage, Storage};
 #[cfg(feature = "own-telemetry")]
 pub use telemetry::{OwnTelemetry, TelemetryError};

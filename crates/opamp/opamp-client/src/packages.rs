@@ -3,6 +3,7 @@
 
 mod download;
 mod extract;
+mod fetch;
 mod space;
 mod store;
 mod verify;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use opamp_proto::wire::PackageType;
 
+pub use self::fetch::PackageFetcher;
 use crate::HookFuture;
 
 /// Where and how to install the packages that the server offers.
@@ -24,6 +26,7 @@ pub struct Packages {
     limits: PackageLimits,
     hook: Box<dyn PackageHook>,
     local: Vec<(String, String, Bytes)>,
+    routes: fetch::SharedRoutes,
 }
 
 /// Limits for each package.
@@ -118,6 +121,7 @@ impl Packages {
             limits: PackageLimits::default(),
             hook: Box::new(AcceptAll),
             local: Vec::new(),
+            routes: fetch::SharedRoutes::default(),
         }
     }
 
@@ -133,6 +137,11 @@ impl Packages {
     pub fn installed(&self) -> std::io::Result<Vec<Package>> {
         let store = store::Store(self.directory.clone());
         Ok(store.recover()?.iter().map(|(name, version)| store.package_dir(name).package(version)).collect())
+    }
+
+    /// A handle that gets packages without installing them, once the client has started. Set the limits first.
+    pub fn fetcher(&self) -> PackageFetcher {
+        PackageFetcher { keys: self.keys.clone(), limits: self.limits.clone(), routes: self.routes.clone() }
     }
 
     /// Replaces the default limits.

@@ -117,6 +117,7 @@ impl Group {
             selector: self.selector(),
             priority: Some(PRIORITY),
             batch_percent: Some(100),
+            configs: Vec::new(),
             strategy: RolloutStrategy { on_failure: Some("pause".to_owned()), ..RolloutStrategy::default() },
         };
         let id = client.create_assignment(&new).await?.id;
@@ -189,6 +190,6 @@ pub(super) async fn roll_out_bad_revision(
     if assignment.settled_revision == Some(revision) {
         return Err(DemoError::Settled(id));
     }
-    let rollout = SetRevision { revision, batch_percent: None, strategy: strategy() };
+    let rollout = SetRevision { revision, strategy: strategy(), ..SetRevision::default() };
     Ok(client.set_revision(&id, None, &rollout).await?)
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cli_base::args::{ConfirmFlags, Connection, Output};
+use fleet_api::upgrades::CarriedConfig;
 
 use super::assignments::RolloutOptions;
 use crate::complete::{Noun, names};
@@ -38,6 +39,8 @@ pub enum PackagesVerb {
         /// Version [default: the most recently created]
         version: Option<String>,
         #[command(flatten)]
+        upgrade: UpgradeArgs,
+        #[command(flatten)]
         options: RolloutOptions,
     },
     /// Delete an unassigned package or version from the server
@@ -52,6 +55,25 @@ pub enum PackagesVerb {
         #[command(flatten)]
         connection: Connection,
     },
+}
+
+/// The configurations that move with a build.
+#[derive(Debug, Clone, Default, Args)]
+pub struct UpgradeArgs {
+    /// Move a revision of this configuration with the build, by default its latest; repeatable
+    #[arg(long, value_name = "CONFIG[@REVISION]", value_parser = carried)]
+    pub(crate) with: Vec<CarriedConfig>,
+    /// Save revisions with the component renames that the build declares, and move them with it
+    #[arg(long)]
+    pub(crate) rename: bool,
+}
+
+fn carried(text: &str) -> Result<CarriedConfig, &'static str> {
+    let Some((name, number)) = text.rsplit_once('@') else {
+        return Ok(CarriedConfig { config: text.to_owned(), ..CarriedConfig::default() });
+    };
+    let revision: u32 = number.parse().map_err(|_| "use a name, or a name and a revision such as edge@4")?;
+    Ok(CarriedConfig { config: name.to_owned(), revision: Some(revision), ..CarriedConfig::default() })
 }
 
 /// `muster packages upload`.

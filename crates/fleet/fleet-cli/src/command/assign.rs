@@ -28,6 +28,7 @@ use super::selection::selector_text;
 use crate::args::assignments::{
     AssignmentsCreate, AssignmentsResume, AssignmentsSet, RolloutArgs, StrategyArgs, Target,
 };
+use crate::args::packages::UpgradeArgs;
 use crate::client;
 
 /// Maximum number of agents listed in a plan.
@@ -36,7 +37,28 @@ const MAX_LISTED_AGENTS: u32 = 10;
 const MAX_ATTEMPTS: usize = 5;
 
 async fn fetch_preview(client: &Client, preview_request: &PreviewRequest) -> Result<Preview, Failure> {
-    let preview = client.preview(preview_request).await?;
+    Ok(with_warnings(client.preview(preview_request).await?))
+}
+
+/// Plans a rollout, and for a package checks its build. Returns the lines about that too, which `--yes` prints at once.
+async fn fetch_checked(
+    client: &Client,
+    request: &mut PreviewRequest,
+    upgrade: Option<&UpgradeArgs>,
+    confirmation: ConfirmFlags,
+) -> Result<(Preview, String), Failure> {
+    let Some(upgrade) = upgrade.filter(|_| request.config.starts_with(PACKAGE_PREFIX)) else {
+        return Ok((fetch_preview(client, request).await?, String::new()));
+    };
+    let preview = with_warnings(super::upgrade::plan(client, request, upgrade).await?);
+    let text = super::upgrade::text(preview.build_check.as_ref(), &request.configs);
+    if confirmation.yes && !confirmation.dry_run {
+        text.lines().for_each(output::note);
+    }
+    Ok((preview, text))
+}
+
+fn with_warnings(preview: Preview) -> Preview {
     super::components::warn(&preview.missing_components);
     preview.warnings.iter().for_each(|warning| output::warning(&sanitize(warning)));
     if let Some(text) = selection::no_agents_warning(&preview) {
@@ -47,7 +69,7 @@ async fn fetch_preview(client: &Client, preview_request: &PreviewRequest) -> Res
     {
         output::warning("no connected agent matches the canary selector, so the rollout will pause");
     }
-    Ok(preview)
+    preview
 }
 
 /// A plan, with `heading` between its destructive effects and the affected agents.
@@ -80,7 +102,11 @@ fn label(versions: &[PackageVersion], revision: u32) -> String {
     version.map_or_else(|| format!("revision {revision}"), |version| format!("version {}", version.version))
 }
 
-pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(), Failure> {
+pub(super) async fn create(
+    args: AssignmentsCreate,
+    upgrade: &UpgradeArgs,
+    global: &Global,
+) -> Result<(), Failure> {
     let limit = rollout::wait_timeout(&args.waiting)?;
     let preview_request = preview_request_from_args(&args.target, MAX_LISTED_AGENTS)?;
     let client = client(&args.connection, global)?;
@@ -97,20 +123,21 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
         }
     };
     let revision = preview_request.revision.unwrap_or(latest);
-    let preview_request = PreviewRequest { revision: Some(revision), ..preview_request };
-    let preview = fetch_preview(&client, &preview_request).await?;
+    let mut preview_request = PreviewRequest { revision: Some(revision), ..preview_request };
+    let (preview, check) =
+        fetch_checked(&client, &mut preview_request, Some(upgrade), args.confirmation).await?;
     let selector_label = selector_text(&preview_request.selector);
     let heading = format!(
-        "Assign {} {} to {selector_label}.",
+        "{check}Assign {} {} to {selector_label}.",
         sanitize(&preview_request.config),
         label(&versions, revision)
     );
     if !confirm_plan(args.confirmation, args.output.format, &preview, &heading)? {
         return Ok(());
     }
-    let PreviewRequest { config, revision, selector, priority, batch_percent, strategy, .. } =
+    let PreviewRequest { config, revision, selector, priority, batch_percent, configs, strategy, .. } =
         preview_request;
-    let new = NewAssignment { config, revision, selector, priority, batch_percent, strategy };
+    let new = NewAssignment { config, revision, selector, priority, batch_percent, configs, strategy };
     let created = client.create_assignment(&new).await?;
     finish(&client, args.output.format, "created", created, limit).await
 }
@@ -199,6 +226,16 @@ pub(super) async fn set_revision(
     target: TargetRevision,
     global: &Global,
 ) -> Result<(), Failure> {
+    set_revision_with(args, target, &UpgradeArgs::default(), global).await
+}
+
+/// Like [`set_revision`], with the configurations that move with a package.
+pub(super) async fn set_revision_with(
+    args: RolloutArgs,
+    target: TargetRevision,
+    upgrade: &UpgradeArgs,
+    global: &Global,
+) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = rollout::wait_timeout(&args.waiting)?;
     let assignment = find(&client, &args.id).await?.value;
@@ -217,13 +254,16 @@ pub(super) async fn set_revision(
     let is_rollback = revision < assignment.revision;
     let strategy = args.strategy.request();
     let batch_percent = args.batch_percent;
-    let preview_request = PreviewRequest {
+    let mut request = PreviewRequest {
         revision: Some(revision),
         batch_percent,
         strategy,
         ..preview_request_for(&assignment)
     };
-    let preview = fetch_preview(&client, &preview_request).await?;
+    // No download may delay the way back.
+    let upgrade =
+        (args.confirmation.dry_run || matches!(target, TargetRevision::Number(_))).then_some(upgrade);
+    let (preview, check) = fetch_checked(&client, &mut request, upgrade, args.confirmation).await?;
     let subject = format!("rollout {} ({})", assignment.id, sanitize(&assignment.config));
     let from = preview.base_revision.unwrap_or(assignment.revision);
     let heading = if let TargetRevision::Current(accept_drop) = &target {
@@ -244,10 +284,10 @@ pub(super) async fn set_revision(
         let verb = if is_rollback { "Roll back" } else { "Bring" };
         format!("{verb} {subject} from revision {from} to {revision}.\n{}", format_diff(&diff))
     };
-    if !confirm_plan(args.confirmation, args.output.format, &preview, &(heading + "\n"))? {
+    if !confirm_plan(args.confirmation, args.output.format, &preview, &format!("{check}{heading}\n"))? {
         return Ok(());
     }
-    let strategy = preview_request.strategy;
+    let PreviewRequest { configs, strategy, .. } = request;
     // No `If-Match`: a running rollout changes the version with each batch, and a rollback must not wait.
     let changed = match target {
         // Only this route accepts drops.
@@ -262,9 +302,8 @@ pub(super) async fn set_revision(
             client.retry_assignment(&assignment.id, &retry).await?
         }
         _ => {
-            client
-                .set_revision(&assignment.id, None, &SetRevision { revision, batch_percent, strategy })
-                .await?
+            let change = SetRevision { revision, batch_percent, configs, strategy };
+            client.set_revision(&assignment.id, None, &change).await?
         }
     };
     let status_text = format!("is {}", changed.state);
@@ -343,7 +382,7 @@ fn preview_request_for(assignment: &Assignment) -> PreviewRequest {
         assignment: Some(assignment.id.clone()),
         limit: Some(MAX_LISTED_AGENTS),
         with: Vec::new(),
-        files: Vec::new(),
+        ..PreviewRequest::default()
     }
 }
 

@@ -35,7 +35,7 @@ pub fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure
         AssignmentsVerb::Show(args) => runtime.block_on(show(args, global)),
         AssignmentsVerb::Agents(args) => runtime.block_on(agents(args, global)),
         AssignmentsVerb::Preview(args) => runtime.block_on(preview(args, global)),
-        AssignmentsVerb::Create(args) => runtime.block_on(assign::create(args, global)),
+        AssignmentsVerb::Create(args) => runtime.block_on(assign::create(args, &Default::default(), global)),
         AssignmentsVerb::SetRevision(args) => runtime.block_on(assign::set_revision(
             args.rollout,
             TargetRevision::Number(args.revision),
@@ -279,7 +279,7 @@ pub(super) fn preview_request_from_args(target: &Target, limit: u32) -> Result<P
         limit: Some(limit),
         strategy: target.strategy.request(),
         with: Vec::new(),
-        files: Vec::new(),
+        ..PreviewRequest::default()
     })
 }
 

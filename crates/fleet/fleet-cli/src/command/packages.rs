@@ -44,10 +44,11 @@ async fn run(verb: PackagesVerb, global: &Global) -> Result<(), Failure> {
             )
         }
         PackagesVerb::Upload(args) => upload(args, global).await,
-        PackagesVerb::Rollout { name, version, options } => {
+        PackagesVerb::Rollout { name, version, upgrade, options } => {
             let package = client(&options.connection, global)?.package(&name).await?;
             let revision = revision(&package, version.as_deref())?;
-            resources::roll_out(format!("{PACKAGE_PREFIX}{name}"), revision, false, options, global).await
+            let resource = format!("{PACKAGE_PREFIX}{name}");
+            resources::roll_out_with(resource, revision, false, (options, &upgrade), global).await
         }
         PackagesVerb::Rm { name, version, confirmation, connection } => {
             let client = client(&connection, global)?;

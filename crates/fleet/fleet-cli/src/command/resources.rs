@@ -10,6 +10,7 @@ use super::assign::{self, TargetRevision};
 use super::{rollout, selection};
 use crate::args::assignments::{AssignmentsCreate, RolloutArgs, RolloutOptions, Target};
 use crate::args::labels::SelectorArgs;
+use crate::args::packages::UpgradeArgs;
 use crate::client;
 
 pub(super) async fn assignments(client: &Client, resource: &str) -> Result<Vec<Assignment>, Failure> {
@@ -38,6 +39,17 @@ pub(super) async fn roll_out(
     options: RolloutOptions,
     global: &Global,
 ) -> Result<(), Failure> {
+    roll_out_with(resource, revision, is_layer, (options, &UpgradeArgs::default()), global).await
+}
+
+/// Like [`roll_out`], with the configurations that move with a package.
+pub(super) async fn roll_out_with(
+    resource: String,
+    revision: u32,
+    is_layer: bool,
+    (options, upgrade): (RolloutOptions, &UpgradeArgs),
+    global: &Global,
+) -> Result<(), Failure> {
     let RolloutOptions {
         selector_args,
         priority,
@@ -63,6 +75,7 @@ pub(super) async fn roll_out(
         };
         return assign::create(
             AssignmentsCreate { target, confirmation, waiting, output, connection },
+            upgrade,
             global,
         )
         .await;
@@ -81,7 +94,7 @@ pub(super) async fn roll_out(
         output,
         connection,
     };
-    assign::set_revision(args, TargetRevision::Number(revision), global).await
+    assign::set_revision_with(args, TargetRevision::Number(revision), upgrade, global).await
 }
 
 /// The progress of each of the resource's assignments.

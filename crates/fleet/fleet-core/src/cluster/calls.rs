@@ -31,6 +31,12 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
                 Ok(Json(catch_up(&server, false).await?))
             }),
         )
+        .route(
+            route::CHECK_BUILD,
+            post(async |State(server): ServerState, Json(request)| {
+                Json(Configs::check_build_locally(&server, &request).await)
+            }),
+        )
         .route(route::COUNT, post(async |State(server): ServerState| Json(server.agents().len())))
         .route(
             route::COVERAGE,

@@ -50,6 +50,12 @@ pub enum Refusal {
         "agents cannot keep a layer without its rollout; remove it with --clear, which takes it off them"
     )]
     LayerInUse,
+    #[error(
+        "rollout {0} has not ended; finish it or roll it back before its configuration moves with a build"
+    )]
+    NotAtRest(AssignmentId),
+    #[error("this version is already rolled out; change the configuration with `muster configs rollout`")]
+    BuildRolledOut,
 }
 
 impl From<ChangeError> for ApiError {

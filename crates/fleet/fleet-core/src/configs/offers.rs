@@ -178,6 +178,11 @@ impl Configs {
         );
     }
 
+    /// The URL below which an agent downloads packages.
+    pub(crate) fn download_endpoint(&self, agent: &LiveAgent) -> String {
+        agent.principal().origin.endpoint(opamp_server::Transport::Http, self.offers.tls)
+    }
+
     /// The heartbeat interval that the agent was assigned and has applied. Zero switches heartbeats off.
     pub(crate) fn heartbeat_interval(&self, agent: &LiveAgent) -> Option<Duration> {
         let slot_status = self

@@ -1,9 +1,10 @@
-//! Requests to Muster's supervisors: validate a configuration, return the agent's recent output, or capture or replay
-//! a sample. Neither requests nor responses are logged, because both can hold secrets.
+//! Requests to Muster's supervisors: validate a configuration, check a build, return the agent's recent output, or
+//! capture or replay a sample. Neither requests nor responses are logged, because both can hold secrets.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
+use agent_config::build_check;
 use agent_config::sampling::wire::{MAX_RESPONSE_BYTES, PART, split};
 use bytes::Bytes;
 use fleet_model::remote_config::{OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
@@ -66,6 +67,19 @@ impl CustomMessages {
         let response = wire::RemoteConfigStatus::decode(response).ok()?;
         let is_valid = response.status() == RemoteConfigStatuses::Applied;
         Some(if is_valid { Ok(()) } else { Err(response.error_message) })
+    }
+
+    /// Returns the agent's check of a build, or `None` if no response arrives within `timeout`.
+    pub(crate) async fn check_build(
+        &self,
+        agent: &LiveAgent,
+        request: &build_check::Request,
+        timeout: Duration,
+    ) -> Result<Option<build_check::Response>, SendError> {
+        let body = request.encode_to_vec();
+        let messages = |id: Bytes| single(build_check::CAPABILITY, [&id[..], &body[..]].concat().into());
+        let response = self.request(agent, timeout, messages).await?;
+        Ok(response.and_then(|data| build_check::Response::decode(data.get(ID_BYTES..)?).ok()))
     }
 
     /// Returns the agent's recent output, or `None` if no response arrives within `timeout`.

@@ -9,15 +9,16 @@ use agent_config::outline::Outline;
 use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_store::agents::affected::{Affected, Scope};
 use fleet_store::outlines::Confirmed;
-use fleet_store::{Override, RevisionRow, StoredFile};
+use fleet_store::{AssignmentChange, Override, RevisionRow, StoredFile};
 use model::{AssignmentId, LabelChange, RevisionId, RunningTime};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
+use server_base::clock;
 use store::StoreError;
 
 use super::render::StoredAgent;
 use super::{Configs, Plan, Proposal, preview_query};
-use crate::configs::error::ChangeError;
+use crate::configs::error::{ChangeError, Refusal};
 use crate::opamp::Endpoint;
 use crate::peers::{Uid, route};
 
@@ -28,6 +29,8 @@ pub enum Change<'a> {
     Rollout(Proposal<'a>, &'a RevisionRow, &'a [(Proposal<'a>, &'a RevisionRow)]),
     /// A rollout of files that are not saved. It is only ever planned.
     Draft(Proposal<'a>, &'a Draft),
+    /// A rollout of a package's version, and the revisions that are to be paired with it.
+    Upgrade(Proposal<'a>, &'a RevisionRow, &'a [Carried]),
     /// A new selector or priority.
     Retarget(&'a Assignment, Proposal<'a>),
     Remove(&'a Assignment),
@@ -39,11 +42,18 @@ pub enum Change<'a> {
 }
 
 /// The revision that saving some files would create.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Draft {
     pub config: String,
     pub row: RevisionRow,
     pub files: Vec<StoredFile>,
+}
+
+/// A revision, which need not be saved, that an assignment's agents get together with a build.
+#[derive(Debug)]
+pub struct Carried {
+    pub assignment: AssignmentId,
+    pub draft: Draft,
 }
 
 impl std::fmt::Debug for Change<'_> {
@@ -83,13 +93,53 @@ pub struct Survey {
 }
 
 /// Returns the set of agents that an assignment controls.
-fn controlled(plan: &Plan, proposal: Proposal<'_>) -> Scope {
+pub(super) fn controlled(plan: &Plan, proposal: Proposal<'_>) -> Scope {
     let query = preview_query(plan, proposal, RevisionId(0), 0);
     let higher_priority = query.higher_priority.into_iter().map(|(_, selector)| selector).collect();
     Scope::Assignment { selector: query.selector, higher_priority }
 }
 
+/// The assignment `id`, with `revision` paired to the build that a package's rollout is about to release.
+pub(crate) fn paired(
+    plan: &Plan,
+    (package, build): (Proposal<'_>, RevisionId),
+    (id, revision): (AssignmentId, RevisionId),
+) -> Result<Assignment, ChangeError> {
+    let assignment = plan.assignment(id).ok_or(ChangeError::Unknown(id))?;
+    let Slot::Package(resource) = package.slot else { return Err(ChangeError::State(Refusal::NoRollout)) };
+    // All its agents would get the revision at once, with no gate.
+    if package.id.and_then(|id| plan.assignment(id)).is_some_and(|one| one.is_done_with(build)) {
+        return Err(ChangeError::State(Refusal::BuildRolledOut));
+    }
+    let pair = plan.new_pair((resource, package.id), build, revision);
+    assignment.with_pair(pair, clock::now()).ok_or(ChangeError::State(Refusal::NotAtRest(id)))
+}
+
+/// Changes a plan to what it is once a package's rollout has finished.
+fn upgrade(
+    plan: &mut Plan,
+    proposal: Proposal<'_>,
+    version: &RevisionRow,
+    carried: &[Carried],
+) -> Result<Subject, ChangeError> {
+    for Carried { assignment, draft } in carried {
+        plan.add_revision(draft.config.clone(), draft.row.clone(), draft.files.clone())?;
+        let updated = paired(plan, (proposal, version.id), (*assignment, draft.row.id))?;
+        plan.apply(&AssignmentChange { settle: true, ..AssignmentChange::of(updated.clone()) }, updated);
+    }
+    let settled = proposal.settled(version.config, version.id);
+    plan.remove(settled.id);
+    plan.put(settled);
+    Ok(Subject::Other)
+}
+
 impl Configs {
+    /// The plan as a change would leave it. It is for reading only.
+    pub async fn plan_after(&self, change: Change<'_>) -> Result<Plan, ChangeError> {
+        let before = self.plan();
+        Ok(self.after(&before, change).await?.map_or_else(|| Plan::clone(&before), |(after, _)| after))
+    }
+
     /// Surveys a change for the agents in a scope; `None` if it concerns no configuration.
     pub async fn survey(
         &self,
@@ -170,12 +220,16 @@ impl Configs {
                 return Box::pin(self.after(&after, Change::Rollout(proposal, row, &[]))).await;
             }
             Change::Rollout(Proposal { slot, .. }, ..) | Change::Retarget(_, Proposal { slot, .. })
-                if !slot.is_config() =>
+                if !before.shapes_configs(slot) =>
             {
                 return Ok(None);
             }
-            Change::Remove(it) | Change::Clear(it) if !it.slot.is_config() => return Ok(None),
+            Change::Remove(it) | Change::Clear(it) if !before.shapes_configs(it.slot) => return Ok(None),
             Change::Clear(it) if before.withdrawn.contains(&it.id) => return Ok(None),
+            Change::Upgrade(proposal, version, carried) => upgrade(&mut after, proposal, version, carried)?,
+            Change::Rollout(proposal, row, _) if !proposal.slot.is_config() => {
+                upgrade(&mut after, proposal, row, &[])?
+            }
             Change::Rollout(proposal, row, others) => {
                 for (new_id, (proposal, row)) in
                     (i64::MAX - 1000..).zip([(proposal, row)].iter().chain(others))
@@ -232,7 +286,9 @@ impl Configs {
     /// The agents whose configuration a change may alter, connected ones first.
     async fn concerned_agents(&self, plan: &Plan, change: Change<'_>) -> Result<Vec<Affected>, StoreError> {
         let scopes = match change {
-            Change::Rollout(proposal, ..) | Change::Draft(proposal, _) => vec![controlled(plan, proposal)],
+            Change::Rollout(proposal, ..) | Change::Upgrade(proposal, ..) | Change::Draft(proposal, _) => {
+                vec![controlled(plan, proposal)]
+            }
             Change::Retarget(it, proposal) => vec![controlled(plan, proposal), controlled(plan, it.into())],
             Change::Remove(it) | Change::Clear(it) => vec![controlled(plan, it.into())],
             Change::Labels(..) | Change::Secret(..) if plan.is_empty() => Vec::new(),

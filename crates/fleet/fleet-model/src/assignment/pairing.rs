@@ -4,6 +4,19 @@
 use model::{AssignmentId, ConfigId, RevisionId};
 use serde::{Deserialize, Serialize};
 
+states! {
+    /// What a supervisor says about a configuration with a build that it has not installed.
+    pub enum BuildCheckState {
+        Valid = "valid",
+        Invalid = "invalid",
+        /// The supervisor could not download, verify or unpack the build.
+        NotInstallable = "not installable",
+        Pending = "pending",
+        /// No supervisor could be asked, or none answered.
+        Unchecked = "unchecked",
+    }
+}
+
 /// A version of a package, and the assignment that gives it to an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenBuild {

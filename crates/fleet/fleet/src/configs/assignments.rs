@@ -28,6 +28,7 @@ use server_base::http::version::{IfMatch, WithEtag};
 use store::Expected;
 
 use super::revisions::config_not_found as unknown_config;
+use super::upgrades::Upgrade;
 use super::{config_json, policy, strategy};
 use crate::context::Context;
 use crate::plans::ChangePlan;
@@ -80,8 +81,15 @@ pub(super) async fn create(
     Body(new): Body<NewAssignment>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let NewAssignment { config, revision, selector: text, priority, batch_percent, strategy: requested } =
-        new;
+    let NewAssignment {
+        config,
+        revision,
+        selector: text,
+        priority,
+        batch_percent,
+        configs,
+        strategy: requested,
+    } = new;
     let parsed_strategy = strategy::parse(requested)?;
     let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
     let (priority, batch_percent) = (priority.unwrap_or(0), percent(batch_percent)?);
@@ -90,6 +98,8 @@ pub(super) async fn create(
     let details = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
         "strategy": fleet_api::strategy::with_defaults(&parsed_strategy.for_new_rollout(), batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
+    let proposal = Proposal { id: None, slot, selector: &selector, priority };
+    Upgrade { context: &context, caller: &caller, proposal, version: &row }.carry(&configs).await?;
     let rollout = NewRollout {
         config: row.config,
         slot,
@@ -118,8 +128,16 @@ pub(super) async fn start(
     rollout.strategy = expecting(&planned, rollout.strategy, policy::on_findings(context).await?);
     let entry = caller.entry("assignment.create", "assignment").with(None, Some(details));
     let created = context.configs.assign(&context.server, rollout, entry).await?;
-    let effects = context.confirm(caller, planned, Some((created.id, row.id))).await?;
+    let effects = context.confirm(caller, planned, confirmed_rollout(&created, row)).await?;
     Ok((created, effects))
+}
+
+/// What a rollout's effects are confirmed for. Those of a package come from paired revisions, and hold for each agent.
+fn confirmed_rollout(
+    assignment: &Assignment,
+    row: &RevisionRow,
+) -> Option<(AssignmentId, model::RevisionId)> {
+    assignment.slot.is_config().then_some((assignment.id, row.id))
 }
 
 /// Shows an assignment and its rollout progress.
@@ -187,12 +205,18 @@ pub(super) async fn set_revision(
     caller: Caller,
     PathParam(id): PathParam,
     version: IfMatch,
-    Body(SetRevision { revision, batch_percent, strategy: requested }): Body<SetRevision>,
+    Body(SetRevision { revision, batch_percent, configs, strategy: requested }): Body<SetRevision>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let plan = context.configs.plan();
     let found = find(&plan, &id)?;
     let requested = (percent(batch_percent)?, strategy::parse(requested)?);
+    if !configs.is_empty()
+        && let Some((row, _)) = context.store.revision(found.config, revision).await?
+    {
+        let upgrade = Upgrade { context: &context, caller: &caller, proposal: found.into(), version: &row };
+        upgrade.carry(&configs).await?;
+    }
     roll_out(&context, &caller, (found, version), revision, requested).await
 }
 
@@ -273,7 +297,8 @@ async fn roll_out(
     let on_findings = if is_revert { OnFindings::Report } else { policy::on_findings(context).await? };
     let batch = (percent, expecting(&planned, strategy, on_findings));
     let changed = context.configs.set_revision(&context.server, id, version.0, row.id, batch, entry).await?;
-    respond_with(context, changed, context.confirm(caller, planned, Some((id, row.id))).await?).await
+    respond_with(context, changed, context.confirm(caller, planned, confirmed_rollout(found, &row)).await?)
+        .await
 }
 
 /// Whether a revision is a rollback, or has the files of the rollback target, as after `git revert`.

@@ -204,7 +204,8 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
         |id: Option<model::RevisionId>| id.and_then(|id| plan.revision(id)).map(|loaded| loaded.number);
     let loaded = one.goal().and_then(|id| plan.revision(id));
     let has_applied = |count: &&AssignmentCount| {
-        (count.assignment, count.revision) == (one.id, one.goal())
+        count.assignment == one.id
+            && (count.revision == one.goal() || one.is_paired_to(count.revision))
             && matches!(count.state, ConfigState::InSync | ConfigState::Drifted)
     };
     AssignmentJson {
@@ -232,6 +233,7 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
         kind: one.slot.kind().to_owned(),
         layer: one.slot.is_layer(),
         staged_secret: plan.staged_by(one).map(str::to_owned),
+        paired_revisions: super::upgrades::paired_revisions(plan, one),
         version: loaded.and_then(|loaded| loaded.version()),
         unhealthy: counts.iter().filter(has_applied).map(|count| count.unhealthy).sum(),
         rollout_batch_percent: Some(one.rollout_percent.into()),
@@ -261,7 +263,8 @@ fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) 
         if !count.connected {
             offline = offline.saturating_sub(agents);
         }
-        if count.revision != goal {
+        let is_paired = !is_clearing && one.is_paired_to(count.revision);
+        if count.revision != goal && !is_paired {
             match count.connected {
                 true => progress.waiting += agents,
                 false => progress.offline += agents,

@@ -13,13 +13,14 @@ use fleet_model::assignment::{DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_model::states::PreviewEffect;
 use fleet_model::{Assignment, ConfigState, ConnectionState, Slot};
 use fleet_plan::Plan;
-use fleet_store::{AgentQuery, PreviewOutcome, RevisionRow};
+use fleet_store::{AgentQuery, AssignmentPreview, PreviewOutcome, RevisionRow};
 use model::Selector;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{LargeBody, Parameters, PathParam};
 
 use super::assignments::{find, percent, revision_of, selector};
+use super::upgrades::Upgrade;
 use super::{drafts, strategy};
 use crate::context::Context;
 use crate::plans::{ChangePlan, Refused};
@@ -96,6 +97,7 @@ pub(super) async fn preview(
 ) -> Result<Json<Preview>, ApiError> {
     let PreviewRequest { config, revision, priority, batch_percent, assignment, limit, with, files, .. } =
         request;
+    let started = tokio::time::Instant::now();
     let is_draft = !files.is_empty();
     if is_draft && (revision.is_some() || !with.is_empty()) {
         return Err(ApiError::unprocessable(
@@ -122,22 +124,16 @@ pub(super) async fn preview(
     crate::context::check_selector(&caller, &selector)?;
     let proposal = Proposal { id: existing.map(|one| one.id), slot, selector: &selector, priority };
     let mut found = context.configs.preview(proposal, row.id, limit).await?;
+    let upgrade = Upgrade { context: &context, caller: &caller, proposal, version: row };
+    let carried = upgrade.resolve(&request.configs).await?;
     let ChangePlan { impact, refused, .. } = match is_draft {
         true => context.plan_change(&caller, Change::Draft(proposal, &draft), limit).await?,
+        false if !carried.is_empty() => {
+            context.plan_change(&caller, Change::Upgrade(proposal, row, &carried), limit).await?
+        }
         false => plan_rollout(&context, &caller, (existing, proposal, row), with, limit).await?,
     };
-    let placements = context.store.slot_placements(slot, refused.keys().copied().collect()).await?;
-    for (agent, _) in refused.values() {
-        let count = match agent.connected {
-            _ if placements.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => {
-                &mut found.already_applied
-            }
-            true => &mut found.would_apply,
-            false => &mut found.offline,
-        };
-        *count = count.saturating_sub(1);
-        found.not_configurable += 1;
-    }
+    count_refused(&context, (slot, row), &refused, &mut found).await?;
     let canaries = count_canaries(&context, &caller, proposal, row, &effective_strategy).await?;
     let stages = effective_strategy.stage_sizes(percent, found.would_apply, canaries);
     let missing_components =
@@ -145,7 +141,8 @@ pub(super) async fn preview(
     let (coverage, effects) = context.configs.coverage(&context.server, proposal, row.id, draft.files).await;
     let base = super::base::find(&context, &plan, existing, slot, &selector, row).await?;
     let leaving = leaving(&context, existing, proposal, limit).await?;
-    Ok(Json(Preview {
+    let mut preview = Preview {
+        build_check: None,
         base_revision: base.revision,
         warnings: base.warnings,
         matched: found.matched,
@@ -164,7 +161,34 @@ pub(super) async fn preview(
         missing_components,
         stages,
         strategy: fleet_api::strategy::with_defaults(&effective_strategy, percent),
-    }))
+    };
+    upgrade.note_configs(&mut preview);
+    if request.check_build {
+        upgrade.add_check(&mut preview, (&request.configs, &carried), started).await?;
+    }
+    Ok(Json(preview))
+}
+
+/// Counts the agents whose offer would be withheld as not configurable.
+async fn count_refused(
+    context: &Context,
+    (slot, row): (Slot, &RevisionRow),
+    refused: &Refused,
+    found: &mut AssignmentPreview,
+) -> Result<(), ApiError> {
+    let placements = context.store.slot_placements(slot, refused.keys().copied().collect()).await?;
+    for (agent, _) in refused.values() {
+        let count = match agent.connected {
+            _ if placements.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => {
+                &mut found.already_applied
+            }
+            true => &mut found.would_apply,
+            false => &mut found.offline,
+        };
+        *count = count.saturating_sub(1);
+        found.not_configurable += 1;
+    }
+    Ok(())
 }
 
 /// The agents that an assignment would lose by a new selector or priority.

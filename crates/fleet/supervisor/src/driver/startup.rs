@@ -41,6 +41,7 @@ pub(super) async fn start(
     let _ = std::fs::remove_dir_all(directory.join(super::sampling::DIRECTORY));
     let (sender, offers) = mpsc::unbounded_channel();
     let packages = uplink::packages(settings, directory, &Jobs(sender.clone()))?;
+    let fetcher = packages.as_ref().map(Packages::fetcher);
     let out_of_memory = oom::take_note(directory);
     let (desired, LastOffer { interrupted, error, pairing }) =
         restore(&launcher, takeover, packages.as_ref(), out_of_memory.as_ref())?;
@@ -85,6 +86,7 @@ pub(super) async fn start(
         started_at: Instant::now(),
         telemetry: own_telemetry.map(|own_telemetry| Telemetry::new(&own_telemetry)),
         validator: super::custom::validator(launcher.clone(), client.clone()),
+        build_checker: super::build_check::checker(launcher.clone(), client.clone(), fetcher),
         metrics: launcher.link.as_ref().map(|link| link.metrics.clone()),
         usage: super::usage::Usage::new(&launcher, meter),
         launcher,

@@ -41,6 +41,7 @@ impl Worker {
         results: mpsc::Sender<Request>,
         may_retry: Arc<AtomicBool>,
     ) -> Result<Self, String> {
+        let _ = options.routes.set(routes.clone());
         let (store, mut sync) = (Store(options.directory.clone()), PackageSync::default());
         let installed =
             store.recover().map_err(|error| format!("package directory {}: {error}", store.0.display()))?;
