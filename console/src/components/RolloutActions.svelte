@@ -3,7 +3,7 @@
   import { Answer } from '../lib/answer.svelte';
   import { type Assignment, type Version } from '../lib/api';
   import { kindOf, revisionName, type RevisionChoice } from '../lib/assignable';
-  import { allows, assignments, rollCommand, setCommand } from '../lib/assignments';
+  import { allows, assignments, rollCommand, setCommand, upgradeCommand, type CarriedConfig } from '../lib/assignments';
   import { batchWords, isStaged, selectorWords } from '../lib/rollout-words';
   import { configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
@@ -11,6 +11,7 @@
   import { formOf, formProblem, strategyOf } from '../lib/strategy';
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
+  import BuildCheck from './BuildCheck.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Menu from './Menu.svelte';
   import Notice from './Notice.svelte';
@@ -44,6 +45,7 @@
   let clear = $state(false);
   let change = $state({ selector: '', priority: 0, percent: 10 });
   let version: Version;
+  let configs = $state.raw<CarriedConfig[]>([]);
   let form = $state(formOf({}));
   const strategy = $derived(asking === 'back' || formProblem(form) ? undefined : strategyOf(form, assignment.strategy));
   /** Sent even if unchanged, because a batch size alone would replace the stored stages. */
@@ -79,6 +81,7 @@
     change = { selector: assignment.selector, priority: assignment.priority, percent: (['rolling', 'paused'].includes(assignment.state) ? assignment.rollout_batch_percent : null) ?? assignment.batch_percent };
     form = formOf(assignment.strategy ?? {});
     version = assignment.etag;
+    configs = [];
     asking = question;
   }
 
@@ -96,7 +99,12 @@
     await assignments.resume(assignment.id, etag).finally(ondone);
   }
   async function rollOut(): Promise<void> {
-    await assignments.roll(assignment.id, to, percent, asking === 'roll' ? { ...strategy, stages } : undefined).finally(ondone);
+    await assignments.roll(assignment.id, to, percent, asking === 'roll' ? { ...strategy, stages } : undefined, configs.length > 0 ? configs : undefined).finally(ondone);
+  }
+  function rollOutCommand(): string {
+    const chosen = { ...strategy, stages };
+    if (configs.length === 0) return rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent, chosen);
+    return upgradeCommand({ ...assignment, batch_percent: percent, strategy: chosen, configs }, revisions.find((one) => one.number === to)?.version ?? '');
   }
   async function save(): Promise<void> {
     await assignments.change(assignment.id, { selector: change.selector.trim(), priority: change.priority, batch_percent: change.percent, strategy }, version).finally(ondone);
@@ -111,8 +119,8 @@
   }
   /** A failure does not block the action. */
   const preview = new Answer(
-    () => (asking === 'roll' || asking === 'back' ? { revision: to, telemetry_gate: form.telemetry_gate === 'true' } : null),
-    ({ revision, telemetry_gate }) => assignments.preview({ ...assignment, config: qualified, revision, strategy: { ...assignment.strategy, telemetry_gate } }, assignment.id),
+    () => (asking === 'roll' || asking === 'back' ? { revision: to, configs, telemetry_gate: form.telemetry_gate === 'true' } : null),
+    ({ revision, configs: carried, telemetry_gate }) => assignments.preview({ ...assignment, config: qualified, revision, configs: carried, strategy: { ...assignment.strategy, telemetry_gate } }, assignment.id),
   );
   const retargeted = new Answer(newTarget, (target) => assignments.preview({ ...assignment, config: qualified, ...target }, assignment.id));
 
@@ -182,7 +190,8 @@
   </ConfirmDialog>
 {:else if asking === 'roll' || asking === 'back'}
   {@const dismisses = asking === 'back' && to === former && allows(assignment, 'dismiss')}
-  <ConfirmDialog title={dismisses ? `Dismiss the failure and keep ${named(to)}?` : asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action={dismisses ? 'Dismiss' : `${asking === 'back' ? 'Roll back' : 'Roll out to'} ${count(p.eligible, 'agent')}`} danger={asking === 'back'} why={badPercent ?? formProblem(form)} planning={asking === 'roll' ? preview : null} command={dismisses ? `muster rollouts dismiss ${id}` : rollCommand(asking === 'back' ? 'rollback' : 'set-revision', assignment.id, to, percent, { ...strategy, stages })} act={rollOut} onclose={close}>
+  <ConfirmDialog title={dismisses ? `Dismiss the failure and keep ${named(to)}?` : asking === 'back' ? `Roll back to ${named(to)}?` : 'Roll out another revision?'} action={dismisses ? 'Dismiss' : `${asking === 'back' ? 'Roll back' : 'Roll out to'} ${count(p.eligible, 'agent')}`} danger={asking === 'back'} why={badPercent ?? formProblem(form)} planning={asking === 'roll' ? preview : null} command={dismisses ? `muster rollouts dismiss ${id}` : rollOutCommand()} act={rollOut} onclose={close}>
+    {#if asking === 'roll' && assignment.kind === 'package'}<BuildCheck plan={{ ...assignment, revision: to }} assignment={assignment.id} onchange={(chosen) => (configs = chosen)} />{/if}
     {#if preview.value}
       {@const { impact, warnings, base_revision: base, missing_components, gates } = preview.value}
       <Impact {impact} />

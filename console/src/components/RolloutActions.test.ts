@@ -26,7 +26,7 @@ test('rolling back names revision and reach, and goes all at once', async () => 
   await fireEvent.click(getByRole('button', { name: 'Roll back to revision 2' }));
   getByText(/38 agents will receive revision 2, all at once/);
   await fireEvent.submit(getByRole('button', { name: 'Roll back 38 agents', hidden: true }).closest('form')!);
-  await vi.waitFor(() => expect(roll).toHaveBeenCalledWith('7', 2, 100, undefined));
+  await vi.waitFor(() => expect(roll).toHaveBeenCalledWith('7', 2, 100, undefined, undefined));
 });
 
 test('a rollback goes only to a revision that the assignment has rolled out', async () => {

@@ -8,6 +8,7 @@ import { strategyFlags } from './strategy';
 /** What is to be assigned; a plan becomes an assignment when it is sent. */
 export type Plan = Schema['NewAssignment'] & { revision: number | null; priority: number; batch_percent: number };
 
+export type CarriedConfig = Schema['CarriedConfig'];
 export type PreviewAgent = Schema['PreviewAgent'];
 export type Impact = Schema['Impact'];
 export type Preview = Schema['Preview'];
@@ -49,7 +50,7 @@ export function nextRolloutHref(config: string, revision: number, rollouts: Assi
 }
 
 const path = (id: string): string => `/assignments/${encodeURIComponent(id)}`;
-const body = ({ config, revision, selector, priority, batch_percent, strategy }: Plan) => ({ config, ...(revision === null ? {} : { revision }), selector, priority, batch_percent, strategy });
+const body = ({ config, revision, selector, priority, batch_percent, strategy, configs }: Plan) => ({ config, ...(revision === null ? {} : { revision }), selector, priority, batch_percent, strategy, ...(configs?.length ? { configs } : {}) });
 
 export const assignments = {
   list: (filter: Record<string, string>): Promise<Schema['AssignmentPage']> => api.get(`/assignments?${new URLSearchParams(filter)}`),
@@ -57,13 +58,16 @@ export const assignments = {
   create: (plan: Plan): Promise<Tagged<Assignment>> => api.write('POST', '/assignments', body(plan)),
   preview: async (plan: Plan, assignment: string | null = null): Promise<Preview> =>
     (await api.write<Preview>('POST', '/assignments/preview', { ...body(plan), ...(assignment ? { assignment } : {}) })).value,
+  /** Null for an add-on, and for a viewer. */
+  checkBuild: async (plan: Plan, assignment: string | null): Promise<Schema['BuildCheck'] | null> =>
+    (await api.write<Preview>('POST', '/assignments/preview', { ...body(plan), check_build: true, ...(assignment ? { assignment } : {}) })).value.build_check ?? null,
   previewPin: async (uid: string, config: string, revision: number): Promise<Impact> =>
     (await api.write<Impact>('POST', `/agents/${encodeURIComponent(uid)}/config/preview`, { config, revision })).value,
   agents: (id: string, state: string): Promise<Schema['AssignedPage']> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),
   ofAgent: (uid: string): Promise<Schema['AgentAssignmentList']> => api.get(`/agents/${encodeURIComponent(uid)}/assignments`),
   change: (id: string, change: Partial<Pick<Plan, 'selector' | 'priority' | 'batch_percent' | 'strategy'>>, etag: Version): Promise<Tagged<Assignment>> => api.write('PATCH', path(id), change, etag),
   // A rollout that moves changes its version with each batch: what stops it or turns it round must not be refused for that.
-  roll: (id: string, revision: number, batchPercent: number, strategy?: Strategy): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent, strategy }),
+  roll: (id: string, revision: number, batchPercent: number, strategy?: Strategy, configs?: CarriedConfig[]): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/revision`, { revision, batch_percent: batchPercent, strategy, configs }),
   approve: (id: string): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/approve`),
   stop: (id: string, verb: 'pause' | 'abort', reason: string): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/${verb}`, reason ? { reason } : {}),
   /** Forgives the faults that were seen, so only those: with another version there may be more. */
@@ -75,6 +79,17 @@ export const assignments = {
 /** The command that rolls a revision out, or goes back to one. */
 export function rollCommand(verb: 'set-revision' | 'rollback', id: string, revision: number, batchPercent: number, strategy?: Strategy): string {
   return `muster rollouts ${verb} ${shellQuote(id)} ${revision}${strategy?.stages?.length ? '' : ` --batch-percent ${batchPercent}`}${strategyFlags(strategy)}`;
+}
+
+/** The command that rolls a package's version out together with configurations. */
+export function upgradeCommand(plan: Plan, version: string): string {
+  const configs = plan.configs ?? [];
+  const words = [`muster packages rollout ${shellQuote(plan.config.replace(/^package\//, ''))} ${shellQuote(version)}`, selectorFlag(plan.selector)];
+  if (plan.priority !== 0) words.push(`--priority=${plan.priority}`);
+  words.push(...configs.filter(({ renames }) => !renames?.length).map(({ config }) => `--with ${shellQuote(config)}`));
+  if (configs.some(({ renames }) => renames?.length)) words.push('--rename');
+  if (!plan.strategy?.stages?.length) words.push(`--batch-percent ${plan.batch_percent}`);
+  return words.join(' ') + strategyFlags(plan.strategy);
 }
 
 /** The command that changes whom an assignment reaches, and in which steps. */

@@ -46,7 +46,7 @@ const DONE: Record<string, string> = {
   'agent.forget': 'forgot', 'agent.label': 'labelled', 'agent.pin': 'pinned', 'agent.preview': 'previewed a draft on', 'agent.sample': 'sampled',
   'agent.sample_delete': 'deleted a sample of', 'agent.sample_update': 'changed a sample of', 'agent.unpin': 'unpinned', 'api-token.create': 'created', 'api-token.revoke': 'revoked',
   'assignment.abort': 'aborted', 'assignment.change': 'changed', 'assignment.clear': 'started clearing', 'assignment.cleared': 'cleared', 'assignment.create': 'created',
-  'assignment.delete': 'deleted', 'assignment.done': 'finished', 'assignment.pause': 'paused', 'assignment.release': 'released a batch of', 'assignment.resume': 'resumed',
+  'assignment.delete': 'deleted', 'assignment.done': 'finished', 'assignment.pair': 'paired a build with a revision of', 'assignment.pause': 'paused', 'assignment.release': 'released a batch of', 'assignment.resume': 'resumed',
   'assignment.set-revision': 'set the revision of', 'config.create': 'created', 'config.delete': 'deleted', 'config.describe': 'described', 'config.import': 'imported',
   'config.validate': 'validated a draft on', 'config.revise': 'saved a revision of', 'deployment.abort': 'aborted', 'deployment.done': 'finished', 'deployment.fail': 'started rolling back', 'deployment.rolled-back': 'rolled back', 'host.change': 'changed', 'host.join': 'registered', 'host.remove': 'removed', 'join-token.create': 'created',
   'join-token.revoke': 'revoked', 'label.change': 'changed the labels of', 'project.adopt': 'adopted', 'project.deploy': 'deployed', 'project.remove': 'removed', 'registry.remove': 'removed', 'registry.set': 'set',

@@ -63,6 +63,7 @@
     ...(single || one.rollout_strategy?.stages?.length ? [] : [{ name: 'Batch size', value: `${one.rollout_batch_percent ?? one.batch_percent} %` }]),
     ...(one.rollout_strategy ? strategyFacts(one.rollout_strategy, single) : []),
     { name: 'Rollback target', value: allows(one, 'withdraw') ? 'what the agents have without this rollout' : former === null ? 'none: no earlier revision is known to have run' : revisionName(seen?.revisions ?? [], former) },
+    ...(one.paired_revisions ?? []).map(({ revision, build }) => ({ name: build ? `With ${build} and later` : 'With other builds', value: `revision ${revision}` })),
     { name: 'Created', value: made },
     { name: 'Updated', value: changed },
   ] : []);

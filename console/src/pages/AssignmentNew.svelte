@@ -2,6 +2,7 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import BuildCheck from '../components/BuildCheck.svelte';
   import Fault from '../components/Fault.svelte';
   import Form from '../components/Form.svelte';
   import GateCoverage from '../components/GateCoverage.svelte';
@@ -17,7 +18,7 @@
   import StrategyFields from '../components/StrategyFields.svelte';
   import { api, type Assignment, type Strategy } from '../lib/api';
   import { kindOf, namesLike, revisionName, revisionsOf, type RevisionChoice } from '../lib/assignable';
-  import { assignments, planCommand, rollHref, takenOver, type Plan } from '../lib/assignments';
+  import { assignments, planCommand, rollHref, takenOver, upgradeCommand, type CarriedConfig, type Plan } from '../lib/assignments';
   import { fleet } from '../lib/fleet.svelte';
   import { batchWords, selectorWords, stageWords } from '../lib/rollout-words';
   import { assignmentHref, configHref, router } from '../lib/router.svelte';
@@ -37,13 +38,14 @@
   const strategy = $derived<Strategy>(formProblem(form) ? {} : strategyOf(form));
   const staged = $derived(Boolean(strategy.stages?.length || strategy.canary));
   let layer = $state(asked.get('layer') === 'true');
+  let configs = $state.raw<CarriedConfig[]>([]);
   /** The plan as the API takes it, which names a layer "layer/NAME". */
-  const sent = $derived({ ...plan, config: layer && plan.config ? `layer/${plan.config}` : plan.config, strategy });
+  const sent = $derived({ ...plan, config: layer && plan.config ? `layer/${plan.config}` : plan.config, strategy, configs });
   let known = $state.raw<Assignment[]>([]);
   let names = $state.raw<string[]>([]);
   let revisions = $state.raw<RevisionChoice[]>([]);
   const loading = new Submission();
-  const wanted = $derived(JSON.stringify([sent.config, plan.revision, plan.selector, plan.priority, strategy, staged && plan.batch_percent]));
+  const wanted = $derived(JSON.stringify([sent.config, plan.revision, plan.selector, plan.priority, strategy, staged && plan.batch_percent, configs]));
   /** The preview, with the plan that it is of. It stays while the next one loads. */
   const previewed = new Watched(async () => (plan.config ? { of: wanted, preview: await assignments.preview(sent) } : null), { gapMs: 1500 });
   $effect(() => previewed.follow('agents', 'assignments'));
@@ -77,6 +79,7 @@
 
   const assign = async () => router.go(assignmentHref((await assignments.create(sent)).value.id));
 
+  const version = $derived((revisions.find((one) => one.number === plan.revision) ?? revisions[0])?.version ?? '');
   const taken = $derived(preview && !layer ? takenOver(preview, known) : []);
   const single = $derived((preview?.matched ?? fleet.overview?.agents.total) === 1);
   /** Priority matters only against another rollout. Once it is shown, it stays while the user types. */
@@ -152,6 +155,7 @@
     <div class="reach" class:stale={!fresh}>
       <Section title="Preview" picture aside={preview ? `${count(preview.matched, 'agent')} ${preview.matched === 1 ? 'matches' : 'match'}` : null}>
         {#if preview}
+          {#if kind === 'Package' && !selectorFault}{#key plan.config}<BuildCheck {plan} onchange={(chosen) => (configs = chosen)} />{/key}{/if}
           <Impact impact={preview.impact} />
           <PlanWarnings warnings={preview.warnings} />
           <MissingComponents missing={preview.missing_components} />
@@ -168,7 +172,7 @@
       </Section>
     </div>
   </div>
-  <AsCommand command={planCommand('create', sent)} call={curl(window.location.origin, `${api.base}/assignments`)} more={[{ name: 'preview', text: planCommand('preview', sent) }]} />
+  <AsCommand command={configs.length > 0 ? upgradeCommand(sent, version) : planCommand('create', sent)} call={curl(window.location.origin, `${api.base}/assignments`)} more={[{ name: 'preview', text: planCommand('preview', sent) }]} />
 </div>
 
 <style>

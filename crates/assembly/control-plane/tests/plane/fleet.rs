@@ -23,6 +23,7 @@ mod limits;
 mod loss;
 pub(crate) mod offers;
 mod packages;
+mod pairings;
 mod persistence;
 mod polling;
 mod restart_results;

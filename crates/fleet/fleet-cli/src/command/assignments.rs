@@ -209,6 +209,13 @@ fn detail_text(assignment: &Assignment, effect: Option<String>) -> String {
         ("updated", assignment.updated_at.clone()),
     ];
     lines.extend(effect.map(|effect| ("usage", effect)));
+    for paired in &assignment.paired_revisions {
+        let build = paired
+            .build
+            .as_deref()
+            .map_or_else(|| "other builds".to_owned(), |it| format!("{} and later", sanitize(it)));
+        lines.push(("paired", format!("revision {} with {build}", paired.revision)));
+    }
     if let Some(pause) = &assignment.pause {
         lines.insert(
             6,

@@ -39,7 +39,7 @@ pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations
         hold: (own.hold + others).min(MAX_HOLD),
         scrape: own.scrape,
         keeps_exporters: is_change && have_same_exporters(old, new),
-        edit: revisions.map(|revisions| revisions.edit()).unwrap_or_default(),
+        edit: revisions.map_or_else(|| super::pairings::carried_edit(plan, assignment), |it| it.edit()),
         reach: changed_components(plan, assignment).reach(),
         has_pipelines: has_pipelines(plan, assignment),
     }

@@ -1,7 +1,9 @@
-//! Keeps a paired assignment's settled revision in step with the rollouts of its package. Its agents follow their builds
-//! whatever it shows, so this changes no offer.
+//! What rollouts do about pairings: the gate expects what a carried revision ends, and a paired assignment's settled
+//! revision follows its package. Its agents follow their builds whatever it shows, so settling changes no offer.
 
-use fleet_model::assignment::pairing::Pairing;
+use agent_config::edit::Revisions;
+use fleet_model::assignment::delivery::Edit;
+use fleet_model::assignment::pairing::{GivenBuild, Pairing};
 use fleet_model::{Assignment, AssignmentState};
 use fleet_plan::Plan;
 use fleet_store::AssignmentChange;
@@ -51,4 +53,24 @@ fn change(plan: &Plan, assignment: &Assignment) -> Option<AssignmentChange> {
     };
     let ran = (settled > pairing.settled).then_some(pairing.settled);
     Some(AssignmentChange { ran, settle: true, ..AssignmentChange::of(updated) })
+}
+
+/// What the revisions that a package's rollout carries are known to end or reroute. The build may change anything else.
+pub(super) fn carried_edit(plan: &Plan, package: &Assignment) -> Edit {
+    let mut all = Edit::default();
+    let Some(build) = package.target else { return all };
+    let given = GivenBuild { assignment: package.id, build };
+    for (_, pairing) in plan.followers(package.slot) {
+        let [old, new] = [pairing.settled, pairing.revision_where(|pair| pair.covers(given))]
+            .map(|id| plan.revision(id)?.files.as_ref());
+        let Some(edit) = Revisions::of(old, new).map(|revisions| revisions.edit()) else { continue };
+        all.changes_scrapes |= edit.changes_scrapes;
+        all.closes_listener |= edit.closes_listener;
+        all.reroutes = std::array::from_fn(|signal| all.reroutes[signal] || edit.reroutes[signal]);
+        let free = all.retired.iter_mut().filter(|slot| slot.is_none());
+        for (slot, key) in free.zip(edit.retired.into_iter().flatten()) {
+            *slot = Some(key);
+        }
+    }
+    all
 }

@@ -29,6 +29,9 @@ pub(super) async fn preview_clear(
     let plan = context.configs.plan();
     let assignment = find(&plan, &id)?;
     let mut impact = context.preview(&caller, Change::Clear(assignment)).await?;
+    if !assignment.slot.is_config() && impact.changed_agents > 0 {
+        impact.data_notes.insert(0, format!("Together with the build: {}", impact.summary));
+    }
     let is_addon = plan
         .catalogue
         .builds
