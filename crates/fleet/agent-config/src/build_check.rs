@@ -16,6 +16,9 @@ pub struct Request {
     /// The remote files. Without any, the agent takes those that it runs.
     #[prost(message, optional, tag = "2")]
     pub config: Option<AgentConfigMap>,
+    /// The package's name, which the executable in an archive may have.
+    #[prost(string, tag = "3")]
+    pub name: String,
 }
 
 /// The configuration is valid if none of the first three fields is set.

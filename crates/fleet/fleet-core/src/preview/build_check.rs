@@ -22,7 +22,6 @@ use tokio::time::{Instant, timeout_at};
 use super::change::controlled;
 use super::view::View;
 use super::{Configs, Plan, Proposal};
-use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::Endpoint;
 use crate::peers::{TIMEOUT, Uid, route};
 
@@ -35,6 +34,7 @@ const MAX_CANDIDATES: usize = 8;
 /// Maximum number of agents without a revision whose own files are told apart.
 const MAX_LOCAL: usize = 500;
 const MAX_RENAMES: usize = 1024;
+const MAX_ERROR_BYTES: usize = 4096;
 const NO_CHECKER: &str = "no connected agent with this configuration can check a build; that takes a current \
                           `muster supervisor` that validates configurations";
 
@@ -130,7 +130,7 @@ impl Configs {
                 let stack = stored.stack(&plan);
                 let parts =
                     stack.parts.iter().filter_map(|part| Some((part.desired.assignment(), part.revision?)));
-                let parts: Vec<_> = parts.collect();
+                let parts: Vec<_> = if stored.accepts_config { parts.collect() } else { Vec::new() };
                 Some((agent, build, parts))
             };
             agents.into_iter().filter_map(member).collect::<Vec<_>>()
@@ -170,7 +170,8 @@ impl Configs {
             let mut candidates = Vec::new();
             for agent in &group.candidates {
                 let Some(stored) = stored.get(&agent.uid) else { continue };
-                let files = View::new(plan, agent.uid, stored).files(plan).map(ConfigFiles::into_vec);
+                let files = View::new(plan, agent.uid, stored).files(plan);
+                let files = files.filter(|_| stored.accepts_config).map(ConfigFiles::into_vec);
                 let files =
                     files.map(|all| all.into_iter().map(|it| (it.name, it.content_type, it.body)).collect());
                 candidates.push(Candidate { uid: Uid(agent.uid), files });
@@ -241,14 +242,17 @@ impl Configs {
                 }
             };
             let url = endpoint.configs.download_endpoint(&agent);
-            let message =
-                Request { build: build.for_check(&url, &plan.secrets.sealer, clock::wall()), config };
+            let message = Request {
+                build: build.for_check(&url, &plan.secrets.sealer, clock::wall()),
+                config,
+                name: build.row.file.name.clone(),
+            };
             // The request cannot be sent to an agent without the capability.
             let Ok(response) = endpoint.custom_messages.check_build(&agent, &message, RESPONSE_TIMEOUT).await
             else {
                 continue;
             };
-            let mask = |error: String| sanitize_text(&plan.secrets.scrubber.scrub_text(&error));
+            let mask = |error: String| redact::abbreviate(&plan.secrets.mask(&error), MAX_ERROR_BYTES);
             let response = response.map(|response| Response {
                 build_error: response.build_error.map(mask),
                 validation_error: response.validation_error.map(mask),

@@ -31,6 +31,7 @@ pub struct StoredAgent {
     uid: InstanceUid,
     pub(super) attributes: Attributes,
     accepts_packages: bool,
+    pub(super) accepts_config: bool,
     applied_hash: Bytes,
     running: Option<Arc<Outline>>,
 }
@@ -57,8 +58,9 @@ impl Configs {
             let running = self.ledger.lock().outline(uid);
             unsettled.extend((is_unsettled && running.is_none()).then_some(uid));
             let accepts_packages = capabilities.has(Bit::AcceptsPackages);
+            let accepts_config = capabilities.has(Bit::AcceptsRemoteConfig);
             let applied_hash = status.last_remote_config_hash;
-            (uid, StoredAgent { uid, attributes, accepts_packages, applied_hash, running })
+            (uid, StoredAgent { uid, attributes, accepts_packages, accepts_config, applied_hash, running })
         };
         let descriptions = self.store.descriptions(uids).await?;
         let mut agents: HashMap<_, _> = descriptions.into_iter().map(agent).collect();

@@ -9,7 +9,7 @@ use agent_config::build_check::{CAPABILITY, ID_BYTES, Request, Response};
 use agent_config::renames::{self, Modules};
 use bytes::Bytes;
 use opamp_client::{Client, PackageFetcher};
-use opamp_proto::wire::{self, Message as _};
+use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -33,6 +33,7 @@ const KEEP: Duration = Duration::from_mins(15);
 
 pub(super) struct Job {
     id: Bytes,
+    name: String,
     build: wire::PackageAvailable,
     /// With the executable that runs.
     desired: Desired,
@@ -81,7 +82,7 @@ pub(super) fn checker(
 
 impl Checker {
     async fn check(&mut self, job: Job) -> Response {
-        let executable = match self.executable(job.build).await {
+        let executable = match self.executable(job.name, job.build).await {
             Ok(Some(executable)) => executable,
             Ok(None) => return Response { is_pending: true, ..Response::default() },
             Err(reason) => {
@@ -104,10 +105,14 @@ impl Checker {
     }
 
     /// `None` while the download goes on.
-    async fn executable(&mut self, offer: wire::PackageAvailable) -> Result<Option<PathBuf>, String> {
+    async fn executable(
+        &mut self,
+        name: String,
+        offer: wire::PackageAvailable,
+    ) -> Result<Option<PathBuf>, String> {
         let build = match self.build.take().filter(|build| build.hash == offer.hash) {
             Some(build) => build,
-            None => self.start_download(offer)?,
+            None => self.start_download(name, offer)?,
         };
         let build = self.build.insert(build);
         if build.executable.is_none()
@@ -118,7 +123,7 @@ impl Checker {
         Ok(build.executable.clone())
     }
 
-    fn start_download(&self, offer: wire::PackageAvailable) -> Result<Build, String> {
+    fn start_download(&self, name: String, offer: wire::PackageAvailable) -> Result<Build, String> {
         let fetcher = self.fetcher.clone().ok_or("the supervisor does not accept packages")?;
         let parent = self.launcher.storage.directory.join(DIRECTORY);
         let directory = std::fs::create_dir_all(&parent).and_then(|()| TempDir::new_in(&parent));
@@ -128,7 +133,13 @@ impl Checker {
         let binary = self.launcher.settings.agent.package_binary.clone();
         let mut download: JoinSet<Result<PathBuf, String>> = JoinSet::new();
         download.spawn(async move {
-            let package = fetcher.fetch(&offer, &path).await?;
+            let mut package = fetcher.fetch(&offer, &path).await?;
+            let found = executable_in(&package, &binary);
+            // A name with a slash could lead out of the signed files.
+            if found.is_ok() || name.contains('/') {
+                return found;
+            }
+            package.name = name;
             executable_in(&package, &binary)
         });
         Ok(Build { hash, download, executable: None, _directory: directory })
@@ -159,16 +170,18 @@ async fn listed(launcher: &Launcher, executable: &Path) -> Modules {
 
 impl Driver {
     pub(super) fn request_build_check(&self, data: &Bytes) {
-        let Some(Ok(Request { build, config })) = data.get(ID_BYTES..).map(Request::decode) else { return };
+        let Some(Ok(Request { build, config, name })) = data.get(ID_BYTES..).map(Request::decode) else {
+            return;
+        };
         let id = data.slice(..ID_BYTES);
         let mut desired = Desired { tap: None, ..self.current.desired.clone() };
-        if config.is_some() {
+        if config.is_some() && self.launcher.settings.capabilities.has(Bit::AcceptsRemoteConfig) {
             desired.remote = Some(wire::AgentRemoteConfig { config, config_hash: id.clone() });
             desired.fallback = false;
         }
         desired.reread(&self.launcher.settings.mode);
         let available = renames::available(&self.sampling.components);
-        if self.build_checker.try_send(Job { id, build, desired, available }).is_err() {
+        if self.build_checker.try_send(Job { id, name, build, desired, available }).is_err() {
             tracing::warn!("dropped a request to check a build: {MAX_QUEUED} are waiting");
         }
     }
