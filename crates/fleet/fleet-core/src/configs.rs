@@ -2,7 +2,7 @@
 //!
 //! - `decide`: computes one live agent's offer, using the pure rules in `fleet_model::assignment`.
 //! - `guard`: the safety check on every offer.
-//! - `offers`: packages and connection settings.
+//! - `offers`: packages and connection settings. `pair`: which build and configuration belong together.
 //! - `live`, `mirror`: the agents of an assignment on this server and on the others.
 //! - `secrets`, `baselines`, `rejections`, `ledger`: the stored state that offers depend on.
 //!
@@ -23,6 +23,7 @@ pub(crate) mod mirror;
 pub(crate) mod observed;
 pub(crate) mod offers;
 pub(crate) mod own_metrics;
+pub(crate) mod pair;
 mod recovery;
 mod rejections;
 pub(crate) mod secrets;
@@ -138,6 +139,8 @@ pub struct Configs {
     offers: offers::SharedOfferState,
     comparisons: recovery::Comparisons,
     waiting: late_statuses::Waiting,
+    /// Agents that have not answered their `pair` target.
+    unacknowledged: late_statuses::Waiting,
     /// Latest status of each active rollout.
     pub statuses: Mutex<HashMap<AssignmentId, Status>>,
     /// The sources for which each rollout waits.
@@ -181,6 +184,7 @@ impl Configs {
             offers: offers::SharedOfferState::new(settings.public_tls, settings.server_ca.clone()),
             comparisons: recovery::Comparisons::new(settings.history.clone()),
             waiting: Mutex::default(),
+            unacknowledged: Mutex::default(),
             statuses: Mutex::default(),
             awaited_sources: Mutex::default(),
             telemetry: Default::default(),

@@ -11,14 +11,16 @@ use agent_config::{build_check, sampling};
 use bytes::Bytes;
 use fleet_api::commands::MAX_CUSTOM_DATA_BYTES;
 use fleet_model::remote_config::{
-    METRICS_CAPABILITY, OUTPUT_CAPABILITY, USAGE_CAPABILITY, VALIDATE_CAPABILITY,
+    METRICS_CAPABILITY, OUTPUT_CAPABILITY, PAIR_CAPABILITY, USAGE_CAPABILITY, VALIDATE_CAPABILITY,
 };
+use fleet_store::Store;
 use model::RunningTime;
 use opamp_proto::server::SendError;
 use opamp_proto::wire::Message as _;
 use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{Direction, StatusReport};
 use server_base::{clock, lock};
+use store::StoreError;
 
 use crate::opamp::LiveAgent;
 
@@ -150,14 +152,50 @@ pub(crate) fn reported(agent: &LiveAgent, report: &StatusReport<'_>) {
     if report.changed().contains(Part::CustomCapabilities)
         && let Some(wire::CustomCapabilities { capabilities }) = report.part(Part::CustomCapabilities)
     {
-        let has = |capability| capabilities.iter().any(|name| name == capability);
-        // Either may be switched off.
-        let is_supervised = has(VALIDATE_CAPABILITY) || has(OUTPUT_CAPABILITY);
-        agent.data().is_supervised.store(is_supervised, Ordering::Relaxed);
-        agent.data().validates.store(has(VALIDATE_CAPABILITY), Ordering::Relaxed);
-        agent.data().relays_metrics.store(has(METRICS_CAPABILITY), Ordering::Relaxed);
-        agent.data().reports_usage.store(has(USAGE_CAPABILITY), Ordering::Relaxed);
+        set_capabilities(agent, &capabilities);
         let names = capabilities.iter().filter(|name| name.len() <= MAX_NAME_BYTES).take(MAX_CAPABILITIES);
-        agent.set_custom_capabilities(names.cloned().collect());
+        return agent.set_custom_capabilities(names.cloned().collect());
     }
+    let is_recalled = agent.data().is_supervised.load(Ordering::Relaxed)
+        && agent.read(|session| session.part(Part::CustomCapabilities).is_none());
+    if !is_recalled {
+        return;
+    }
+    if report.is_first() {
+        // This asks for its full state, which the session may believe that it has.
+        agent.request_effective_config();
+    } else if report.raw(Part::Description).is_some() && !report.changed().contains(Part::Description) {
+        // Its full state has none, so another program has taken over its identity.
+        set_capabilities(agent, &[]);
+    }
+}
+
+/// Loads the capabilities of a known agent that describes itself without them. After an upgrade, a supervisor reports
+/// so many changes that its message looks like its full state. Call it before that message is handled.
+pub(crate) async fn recall(
+    store: &Store,
+    agent: &LiveAgent,
+    first: &StatusReport<'_>,
+) -> Result<(), StoreError> {
+    let may_omit_them = first.sequence_num() > 0
+        && first.raw(Part::Description).is_some()
+        && first.raw(Part::CustomCapabilities).is_none();
+    if may_omit_them && let Some(stored) = store.custom_capabilities(agent.instance_uid()).await? {
+        let stored = wire::CustomCapabilities::decode(&stored[..]).unwrap_or_default();
+        set_capabilities(agent, &stored.capabilities);
+    }
+    Ok(())
+}
+
+fn set_capabilities(agent: &LiveAgent, capabilities: &[String]) {
+    let has = |capability: &str| capabilities.iter().any(|name| name == capability);
+    let data = agent.data();
+    // Any of them may be switched off.
+    let is_supervised = [VALIDATE_CAPABILITY, OUTPUT_CAPABILITY, PAIR_CAPABILITY].into_iter().any(has);
+    data.is_supervised.store(is_supervised, Ordering::Relaxed);
+    data.validates.store(has(VALIDATE_CAPABILITY), Ordering::Relaxed);
+    data.relays_metrics.store(has(METRICS_CAPABILITY), Ordering::Relaxed);
+    data.reports_usage.store(has(USAGE_CAPABILITY), Ordering::Relaxed);
+    let mut pair = data.pair();
+    *pair = has(PAIR_CAPABILITY).then(|| pair.take().unwrap_or_default());
 }

@@ -24,6 +24,7 @@ mod loss;
 pub(crate) mod offers;
 mod packages;
 mod pairings;
+mod pairs;
 mod persistence;
 mod polling;
 mod restart_results;

@@ -67,6 +67,8 @@ pub(crate) struct ConfigTracker {
     error: String,
     /// Its rejection of the desired configuration, if it has since reported another one.
     pub(super) rolled_back: Option<Box<Rejection>>,
+    /// Whether its failure may be that of another pair or attempt, which its supervisor is about to withdraw.
+    pub(super) is_failure_doubted: bool,
     /// Whether it was healthy when `desired` last changed.
     pub(super) was_healthy: bool,
     /// Its attributes, where the session keeps only their hash.
@@ -97,6 +99,7 @@ impl ConfigTracker {
             hash: None,
             error: String::new(),
             rolled_back: None,
+            is_failure_doubted: false,
             was_healthy: true,
             attributes: None,
         }
@@ -129,6 +132,10 @@ impl ConfigTracker {
     /// Whether it reports this hash as applied.
     pub(super) fn has_applied(&self, hash: &[u8]) -> bool {
         self.status == RemoteConfigStatus::Applied && self.hash.as_deref() == Some(hash)
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.status == RemoteConfigStatus::Failed
     }
 
     /// Whether it reports this hash as applied or failed.
@@ -247,6 +254,9 @@ impl ConfigTracker {
     fn reported_status(&self, session: &ServerSession) -> ReportedStatus<'_> {
         let (hash, status) = match &self.rolled_back {
             Some(rejection) => (Some(&rejection.hash[..]), RemoteConfigStatus::Failed),
+            None if self.is_failure_doubted && self.has_failed() => {
+                (self.hash.as_deref(), RemoteConfigStatus::Applying)
+            }
             None => (self.hash.as_deref(), self.status),
         };
         ReportedStatus {

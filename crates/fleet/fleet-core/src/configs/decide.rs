@@ -36,8 +36,14 @@ impl Configs {
         }
         self.correct_outline(agent, report);
         let changed = report.changed();
-        let needs_matching =
+        let mut needs_matching =
             report.is_first() || changed.contains(Part::Description) || report.capabilities_changed();
+        if let Some(state) = agent.data().pair().as_deref_mut() {
+            needs_matching |= changed.contains(Part::CustomCapabilities);
+            if report.sequence_num() == 0 {
+                state.restarted();
+            }
+        }
         let relevant = [Part::RemoteConfigStatus, Part::Health, Part::EffectiveConfig];
         if needs_matching {
             return self.decide(agent, Some(report));
@@ -50,6 +56,7 @@ impl Configs {
             self.handle_status(agent, report);
             self.offer_gate_metrics(agent);
         }
+        self.send_pair(agent);
     }
 
     /// Re-evaluates all of an agent's offers after its approval or credential changed.
@@ -62,6 +69,7 @@ impl Configs {
         self.decide_config(agent, report);
         self.request_metrics(agent);
         self.update_offers(agent, report, true);
+        self.send_pair(agent);
     }
 
     /// Computes an agent's desired configuration. The plan is read under the agent's lock, so a later call always sees
@@ -140,6 +148,13 @@ impl Configs {
     pub(super) fn refresh(&self, agent: &Arc<LiveAgent>, id: AssignmentId) {
         self.refresh_config(agent, id);
         self.offer_gate_metrics(agent);
+        self.send_pair(agent);
+    }
+
+    /// The same for its packages and connection settings.
+    pub(super) fn refresh_offers(&self, agent: &LiveAgent) {
+        self.update_offers(agent, None, false);
+        self.send_pair(agent);
     }
 
     fn offer_gate_metrics(&self, agent: &LiveAgent) {
@@ -157,7 +172,10 @@ impl Configs {
         let plan = self.plan();
         let desired = plan.desired(Slot::Config, agent.instance_uid(), tracker.winner);
         let is_current = |stack: &Stack| stack.is_current(&plan, agent.instance_uid(), id);
+        // A retry changes nothing but the target of its pair.
+        let may_retry = agent.data().pair().is_some();
         if desired == tracker.desired
+            && !may_retry
             && tracker.stack.as_deref().map_or(!plan.has_stacks(), is_current)
             && !agent.data().keeps_config()
         {
@@ -248,6 +266,7 @@ impl Configs {
             self.update_placement(agent, &plan, tracker);
         }
         self.offer_gate_metrics(agent);
+        self.send_pair(agent);
     }
 
     /// Handles a status report that does not change the desired configuration.
@@ -359,15 +378,19 @@ impl Configs {
         let known = self.rejections.get(uid);
         let rejection =
             tracker.update_rejection(known.clone(), offer.as_ref().map(|offer| &offer.hash()[..]));
+        let was_rejection_stored = rejection.is_some() && rejection == known;
         // Until a reconnected agent has described itself, its desired configuration is provisional.
         if rejection != known && is_described(agent) {
             self.rejections.set(uid, rejection);
         }
-        if self.may_offer_config(agent, plan, tracker) {
+        let may_offer = self.may_offer_config(agent, plan, tracker);
+        if may_offer {
             self.guard(agent, plan, tracker, report);
         } else if agent.read(|session| session.offered().is_some()) {
             agent.offer_config(None);
         }
+        let hash = offer.as_ref().filter(|_| may_offer).map(|offer| &offer.hash()[..]);
+        tracker.is_failure_doubted = self.note_config(agent, plan, tracker, hash, was_rejection_stored);
     }
 
     /// Returns the desired files if the agent reports them as applied and a drift check is pending. Pass the

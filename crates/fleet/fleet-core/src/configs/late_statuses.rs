@@ -62,11 +62,12 @@ impl Configs {
         lock(&self.waiting).insert(agent.instance_uid());
     }
 
-    /// Evaluates the agents whose state is awaited.
+    /// Evaluates the agents whose state is awaited, and reminds those that owe an acknowledgement.
     pub(crate) fn review_waiting(&self, server: &Server<Endpoint>) {
         let waiting = std::mem::take(&mut *lock(&self.waiting));
         for agent in waiting.into_iter().filter_map(|uid| server.agents().get(uid)) {
             self.reevaluate(&agent);
         }
+        self.resend_pairs(server);
     }
 }

@@ -43,7 +43,7 @@ impl Configs {
             Some(Slot::Config | Slot::Layer(_)) | None => {
                 server.visit(agents, move |agent| configs.refresh(agent, id)).await
             }
-            Some(_) => server.visit(agents, move |agent| configs.update_offers(agent, None, false)).await,
+            Some(_) => server.visit(agents, move |agent| configs.refresh_offers(agent)).await,
         }
     }
 

@@ -21,7 +21,7 @@ use opamp_server::StatusReport;
 use store::StoreError;
 
 use super::gate_metrics::MetricsRequest;
-use super::{AgentUpdate, ConfigTracker, Configs, Plan};
+use super::{AgentUpdate, ConfigTracker, Configs, Plan, pair};
 use crate::opamp::LiveAgent;
 
 /// The attributes that selectors see. The agent's tracker must not be locked.
@@ -140,6 +140,14 @@ impl Configs {
         }
         let kept = self.kept_offers(agent, &plan, offers);
         let replaced = packages::replaced(agent, offers, &plan);
+        if agent.data().pair().is_some() {
+            self.note_build(
+                agent,
+                &plan,
+                packages::executable(agent, offers, &plan, &kept.slots),
+                !kept.packages,
+            );
+        }
         for AssignedSlot { slot, winner, slot_status } in &mut offers.slots {
             let before = slot_status.clone();
             slot_status.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
@@ -149,10 +157,17 @@ impl Configs {
             let statuses = (&offers.settings, &offers.packages);
             slot_status.record(match replaced.get(winner) {
                 Some(name) => Outcome::Unsupported(format!("its executable is from package {name}").into()),
-                None => outcome(agent, &plan, statuses, *slot, slot_status.desired),
+                None => match outcome(agent, &plan, statuses, *slot, slot_status.desired) {
+                    Outcome::Failed(_)
+                        if matches!(*slot, Slot::Package(_)) && pair::doubts_package_failure(agent) =>
+                    {
+                        Outcome::Offered
+                    }
+                    outcome => outcome,
+                },
             });
             if let (Slot::Package(_), Some(ApplyStatus::Applying)) = (*slot, slot_status.apply_status)
-                && let Some(reason) = agent.data().deferral()
+                && let Some(reason) = agent.data().deferral().or_else(|| pair::hold_of_build(agent))
             {
                 slot_status.apply_status = Some(ApplyStatus::Held);
                 slot_status.placement.reason = reason.into();
@@ -252,6 +267,14 @@ pub(crate) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, re
         agent.retry_packages();
     }
     failed
+}
+
+/// Offers the packages again to an agent that has asked for them, and clears their failures.
+pub(super) fn resend_packages(agent: &LiveAgent) {
+    if let Some(offers) = agent.data().offers().as_deref_mut() {
+        offers.packages.clear_failures();
+        agent.retry_packages();
+    }
 }
 
 /// The version of an assignment's package that the agent has installed.

@@ -10,7 +10,7 @@ use agent_config::scrub;
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
 use fleet_model::Transport;
-use fleet_model::remote_config::{METRICS_CAPABILITY, USAGE_CAPABILITY};
+use fleet_model::remote_config::{METRICS_CAPABILITY, PAIR_CAPABILITY, USAGE_CAPABILITY};
 use fleet_model::trust::{Denied, Origin, Presented};
 use fleet_store::{AgentWrite, EnrolOutcome, Enrolment, PresenceChange, SessionStart, Store};
 use model::{RunningTime, ServerEpoch, SessionEpoch};
@@ -169,6 +169,8 @@ impl Handler for Endpoint {
         Box::pin(self.configs.load_recovered(agent)).await.map_err(|error| self.store_failed(error))?;
         if outcome != EnrolOutcome::Enrolled {
             Box::pin(self.configs.recall_packages(agent)).await.map_err(|error| self.store_failed(error))?;
+            let recalled = Box::pin(custom_messages::recall(&self.store, agent, first)).await;
+            recalled.map_err(|error| self.store_failed(error))?;
         }
         agent.data().admit(session, now, outcome == EnrolOutcome::Enrolled);
         agent.principal().credential.touch(now);
@@ -204,6 +206,7 @@ impl Handler for Endpoint {
     fn custom_message(&self, agent: &Arc<LiveAgent>, message: wire::CustomMessage) {
         match message.capability.as_str() {
             METRICS_CAPABILITY => self.configs.relayed_metrics(agent, &message),
+            PAIR_CAPABILITY => self.configs.handle_pair_ack(agent, &message),
             USAGE_CAPABILITY => self.configs.reported_usage(agent, &message),
             _ => self.custom_messages.received(agent, message),
         }

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use crate::configs::config_tracker::sanitize_text;
 use crate::configs::late_statuses::StatusDeadline;
+use crate::configs::pair::PairState;
 use crate::configs::{ConfigTracker, Offers};
 
 /// Application state of a live agent.
@@ -57,6 +58,7 @@ pub struct AgentState {
     pub(crate) is_unapplied: AtomicBool,
     config_tracker: Mutex<Option<Box<ConfigTracker>>>,
     offers: Mutex<Option<Box<Offers>>>,
+    pair: Mutex<Option<Box<PairState>>>,
     /// The parts that follow the database again after it lost changes, each with the time of the loss.
     pub(crate) recovered: Mutex<Box<[(i64, RunningTime)]>>,
     /// Whether it keeps a configuration that differs from such a database.
@@ -174,6 +176,12 @@ impl AgentState {
     /// Locks its packages and connection settings. Lock this before `config_tracker` and the session.
     pub(crate) fn offers(&self) -> MutexGuard<'_, Option<Box<Offers>>> {
         lock(&self.offers)
+    }
+
+    /// Locks what it is told about its build and configuration; `None` without the capability. Lock this after
+    /// `offers` and `config_tracker`, and before the session.
+    pub(crate) fn pair(&self) -> MutexGuard<'_, Option<Box<PairState>>> {
+        lock(&self.pair)
     }
 
     /// Whether assignments apply to it.

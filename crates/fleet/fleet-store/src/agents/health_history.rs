@@ -21,10 +21,13 @@ pub(super) fn record(
     (before, after): (Option<bool>, Option<bool>),
     write: &AgentWrite,
 ) -> Result<(), StoreError> {
-    if before.unwrap_or(true) == after.unwrap_or(true) {
+    if before.unwrap_or(true) && after.unwrap_or(true) {
         return Ok(());
     }
     let health = write.parts.get(Part::Health).and_then(|it| wire::ComponentHealth::decode(it.clone()).ok());
+    if before == after {
+        return health.as_ref().and_then(first_error).map_or(Ok(()), |error| update_cause(db, id, error));
+    }
     let error = health
         .filter(|health| !health.healthy)
         .map(|health| abbreviate(&redact_message(first_error(&health).unwrap_or(&health.status)), MAX_ERROR));
@@ -37,6 +40,14 @@ pub(super) fn record(
     Ok(())
 }
 
+/// An agent that stays unhealthy keeps the time of its failure, but the cause that matters is the latest.
+fn update_cause(db: &Db<'_>, id: i64, error: &str) -> Result<(), StoreError> {
+    let update = "UPDATE agent_health_change SET error = ?2 WHERE agent_id = ?1 AND error IS NOT NULL
+                      AND at = (SELECT max(at) FROM agent_health_change WHERE agent_id = ?1)";
+    db.conn.prepare_cached(update)?.submit((id, abbreviate(&redact_message(error), MAX_ERROR)))?;
+    Ok(())
+}
+
 /// The Collector reports an error on its component, and only a status at the root.
 fn first_error(health: &wire::ComponentHealth) -> Option<&str> {
     let own = Some(health.last_error.as_str()).filter(|error| !error.is_empty());
@@ -44,7 +55,7 @@ fn first_error(health: &wire::ComponentHealth) -> Option<&str> {
 }
 
 impl Store {
-    /// Returns when an agent became unhealthy, with the cause, and when it recovered; newest first.
+    /// Returns when an agent became unhealthy, with the last cause, and when it recovered; newest first.
     pub async fn health_changes(
         &self,
         uid: InstanceUid,

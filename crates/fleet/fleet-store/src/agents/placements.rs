@@ -93,6 +93,19 @@ impl Store {
         .await
     }
 
+    /// Returns an agent's last reported custom capabilities, still encoded.
+    pub async fn custom_capabilities(&self, uid: InstanceUid) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT r.custom_capabilities FROM agent a JOIN agent_report r ON r.agent_id = a.id
+                 WHERE a.uid = ?1 AND r.custom_capabilities IS NOT NULL",
+            )?;
+            let content = statement.query_row([uid.as_bytes()], |row| row.get::<_, Vec<u8>>(0)).optional()?;
+            Ok(content)
+        })
+        .await
+    }
+
     /// Returns an agent's last reported effective configuration, still encoded.
     pub async fn effective_config(&self, uid: InstanceUid) -> Result<Option<Bytes>, StoreError> {
         Ok(self.effective_configs(vec![uid]).await?.remove(&uid))

@@ -254,6 +254,14 @@ async fn pending_unhealthy_and_drifted_agents_agree_in_every_view() {
     set_health(&mut agent, false).await;
     let item = agree(&server, &operator, Rule::AgentsUnhealthy, SUBJECT).await;
     assert_eq!(item["condition"]["detail"], "out of memory");
+    agent.state.health.as_mut().unwrap().last_error = "address already in use".into();
+    agent.poll().await;
+    testkit::until_async("the latest cause", async || {
+        let later = agree(&server, &operator, Rule::AgentsUnhealthy, SUBJECT).await;
+        assert_eq!(later["condition"]["since"], item["condition"]["since"]);
+        later["condition"]["detail"] == "address already in use"
+    })
+    .await;
     set_health(&mut agent, true).await;
     recover(&server, &operator, Rule::AgentsUnhealthy).await;
 

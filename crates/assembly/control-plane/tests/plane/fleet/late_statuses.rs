@@ -45,6 +45,24 @@ fn names(offer: &PackagesAvailable) -> Vec<&str> {
     offer.packages.keys().map(String::as_str).collect()
 }
 
+#[tokio::test]
+async fn a_supervisor_whose_changes_look_like_its_full_state_is_asked_for_its_capabilities() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let mut agent = poller(&server, 1, &[]).await;
+    let capabilities = vec![fleet_model::remote_config::VALIDATE_CAPABILITY.to_owned()];
+    let announced = Some(opamp_proto::wire::CustomCapabilities { capabilities });
+    agent.state.custom_capabilities = announced.clone();
+    agent.poll().await;
+    let (server, _operator) = restart(server, dir.path(), &mut agent).await;
+    agent.state.custom_capabilities = None;
+    assert_eq!(agent.poll().await.flags, 1);
+    agent.state.custom_capabilities = announced.clone();
+    assert_eq!(agent.poll().await.custom_capabilities, announced);
+    server.stop().await;
+}
+
 /// An agent with the package `a`, which no rollout manages any more. The package `b` is uploaded.
 async fn agent_with_package(server: &PackageFixture) -> Poller {
     for name in ["a", "b"] {

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fleet_model::condition::IDLE_STATUS;
+use fleet_model::pair::{ACK_TYPE, Ack, Target};
 use fleet_model::remote_config::{
-    COMPARE_CAPABILITY, DRAIN_CAPABILITY, METRICS_CAPABILITY, NOTES_TYPE, USAGE_CAPABILITY,
+    COMPARE_CAPABILITY, DRAIN_CAPABILITY, METRICS_CAPABILITY, NOTES_TYPE, PAIR_CAPABILITY, USAGE_CAPABILITY,
     VALIDATE_CAPABILITY, waiting_status,
 };
 use fleet_model::usage::report::{REPORT_TYPE, Report};
@@ -28,6 +29,8 @@ use testkit::sim_agent::attribute;
 const EXPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a new configuration must run before it is reported as applied.
 const HEALTHY_WINDOW: Duration = Duration::from_secs(5);
+/// How long a real supervisor would still be trying an offer that the model rejects at once.
+const VALIDATION_TIME: Duration = Duration::from_secs(1);
 /// The agent's clock at its installation, in Unix nanoseconds. It does not agree with the server's.
 const CLOCK_AT_INSTALLATION: u64 = 1_800_000_000_000_000_000;
 
@@ -63,6 +66,9 @@ pub struct Supervisor {
     first_offer_at: Option<Instant>,
     session: AgentSession,
     saved: Option<Saved>,
+    /// The server's last target, which is on disk.
+    target: Option<Target>,
+    answered_at: Option<Instant>,
     connection: ConnectionState,
     next_export: Instant,
     waiting: Option<Offer>,
@@ -97,6 +103,8 @@ impl Supervisor {
             installed_at: now,
             first_offer_at: None,
             saved: None,
+            target: None,
+            answered_at: None,
             connection: ConnectionState::default(),
             next_export: now,
             waiting: None,
@@ -265,6 +273,9 @@ impl Supervisor {
             Action::CustomMessage(message) if message.capability == COMPARE_CAPABILITY => {
                 self.comparing.receive(&message.data, &self.config);
             }
+            Action::CustomMessage(message) if message.capability == PAIR_CAPABILITY => {
+                self.receive_target(agent_config::notes::decode_json(&message.data).unwrap());
+            }
             Action::CustomMessage(message) if message.capability == USAGE_CAPABILITY => {
                 self.metering.acknowledge(&message.data);
             }
@@ -288,6 +299,25 @@ impl Supervisor {
             }
             _ => {}
         }
+    }
+
+    /// Withdraws its failure if the server has retried the rollout, or has offered something else meanwhile.
+    fn receive_target(&mut self, target: Target) {
+        let is_renewed = self.target.replace(target.clone()).is_none_or(|previous| {
+            let is_retried = target.attempts.iter().any(|attempt| !previous.attempts.contains(attempt));
+            is_retried || previous.config != target.config
+        });
+        let last = self.saved.as_ref().and_then(|saved| saved.remote_config.as_ref());
+        let has_failed = last.is_some_and(|last| {
+            last.status == RemoteConfigStatuses::Failed && target.config.as_deref() == Some(&last.hash[..])
+        });
+        let is_on_trial = self.answered_at.is_some_and(|at| at.elapsed() < VALIDATION_TIME);
+        let wants_config = is_renewed && has_failed && !is_on_trial;
+        if wants_config {
+            self.handle(Input::RetryConfig);
+        }
+        let ack = Ack { target, wants_config, wants_build: false };
+        self.send_custom(PAIR_CAPABILITY, ACK_TYPE, agent_config::notes::encode(&ack));
     }
 
     fn request_restart(&mut self, id: Bytes) {
@@ -320,6 +350,7 @@ impl Supervisor {
 
     fn answer(&mut self, hash: Bytes, error: Option<&str>) {
         let outcome = error.map_or(ConfigOutcome::Applied, |error| ConfigOutcome::Failed(error.to_owned()));
+        self.answered_at = Some(Instant::now());
         self.handle(Input::ConfigApplied { hash, outcome });
     }
 
@@ -494,8 +525,14 @@ fn new_session(
         ],
     })];
     if installation.style == Style::Muster {
-        let custom =
-            [VALIDATE_CAPABILITY, METRICS_CAPABILITY, DRAIN_CAPABILITY, COMPARE_CAPABILITY, USAGE_CAPABILITY];
+        let custom = [
+            VALIDATE_CAPABILITY,
+            METRICS_CAPABILITY,
+            DRAIN_CAPABILITY,
+            COMPARE_CAPABILITY,
+            USAGE_CAPABILITY,
+            PAIR_CAPABILITY,
+        ];
         status.push(Status::CustomCapabilities(custom.map(str::to_owned).into()));
     }
     let settings = agent::Settings {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use fleet_model::Slot;
 use fleet_model::assignment::slot::PACKAGE_PREFIX;
 use fleet_model::assignment::{Desired, SlotContent};
+use fleet_model::pair::Build;
 use fleet_plan::catalogue::platform;
 use model::{AssignmentId, Attributes, RevisionId};
 use opamp_proto::AgentCapabilities;
@@ -273,6 +274,15 @@ impl Statuses {
         }
     }
 
+    /// Clears every failed installation, because the agent will try them all again.
+    pub(super) fn clear_failures(&mut self) {
+        for package in self.packages.iter_mut().flatten() {
+            if matches!(package.status, Reported::Installation(Outcome::Failed(_))) {
+                package.status = Reported::Installation(Outcome::Offered);
+            }
+        }
+    }
+
     /// Clears a failure to install this version. Returns whether its installation or removal had failed.
     pub(super) fn clear_failure(&mut self, plan: &Plan, revision: RevisionId) -> bool {
         let Some(build) = plan.catalogue.build(revision, &self.platform) else { return false };
@@ -315,6 +325,42 @@ pub(super) fn replaced<'p>(
     let older =
         slots.filter_map(|assigned| plan.assignment(assigned.winner).filter(|other| other.id < newest));
     older.filter(|other| executable(other.goal()).is_some()).map(|other| (other.id, name)).collect()
+}
+
+/// The executable that Muster's supervisor gets from its offer, and the cause; `None` if it keeps what it has. `kept`
+/// are the slots that offer nothing.
+pub(super) fn executable(
+    agent: &LiveAgent,
+    offers: &Offers,
+    plan: &Plan,
+    kept: &[Slot],
+) -> Option<(Build, Desired)> {
+    if !agent.read(|session| session.capabilities().has(Bit::AcceptsPackages)) {
+        return None;
+    }
+    let top_level = |revision: Option<RevisionId>| {
+        let file = &plan.catalogue.build(revision?, &offers.packages.platform)?.row.file;
+        (!file.addon).then_some(file)
+    };
+    let mut given = Vec::new();
+    let mut removal = None;
+    for assigned in &offers.slots {
+        if !matches!(assigned.slot, Slot::Package(_)) || kept.contains(&assigned.slot) {
+            continue;
+        }
+        let desired = plan.desired(assigned.slot, agent.instance_uid(), Some(assigned.winner));
+        if let Some(file) = top_level(desired.revision()) {
+            let build = Build::Package { name: file.name.clone(), version: file.version.clone() };
+            given.push((assigned.winner, build, desired));
+        } else if let Desired::Clear(id) = desired
+            && let Some(file) = top_level(plan.assignment(id).and_then(fleet_model::Assignment::goal))
+            && offers.packages.last_known().any(|had| *had.name == *file.name && had.installed.is_some())
+        {
+            removal = Some((Build::Local, desired));
+        }
+    }
+    let newest = given.into_iter().max_by_key(|(assignment, ..)| *assignment);
+    newest.map(|(_, build, desired)| (build, desired)).or(removal)
 }
 
 /// Gives the session the agent's set of packages.
