@@ -269,6 +269,16 @@ pub(crate) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, re
     failed
 }
 
+/// Whether a supervisor runs another executable than the one that it should.
+pub(crate) fn lacks_its_build(agent: &LiveAgent) -> bool {
+    let Some(id) = pair::build_assignment(agent) else { return false };
+    let offers = agent.data().offers();
+    let mut slots = offers.iter().flat_map(|offers| &offers.slots);
+    slots.any(|assigned| {
+        assigned.winner == id && assigned.slot_status.apply_status != Some(ApplyStatus::Applied)
+    })
+}
+
 /// Offers the packages again to an agent that has asked for them, and clears their failures.
 pub(super) fn resend_packages(agent: &LiveAgent) {
     if let Some(offers) = agent.data().offers().as_deref_mut() {

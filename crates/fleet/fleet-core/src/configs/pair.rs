@@ -126,6 +126,11 @@ pub(super) fn doubts_package_failure(agent: &LiveAgent) -> bool {
     is_doubted
 }
 
+/// The assignment that gives the agent its executable, or takes it away.
+pub(super) fn build_assignment(agent: &LiveAgent) -> Option<AssignmentId> {
+    agent.data().pair().as_ref()?.build.assignments.first().copied()
+}
+
 /// Why its build is not tried yet, if the cause is on the server.
 pub(super) fn hold_of_build(agent: &LiveAgent) -> Option<Box<str>> {
     let is_held = agent.data().pair().as_ref().is_some_and(|state| state.is_joint && state.is_config_held);

@@ -21,6 +21,7 @@ use tokio::sync::oneshot;
 use super::{Candidate, Rollouts, render};
 use crate::configs::Configs;
 use crate::configs::config_tracker::sanitize_text;
+use crate::configs::offers::lacks_its_build;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{TIMEOUT, Uid, route, wrap};
 
@@ -109,7 +110,10 @@ impl Configs {
     pub(crate) async fn validate_locally(server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
         let endpoint = server.handler();
         let plan = server.handler().configs.plan();
-        let agent = request.agents.iter().find_map(|uid| capable(server, *uid))?;
+        let is_rollout = matches!(request.candidate, Subject::Target(_));
+        // The verdict of a build that the agent is leaving must not stop a rollout.
+        let is_fit = |agent: &Arc<LiveAgent>| !is_rollout || !lacks_its_build(agent);
+        let agent = request.agents.iter().filter_map(|uid| capable(server, *uid)).find(is_fit)?;
         let config = match request.candidate.config(&plan, &agent) {
             Ok(config) => config,
             Err(reason) => return Some((Uid(agent.instance_uid()), Some(Err(reason)))),
