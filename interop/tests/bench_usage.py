@@ -37,6 +37,7 @@ class Case:
     signal: str
     reads_files: bool = False
     has_batch: bool = True
+    exporter_batches: bool = False
     # Opt-in, so the budget does not apply.
     counts_severities: bool = False
 
@@ -47,6 +48,7 @@ CASES = {
     "metrics": Case("metrics"),
     "files": Case("logs", reads_files=True),
     "metrics-unbatched": Case("metrics", has_batch=False),
+    "exporter-batching": Case("logs", has_batch=False, exporter_batches=True),
     "severities": Case("logs", counts_severities=True),
 }
 
@@ -82,10 +84,13 @@ def configuration(case: Case, folder: pathlib.Path, sink: Sink) -> Json:
     }
     if case.has_batch:
         processors["batch"] = {}
+    exporter: Json = {"endpoint": f"http://127.0.0.1:{sink.server_port}"}
+    if case.exporter_batches:
+        exporter["sending_queue"] = {"batch": {"flush_timeout": "200ms"}}
     return {
         "receivers": receivers,
         "processors": processors,
-        "exporters": {"otlp_http": {"endpoint": f"http://127.0.0.1:{sink.server_port}"}},
+        "exporters": {"otlp_http": exporter},
         "service": {"pipelines": {case.signal: {"receivers": list(receivers), "processors": list(processors), "exporters": ["otlp_http"]}}},
     }
 
@@ -157,6 +162,7 @@ def check_counts(server: Muster, case: Case, sent: int) -> None:
         usage = server.api("GET", "/api/v1/telemetry/usage?selector=team%3Dcounting")
         equal(usage["total"]["records"], sent, "counted records")
         equal({row["kind"] for row in usage["rows"]}, {"file" if case.reads_files else "service"}, "the kinds of sources")
+        check(all(row["is_size_measured"] for row in usage["rows"]), "every source has a measured size")
         return True
 
     wait_for("the counts", probe, 120, pause=1)

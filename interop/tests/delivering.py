@@ -35,6 +35,8 @@ class Backend(HttpServer):
         self.keys = {KEY}
         self.records: set[int] = set()
         self.paths: set[str] = set()
+        # Of each accepted request, uncompressed.
+        self.sizes: list[int] = []
         backend = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -49,6 +51,7 @@ class Backend(HttpServer):
                 status = 503 if backend.is_down or b"poison" in body else 200 if self.headers["api-key"] in backend.keys else 401
                 if status == 200:
                     backend.paths.add(self.path)
+                    backend.sizes.append(len(body))
                     backend.records.update(int(number) for number in re.findall(rb"record-(\d+);", body))
                 self.send_response(status)
                 self.send_header("content-type", "application/x-protobuf")

@@ -8,7 +8,7 @@ import time
 
 import edits
 import sampled
-from counted import Counted, Target, export_request, post
+from counted import NUMBERS, Counted, Target, export_request, post
 from delivering import run_together
 from journey import follow
 from muster import Muster
@@ -62,6 +62,7 @@ def test_journey_usage_tells_who_went_silent_and_who_floods(world):
         world, Incident(world),
         sources_send_steadily,
         some_end_on_purpose_and_others_fail,
+        the_stopped_collector_is_reported_until_it_is_retired,
         the_dead_target_is_reported,
         the_flood_is_reported,
         the_silent_service_and_file_are_reported,
@@ -116,6 +117,16 @@ def some_end_on_purpose_and_others_fail(incident):
     pause = incident.filtered.ends("paused")["pause"]["text"]
     check("crawler" in pause, pause)
     incident.filtered.cli(f"assignments accept {incident.filtered.assignment} --yes")
+
+
+def the_stopped_collector_is_reported_until_it_is_retired(incident):
+    def gone():
+        items = incident.server.api("GET", "/api/v1/status")["items"]
+        return [(item["condition"]["reason"], item["condition"]["health"]) for item in items if item["condition"]["rule"] == "agents_gone"]
+
+    equal(wait_for("the stopped Collector", gone, 60, pause=1), [("stopped", "warning")], "its condition")
+    incident.retired.cli("agents forget -l team=retired --yes")
+    wait_for("its retirement", lambda: not gone(), 60, pause=1)
 
 
 def the_dead_target_is_reported(incident):
@@ -223,6 +234,32 @@ def counting_is_invisible(group):
     equal((agent["config"]["state"], agent["health"]["healthy"], sampled.starts(group)), ("in sync", True, 1), "the state, health and starts")
 
 
+def bytes_follow_the_records_on_both_sides_of_the_processors(group):
+    added = 5000
+    processors = {"resource": {"attributes": [{"key": "notes", "value": "n" * added, "action": "upsert"}]}}
+    changes = {"processors": processors, "service": {"pipelines": {"logs": {"processors": ["resource"]}}}}
+    group.open(edit=lambda config: merged(config, changes))
+    sent = set()
+    for requests, length in ((26, 100), (520, 3000)):
+        for _ in range(requests):
+            records = {next(NUMBERS): "info" for _ in range(5)}
+            request = export_request("logs", "shop", records)
+            for record in request["resourceLogs"][0]["scopeLogs"][0]["logRecords"]:
+                record["body"]["stringValue"] += "x" * length
+            equal(post(group.ports[0], "logs", request), 200, "the Collector's answer")
+            sent.update(records)
+    wait_for("every record", lambda: group.backend.records >= sent)
+
+    def counted_bytes(by):
+        amount = group.usage(by=by)["total"]
+        return amount["records"] == len(sent) and amount["bytes_per_day"] / amount["records_per_day"] * len(sent)
+
+    exported = sum(group.backend.sizes)
+    for by, expected in (("source", exported), ("receiver", exported - added * len(group.backend.sizes))):
+        counted = wait_for(f"all records by {by}", lambda by=by: counted_bytes(by), 120, pause=1)
+        check(abs(counted / expected - 1) < 0.15, f"{counted:.0f} bytes by {by}, and {expected} were sent")
+
+
 def is_counted_by_receiver(group):
     senders = [group.service("confidential", info=10), group.log_file("confidential.log", 10)]
 
@@ -290,7 +327,8 @@ def a_supervisor_restart_loses_no_counts(group):
 def test_usage_counting_is_private_and_never_disturbs_a_pipeline(world):
     run_together(
         world, counting_is_invisible, names_stay_on_a_machine_that_forbids_them, a_metric_without_a_type_is_still_accepted,
-        a_paused_supervisor_does_not_hold_up_the_pipeline, a_supervisor_restart_loses_no_counts, kind=Counted,
+        a_paused_supervisor_does_not_hold_up_the_pipeline, a_supervisor_restart_loses_no_counts,
+        bytes_follow_the_records_on_both_sides_of_the_processors, kind=Counted,
     )
 
 
@@ -317,6 +355,26 @@ def test_usage_a_supervisor_that_restarts_without_the_server_loses_no_counts(wor
     group.until_delivered(shop, 50)
     group.server.start()
     group.counts_match_the_backend()
+
+
+@full_only
+def test_usage_a_build_without_batching_or_failover_counts_and_says_what_it_lacks(world):
+    group = Counted(world, Muster(world), "edge")
+    wrapper = world.folder / "small-collector"
+    wrapper.write_text(f'#!/bin/sh\nexec env OTELCOL_WITHOUT=batch,queue_batch,failover {group.collector} "$@"\n')
+    wrapper.chmod(0o755)
+    group.collector = wrapper
+
+    def unbatched(config):
+        pipelines = {name: pipeline | {"processors": []} for name, pipeline in config["service"]["pipelines"].items()}
+        return config | {"processors": {}, "service": config["service"] | {"pipelines": pipelines}}
+
+    group.open(edit=unbatched)
+    group.service("shop", "metrics", info=10)
+    group.until_delivered(group.service("shop", info=10), 20)
+    expected = {("service", "logs"), ("receiver", "metrics")}
+    wait_for("both signals", lambda: {(row["kind"], row["signal"]) for row in group.usage()["rows"]} == expected, 120, pause=1)
+    has_line(group.cli("usage"), "^Sizes are measured only by samples and comparisons on .* failover")
 
 
 @full_only

@@ -17,10 +17,10 @@ export const RANGES = new Map([
   ['1h', { label: '1 hour', seconds: HOUR }], ['6h', { label: '6 hours', seconds: 6 * HOUR }], ['24h', { label: '24 hours', seconds: DAY }],
   ['7d', { label: '7 days', seconds: 7 * DAY }], ['30d', { label: '30 days', seconds: 30 * DAY }],
 ]);
-export const DIMENSIONS = new Map([['source', 'Source'], ['service', 'Service'], ['host', 'Host'], ['severity', 'Severity'], ['exporter', 'Exporter']]);
+export const DIMENSIONS = new Map([['source', 'Source'], ['service', 'Service'], ['host', 'Host'], ['severity', 'Severity'], ['exporter', 'Exporter'], ['receiver', 'Receiver']]);
 export const SIGNALS = ['logs', 'traces', 'metrics'];
-/** The server does not count hosts and exporters for each source. */
-export const splitsSource = (by: string): boolean => by !== 'host' && by !== 'exporter';
+/** The server does not count hosts, exporters and receivers for each source. */
+export const splitsSource = (by: string): boolean => !['host', 'exporter', 'receiver'].includes(by);
 
 /** As in the page's address. `since` and `until` are a zoomed range, and replace `range`. */
 export type UsageQuery = Record<'range' | 'since' | 'until' | 'selector' | 'by' | 'signal' | 'source' | 'limit', string>;
@@ -68,7 +68,7 @@ export function volume(bytes: number): string {
   return `${Number(amount.toFixed(amount < 10 && size > 1 ? 1 : 0))} ${unit}`;
 }
 
-/** Bytes are never measured, so each figure is marked. */
+/** Bytes come from a sample of the requests, so each figure is marked. */
 export const estimate = (bytes: number): string => (bytes > 0 ? `~${volume(bytes)}` : '0');
 
 export const percent = (share: number): string => (share > 0 && share < 0.005 ? '<1 %' : `${Math.round(share * 100)} %`);

@@ -101,7 +101,7 @@
         <p>{number(usage.omitted)} more {usage.omitted === 1 ? 'is' : 'are'} not shown. {#if query.limit !== MOST_ROWS}<a href={usageHref({ ...query, limit: MOST_ROWS })}>Show more</a>{/if}</p>
       {/if}
       {#if usage.rows.length > 0}<p>Records are counted, and bytes (~) are estimated before compression. The table's rates per day are averages over {span(usage.counted_seconds * 1000)} of counts.</p>{/if}
-      {#if assumesSizes(usage.rows)}<p>A source with large records ranks too low until its size is measured, by a sample or by a rollout that changes its pipeline.</p>{/if}
+      {#if assumesSizes(usage.rows)}<p>A source with large records ranks too low until its size is measured, which takes some more of its requests, or a sample.</p>{/if}
       {#each usage.notes as note, at (at)}<p><bdi><Prose text={oneLine(note, 600)} /></bdi></p>{/each}
     </div>
     {#if !query.source}<Loss {query} />{/if}

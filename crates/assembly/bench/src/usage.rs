@@ -29,6 +29,7 @@ use crate::table::median;
 use crate::target::Target;
 
 const SERVICES: usize = 2000;
+const RECORD_BYTES: u32 = 300;
 const SERVICES_PER_AGENT: usize = 20;
 const ENVIRONMENTS: usize = 3;
 /// The days of each page, and what its rows stand for.
@@ -158,6 +159,9 @@ fn first_report(age: Duration, random: &mut fastrand::Rng) -> Report {
             (number % 2 == 0).then(|| Count::new(source(Signal::Traces), unclassified(random.u64(1..6000)))),
         );
     }
+    for count in &mut counts {
+        count.record_bytes = Some(RECORD_BYTES);
+    }
     Report { length_ms: 60_000, age_ms: age.as_millis() as u64, counts, ..Report::default() }
 }
 
@@ -176,7 +180,9 @@ async fn repeat_frames(data: &Path, random: &mut fastrand::Rng) -> anyhow::Resul
             {
                 let mut frame = Frame::default();
                 for (id, severity, records) in &minute {
-                    frame.add(*id, *severity, minutes * random.u64(1..=2 * records));
+                    let records = minutes * random.u64(1..=2 * records);
+                    frame.add(*id, *severity, records);
+                    frame.add_size(*id, records, Some(RECORD_BYTES));
                 }
                 let batch = Batch { frames: [((dimension, tier, start), frame)].into(), ..Batch::default() };
                 store.store_usage(batch, store.opened_at().now).await?;

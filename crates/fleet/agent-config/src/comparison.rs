@@ -272,7 +272,8 @@ impl Stream {
 }
 
 /// A configuration without the components and pipelines that a supervisor adds for taps and counts.
-pub fn without_tap(mut root: Arc<Node>) -> Arc<Node> {
+pub fn without_tap(root: Arc<Node>) -> Arc<Node> {
+    let mut root = crate::counting::with_own_receivers(&root);
     for path in [&["processors"][..], &["exporters"], &["connectors"], &["service", "pipelines"]] {
         let Some(section) = root.at(path).filter(|it| it.entries().iter().any(|it| it.key.contains(TAP)))
         else {

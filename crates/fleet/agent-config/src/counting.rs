@@ -2,9 +2,12 @@
 //!
 //! A `count` connector becomes one more exporter of each pipeline. It only reads, so nothing is copied for it, and it
 //! sees what the backend gets, with the names that processors have added. Its metrics describe their pipeline, so they
-//! can be read without knowing which configuration made them.
+//! can be read without knowing which configuration made them. A part of the requests gives the size of the records.
 
+mod edits;
+mod graph;
 pub(crate) mod names;
+mod sizes;
 #[cfg(test)]
 mod tests;
 
@@ -17,12 +20,16 @@ use model::WallTime;
 use model::document::tree::{Entry, Node, Value};
 use serde::{Deserialize, Serialize};
 
+pub use self::edits::edit;
+use self::graph::Graph;
+use self::sizes::Point;
+pub use self::sizes::{SIZES_HEADER, diversion, measure, with_own_receivers};
 use crate::collector::pipelines;
 use crate::data_diff::SOURCES;
 use crate::records::otlp::{KeyValue, Metric};
 use crate::records::{Item, Signal, Telemetry};
 use crate::sampling::{TAP, component_type, listed, signal_of};
-use crate::yaml::{list, literal, map, plain, print, set};
+use crate::yaml::{list, literal, map, plain, print};
 
 /// Marks the requests that hold counts, since the Collector's own metrics go to the same endpoint.
 pub const HEADER: &str = "x-muster-counts";
@@ -39,8 +46,9 @@ const SCRAPES: (&str, &str) = ("scrapes", r#"name == "up""#);
 /// A target that is no longer scraped gets a last point with a flag and no value.
 const FAILED_SCRAPES: (&str, &str) =
     ("failed scrapes", r#"metric.name == "up" and value_double == 0.0 and flags == 0"#);
+const QUEUE_BYTES: usize = 32 << 20;
 
-/// Where the counts go.
+/// Where the counts go, and what the Collector has to take them there.
 #[derive(Debug, Clone)]
 pub struct Destination {
     pub url: String,
@@ -50,6 +58,48 @@ pub struct Destination {
     pub exporter_type: &'static str,
     /// Whether to count every severity, and not only debug.
     pub has_severities: bool,
+    /// The types of the Collector's components, each after its section.
+    pub components: BTreeSet<(String, String)>,
+}
+
+impl Destination {
+    /// The Collector's name for a type of component, if it has that.
+    fn find(&self, section: &str, kind: &str) -> Option<&str> {
+        let is_wanted = |(own, name): &&(String, String)| own == section && component_type(name) == kind;
+        self.components.iter().find(is_wanted).map(|(_, name)| name.as_str())
+    }
+
+    /// Whether a connector can keep every error from the sender.
+    fn can_guard(&self) -> bool {
+        self.find("connectors", "failover").is_some() && self.find("exporters", "nop").is_some()
+    }
+
+    fn batcher(&self) -> Option<&str> {
+        self.find("processors", "queuebatch").or_else(|| self.find("processors", "batch"))
+    }
+
+    fn round_robin(&self) -> Option<&str> {
+        let has_rest = self.can_guard() && self.find("connectors", "forward").is_some();
+        self.find("connectors", "roundrobin").filter(|_| has_rest)
+    }
+
+    /// Whether the sizes of records are measured all the time.
+    pub fn samples(&self) -> bool {
+        self.round_robin().is_some()
+    }
+
+    /// Whether the sources of a signal are counted. A metric without a type fails the connector, and something must keep
+    /// that error from the sender.
+    pub fn counts(&self, signal: Signal) -> bool {
+        signal != Signal::Metrics || self.can_guard() || self.batcher().is_some()
+    }
+
+    /// This one with fewer additions, for a Collector that rejects them; `None` if it has the fewest.
+    pub fn simpler(&self) -> Option<Self> {
+        let mut simpler = self.clone();
+        simpler.components.retain(|(_, name)| name != "failover");
+        self.can_guard().then_some(simpler)
+    }
 }
 
 /// The description of a pipeline's metrics.
@@ -60,6 +110,18 @@ struct Origin {
     exporters: Vec<String>,
     /// What the log records have that no other metric counts.
     rest: Severity,
+}
+
+impl Origin {
+    /// What its records without a name belong to.
+    fn unnamed(&self) -> Source {
+        let receivers: Vec<_> = self.receivers.iter().map(String::as_str).collect();
+        Source::new(self.signal, Kind::Receiver, nameless(&receivers).join(","))
+    }
+}
+
+fn is_batcher(id: &str) -> bool {
+    matches!(component_type(id).as_str(), "batch" | "queuebatch")
 }
 
 fn is_backend(id: &str) -> bool {
@@ -88,6 +150,11 @@ fn counted(root: &Node) -> Vec<(&Entry, Origin)> {
     all
 }
 
+/// Whether a configuration sends anything that could be counted.
+pub fn sends_anything(root: &Node) -> bool {
+    !counted(root).is_empty()
+}
+
 /// The settings of a pipeline's components in one section, as text.
 fn settings_text(root: &Node, pipeline: &Entry, section: &str) -> String {
     listed(pipeline, section).filter_map(|id| print(root.at(&[section, id])?).ok()).collect()
@@ -109,17 +176,16 @@ fn record_keys(root: &Node, origin: &Origin) -> BTreeSet<&'static str> {
         let file = if has_path { "log.file.path" } else { "log.file.name" };
         named.or((component_type(id) == "filelog").then_some(file))
     };
-    origin.receivers.iter().filter_map(key_of).collect()
+    origin.receivers.iter().filter(|_| origin.signal == Signal::Logs).filter_map(key_of).collect()
 }
 
 /// The settings of one pipeline's connector.
 fn connector(root: &Node, pipeline: &Entry, mut origin: Origin, has_severities: bool) -> Arc<Node> {
     let mut conditions = Vec::new();
-    let mut keys = BTreeSet::new();
+    let keys = record_keys(root, &origin);
     let has_receiver = |kind: &str| origin.receivers.iter().any(|id| component_type(id) == kind);
     let is_scraping = origin.signal == Signal::Metrics && has_receiver("prometheus");
     if origin.signal == Signal::Logs {
-        keys = record_keys(root, &origin);
         // Lines from a file have no severity unless something parses one.
         let are_files = origin.receivers.iter().all(|id| component_type(id) == "filelog");
         let parses = ["receivers", "processors"]
@@ -155,80 +221,74 @@ fn connector(root: &Node, pipeline: &Entry, mut origin: Origin, has_severities: 
         .chain(is_scraping.then(|| ("metrics", map([conditional(SCRAPES)])))))
 }
 
-fn with_pipeline(
-    root: &Node,
-    name: &str,
-    receivers: &[String],
-    processor: Option<&str>,
-    exporter: &str,
-) -> Arc<Node> {
-    let pipeline = map([
-        ("receivers", list(receivers.iter().map(plain))),
-        ("processors", list(processor.map(plain))),
-        ("exporters", list([plain(exporter)])),
-    ]);
-    set(Some(root), &["service", "pipelines", &format!("metrics/{TAP}-{name}")], pipeline)
+impl Graph<'_> {
+    /// Leads a connector's counts to the supervisor.
+    fn export_counts(&mut self, count: &str) {
+        // Splitting a batch could part the metrics of one resource, so it has no largest size.
+        let batch =
+            map([("flush_timeout", plain("2s")), ("sizer", plain("items")), ("min_size", plain(4000))]);
+        let mut exporters =
+            vec![self.exporter((Signal::Metrics, "counts"), (HEADER, "1"), QUEUE_BYTES, batch)];
+        // Batching changes data, so a connector of metrics would get a copy of every request. Beside a reader, only
+        // the counts are copied.
+        if self.destination.find("exporters", "nop").is_some() {
+            exporters.push(self.nop());
+        }
+        let exporters: Vec<_> = exporters.iter().map(String::as_str).collect();
+        if self.destination.can_guard() {
+            let guard = self.guard(Signal::Metrics, "counts", "1m", &exporters);
+            self.connect(Signal::Metrics, "counts", count, &[&guard]);
+        } else {
+            self.connect(Signal::Metrics, "counts", count, &exporters);
+        }
+    }
+
+    /// What a pipeline of metrics exports to, so that an error of its connector does not reach the sender.
+    fn isolate(&mut self, pipeline: &Entry, index: usize, count: String) -> String {
+        let (destination, name) = (self.destination, format!("points-{index}"));
+        if destination.can_guard() {
+            return self.guard(Signal::Metrics, &name, "100ms", &[&count]);
+        }
+        let Some(batcher) = destination.batcher().filter(|_| !listed(pipeline, "processors").any(is_batcher))
+        else {
+            return count;
+        };
+        let forward = self.define("connectors", "forward", &name, map([]));
+        let batcher = self.define("processors", batcher, &name, map([]));
+        let batched = self.connect(Signal::Metrics, &name, &forward, &[&count]);
+        self.append(&batched, "processors", &batcher);
+        forward
+    }
 }
 
-/// A configuration that counts; `None` if no pipeline sends anything.
+/// A configuration that counts; `None` if no pipeline sends anything that can be counted.
 ///
-/// A connector's error, such as a full queue or a metric without a type, goes back to the nearest `batch` processor, or
-/// else to the sender. So every connector has a `batch` behind it or before it. For metrics it has to be before it: the
-/// connector would inherit that `batch` changes data, and get a copy of every request.
+/// The additions never wait for the supervisor, and no error of theirs reaches a sender.
 pub fn with_counts(original: &Arc<Node>, destination: &Destination) -> Option<Arc<Node>> {
-    let (batch, exporter) =
-        (format!("batch/{TAP}-counts"), format!("{}/{TAP}-counts", destination.exporter_type));
-    let (mut root, mut batched, mut direct) = (original.clone(), Vec::new(), Vec::new());
-    for (index, (pipeline, origin)) in counted(original).into_iter().enumerate() {
-        let (count, is_metrics) = (format!("count/{TAP}-{index}"), origin.signal == Signal::Metrics);
-        let settings = connector(original, pipeline, origin, destination.has_severities);
-        root = set(Some(&root), &["connectors", &count], settings);
-        let mut added = count.clone();
-        if is_metrics && !listed(pipeline, "processors").any(|id| component_type(id) == "batch") {
-            added = format!("forward/{TAP}-{index}");
-            root = set(Some(&root), &["connectors", &added], map([]));
-            root = with_pipeline(&root, &format!("forward-{index}"), &[added.clone()], Some(&batch), &count);
-        }
-        let exporters = pipeline.value.get("exporters")?.items().iter().cloned().chain([plain(added)]);
-        root = set(Some(&root), &["service", "pipelines", &pipeline.key, "exporters"], list(exporters));
-        if is_metrics { &mut direct } else { &mut batched }.push(count);
-    }
-    if batched.is_empty() && direct.is_empty() {
+    let mut all = counted(original);
+    all.retain(|(_, origin)| destination.counts(origin.signal));
+    if all.is_empty() {
         return None;
     }
-    for (name, receivers, processor) in
-        [("counts", batched, Some(batch.as_str())), ("point-counts", direct, None)]
-    {
-        if !receivers.is_empty() {
-            root = with_pipeline(&root, name, &receivers, processor, &exporter);
+    let mut graph = Graph { root: original.clone(), destination };
+    for (index, (pipeline, origin)) in all.into_iter().enumerate() {
+        let keys = record_keys(original, &origin).into_iter().map(str::to_owned).collect();
+        let point = Point { unnamed: origin.unnamed(), keys };
+        if let Some(round_robin) = destination.round_robin() {
+            graph.sample_output(&pipeline.key, index, &point, round_robin);
         }
+        let settings = connector(original, pipeline, origin, destination.has_severities);
+        let mut added = graph.define("connectors", "count", &index.to_string(), settings);
+        graph.export_counts(&added);
+        if point.unnamed.signal == Signal::Metrics {
+            added = graph.isolate(pipeline, index, added);
+        }
+        graph.append(&pipeline.key, "exporters", &added);
     }
-    let limits =
-        [("timeout", plain("2s")), ("send_batch_size", plain(4000)), ("send_batch_max_size", plain(4000))];
-    root = set(Some(&root), &["processors", &batch], map(limits));
-    Some(set(Some(&root), &["exporters", &exporter], destination.exporter()))
-}
-
-impl Destination {
-    /// Its queue drops what the supervisor does not take in time, so no pipeline waits for it. The Collector logs each
-    /// failure to a pipe that the supervisor reads, so a paused one must cause none for long.
-    fn exporter(&self) -> Arc<Node> {
-        let headers = [("authorization", plain(&self.authorization)), (HEADER, literal("1"))];
-        let queue = [
-            ("enabled", plain(true)),
-            ("num_consumers", plain(2)),
-            ("sizer", plain("bytes")),
-            ("queue_size", plain(32 << 20)),
-        ];
-        map([
-            ("metrics_endpoint", literal(&self.url)),
-            ("headers", map(headers)),
-            ("compression", plain("none")),
-            ("timeout", plain("0s")),
-            ("retry_on_failure", map([("enabled", plain(false))])),
-            ("sending_queue", map(queue)),
-        ])
+    if let Some(round_robin) = destination.round_robin() {
+        graph.sample_inputs(original, round_robin);
     }
+    Some(graph.root)
 }
 
 /// Adds an export of the connectors to a meter. Returns `false` if it is not OTLP.
@@ -269,13 +329,8 @@ fn record_resource(meter: &mut Meter, resource: &[KeyValue], metrics: &[Metric],
         let [none, at_least_warn, error] = SEVERITIES.map(|(name, _)| count(name));
         let mut records: Records = [none, count(DEBUG.0), 0, at_least_warn.saturating_sub(error), error, 0];
         records[origin.rest as usize] += all.saturating_sub(fleet_model::usage::sum(&records));
-        let unnamed = || Source::new(origin.signal, Kind::Receiver, nameless(&receivers).join(","));
-        meter.add(
-            names::source(origin.signal, resource, attributes).unwrap_or_else(unnamed),
-            &records,
-            &receivers,
-            now,
-        );
+        let source = names::source(origin.signal, resource, attributes).unwrap_or_else(|| origin.unnamed());
+        meter.add(source, &records, &receivers, now);
     }
 }
 
@@ -286,7 +341,7 @@ fn nameless<'r>(receivers: &[&'r str]) -> Vec<&'r str> {
     if found.is_empty() { receivers.to_vec() } else { found }
 }
 
-/// The mean size of the records of each source and of each signal, with their share of resources and scopes.
+/// The mean size of a capture's records of each source and of each signal, with their share of resources and scopes.
 pub fn record_sizes(telemetry: &Telemetry) -> BTreeMap<Source, u32> {
     let mut totals = BTreeMap::<Source, (usize, usize)>::new();
     let mut own_bytes = 0;

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use crate::states;
 
-/// Response of `GET /telemetry/usage`. Records are counted. Bytes are estimates: records times a record's size.
+/// Response of `GET /telemetry/usage`. Records are counted. Bytes are records times the size of those sampled then.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TelemetryUsage {
     /// What a row stands for.
@@ -44,7 +44,7 @@ pub struct UsageAmount {
     pub bytes_per_day: f64,
 }
 
-/// One signal of a source, a host, a severity or an exporter.
+/// One signal of a source, a host, a severity, an exporter or a receiver.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct UsageRow {
     /// Text from the telemetry. For the kind `other`, it is `other`.
@@ -60,7 +60,7 @@ pub struct UsageRow {
     pub amount: UsageAmount,
     /// Its part of the total's bytes, from 0 to 1.
     pub share: f64,
-    /// Whether a sample or a comparison has measured its records. If not, the bytes assume a typical record.
+    /// Whether its records were measured. If not, the bytes assume a typical record.
     pub is_size_measured: bool,
     /// A source's log records by severity: `error`, `warn`, `info`, `debug` or `none`. By default, a supervisor
     /// counts only `debug`, and the rest as `other`.
@@ -97,7 +97,7 @@ pub struct UsageChange {
     /// The part of them that has this severity, from 0 to 1.
     #[schema(required)]
     pub severity_share: Option<f64>,
-    /// The rollout that preceded it, such as `base revision 4`.
+    /// The rollout that changed its pipeline when it began, such as `base revision 4`.
     #[schema(required)]
     pub rollout: Option<String>,
     /// Whether it is a problem that `GET /status` lists. A nightly pause or an intended cut is none.
@@ -140,7 +140,7 @@ pub struct UsageSavings {
     pub bytes_per_day: f64,
     /// Those bytes as a part of what was sent before, from 0 to 1. Negative if more is sent.
     pub share: f64,
-    /// The sources that changed by more than they vary, the largest change first. At most ten are listed.
+    /// The sources that it touched and that changed by more than they vary, the largest change first. At most ten.
     pub sources: Vec<SourceSavings>,
 }
 

@@ -202,6 +202,8 @@ pub(crate) fn acknowledge(server: &Server<Endpoint>, acks: &[(Uid, Ack)]) {
 fn rollout(plan: &Plan, assignment: &Assignment) -> Option<Rollout> {
     let is_relevant = assignment.slot.is_config() || matches!(assignment.slot, Slot::Package(_));
     let revision = assignment.goal().filter(|_| is_relevant)?;
+    let review = assignment.rollout_strategy.review.as_ref();
+    let findings = review.iter().flat_map(|review| &review.findings);
     Some(Rollout {
         assignment: assignment.id,
         revision,
@@ -209,6 +211,7 @@ fn rollout(plan: &Plan, assignment: &Assignment) -> Option<Rollout> {
         started_at: clock::to_wall(assignment.rollout_started.max(assignment.created_at)),
         ended_at: (!assignment.is_in_progress()).then(|| clock::to_wall(assignment.updated_at)),
         is_rolled_back: assignment.state == AssignmentState::RolledBack,
-        cuts: assignment.rollout_strategy.review.as_ref().map(accepted_cuts).unwrap_or_default(),
+        cuts: review.map(accepted_cuts).unwrap_or_default(),
+        subjects: findings.map(|finding| (finding.signal, finding.subject.clone())).collect(),
     })
 }

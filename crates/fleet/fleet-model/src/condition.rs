@@ -111,6 +111,12 @@ pub fn conditions(agent: &Agent) -> Vec<Condition> {
         let retired = Condition::unmet(Rule::AgentsGone, reason, format!("{name} {text}."));
         return vec![retired.since(agent.absent_since).next_step(agent.command("agents forget")).expected()];
     }
+    if agent.is_stopped() {
+        // Its last reports describe the shutdown, and are no faults of their own.
+        let message = format!("{name} has shut down. Start it again, or forget it if it is retired.");
+        let stopped = Condition::unmet(Rule::AgentsGone, "stopped", message);
+        return vec![stopped.since(agent.absent_since).next_step(agent.command("agents forget"))];
+    }
     let connected = agent.connected(name);
     if agent.approval == Approval::Pending {
         let pending =
@@ -167,6 +173,15 @@ impl Agent {
         }
     }
 
+    fn is_stopped(&self) -> bool {
+        self.has_departed && self.state == ConnectionState::Disconnected
+    }
+
+    /// Whether telemetry goes missing while it is stopped.
+    fn had_work(&self) -> bool {
+        !self.is_idle && (self.config.state != ConfigState::Unmanaged || self.findings.delivery.is_some())
+    }
+
     /// Why nobody expects the agent to work.
     fn retirement(&self) -> Option<(&'static str, &'static str)> {
         match self.approval {
@@ -175,7 +190,7 @@ impl Agent {
             _ if self.is_token_revoked => Some(("revoked", "has had its enrolment token revoked")),
             _ if self.state == ConnectionState::Connected => None,
             _ if self.is_replaced => Some(("replaced", "was replaced by another agent")),
-            _ if self.has_departed && self.state == ConnectionState::Disconnected => {
+            _ if self.is_stopped() && (self.is_ephemeral || !self.had_work()) => {
                 Some(("stopped", "has shut down"))
             }
             _ if self.is_ephemeral => Some(("ephemeral", "is gone, and its token is for short-lived agents")),

@@ -5,6 +5,7 @@
 //! series, so neither the storage nor a [`table`] grows with the fleet. [`watch`] finds the sources that stop or flood,
 //! and [`rollout`] what a change has saved.
 
+mod absence;
 pub mod cadence;
 pub mod catalog;
 pub mod conditions;
@@ -14,6 +15,7 @@ pub mod loss;
 pub mod meter;
 pub mod report;
 pub mod rollout;
+mod succession;
 pub mod table;
 #[cfg(test)]
 mod tests;
@@ -48,6 +50,8 @@ stored_states! {
         Receiver = "receiver",
         Host = "host",
         Exporter = "exporter",
+        /// All that a receiver takes in, before the processors.
+        Input = "input",
         /// Only rows of a table have this kind.
         Severity = "severity",
         /// The sources beyond a limit.
@@ -70,6 +74,7 @@ stored_states! {
         Sources = "sources",
         Hosts = "hosts",
         Exporters = "exporters",
+        Inputs = "inputs",
     }
 }
 
@@ -91,7 +96,7 @@ fn add_records(total: &mut Records, more: &Records) {
     }
 }
 
-/// One signal of a source, or of a host or an exporter.
+/// One signal of a source, or of a host, an exporter or a receiver's input.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Source {
     pub signal: Signal,
@@ -111,6 +116,7 @@ impl Source {
         match self.kind {
             Kind::Host => Dimension::Hosts,
             Kind::Exporter => Dimension::Exporters,
+            Kind::Input => Dimension::Inputs,
             _ => Dimension::Sources,
         }
     }

@@ -22,6 +22,7 @@ const fn series(dimension: Dimension) -> &'static str {
         Dimension::Sources => "telemetry by source",
         Dimension::Hosts => "telemetry by host",
         Dimension::Exporters => "telemetry by exporter",
+        Dimension::Inputs => "telemetry by receiver",
     }
 }
 

@@ -75,9 +75,9 @@ fn visible_groups(ledger: &Ledger, caller: &Caller, selector: &Selector) -> BTre
     params(("selector" = Option<String>, Query, description = "Selects agents by their labels at the time, and by attributes without a dot."),
         ("since" = Option<String>, Query, description = "The start, RFC 3339. Default: a day before the end."),
         ("until" = Option<String>, Query, description = "The end, RFC 3339. Default: now."),
-        ("by" = Option<String>, Query, description = "`source` (default), `service`, `host`, `severity` or `exporter`."),
+        ("by" = Option<String>, Query, description = "`source` (default), `service`, `host`, `severity`, `exporter`, or `receiver` for what enters the processors."),
         ("signal" = Option<String>, Query, description = "Only `logs`, `traces` or `metrics`."),
-        ("source" = Option<String>, Query, description = "Only the sources with this name. Not by host or exporter."),
+        ("source" = Option<String>, Query, description = "Only the sources with this name. Not by host, exporter or receiver."),
         ("limit" = Option<u32>, Query, description = "The number of largest rows, from 1 to 1000. Default: 50.")),
     responses((status = OK, description = "The rows and their chart.", body = TelemetryUsage)))]
 async fn show(
@@ -104,8 +104,9 @@ async fn show(
 }
 
 fn query(parameters: &Parameters) -> Result<Query, ApiError> {
-    let by =
-        parameters.parse("by", "source, service, host, severity or exporter", By::of)?.unwrap_or(By::Source);
+    let by = parameters
+        .parse("by", "source, service, host, severity, exporter or receiver", By::of)?
+        .unwrap_or(By::Source);
     let name = parameters.get("source").map(str::to_owned);
     if name.is_some() && by.dimension() != Dimension::Sources {
         let detail = format!("a source's counts are not kept by {}; leave out one of the two", by.as_str());

@@ -53,6 +53,9 @@ impl Process {
     ) -> io::Result<Self> {
         let watchdog = spawn_watchdog(lock)?;
         let (reader, writer) = io::pipe()?;
+        // An agent blocks once nothing reads its output, so a paused supervisor gets the most room that Linux allows.
+        #[cfg(target_os = "linux")]
+        let _ = nix::fcntl::fcntl(&writer, nix::fcntl::FcntlArg::F_SETPIPE_SZ(1 << 20));
         let leader = watchdog.as_ref().and_then(pid);
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
         command.process_group(leader.map_or(0, Pid::as_raw)).kill_on_drop(true);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use agent_config::{notes, own_metrics, sampling};
 use control_plane::dev::demo::FLEET;
 use fleet_model::remote_config::{METRICS_CAPABILITY, USAGE_CAPABILITY};
-use fleet_model::usage::report::REPORT_TYPE;
+use fleet_model::usage::report::{REPORT_TYPE, Touched};
 use opamp_client::{Client, Event, Events, Notification, RemoteConfig};
 use opamp_proto::InstanceUid;
 use opamp_proto::hash::sha256;
@@ -59,6 +59,7 @@ pub(super) async fn start(
             traffic,
             running: built_in,
             shares: usage::Shares::default(),
+            touched: None,
             seed: seed[16],
             region,
             started_at: Instant::now(),
@@ -79,6 +80,8 @@ struct Agent {
     traffic: Traffic,
     running: AgentConfigMap,
     shares: usage::Shares,
+    /// What the last configuration changed and when, until that is reported.
+    touched: Option<(Touched, Instant)>,
     seed: u8,
     region: &'static str,
     started_at: Instant,
@@ -123,7 +126,8 @@ impl Agent {
         }
         let effective = if offered.config_map.is_empty() { config(FLEET.config) } else { offered };
         self.traffic = Traffic::new(&effective, self.seed, now_nanos());
-        self.shares = usage::Shares::of(&effective);
+        let old = std::mem::replace(&mut self.shares, usage::Shares::of(&effective));
+        self.touched = Some((usage::touched(&old, &self.shares), Instant::now()));
         self.running = effective.clone();
         self.client.set_effective_config(effective);
         self.client.set_health(self.traffic.health());
@@ -139,7 +143,13 @@ impl Agent {
         let usage = match self.starting {
             Some(_) => usage::history(self.region).into(),
             None => {
-                vec![usage::latest(self.region, REPORT_INTERVAL, self.started_at.elapsed(), &self.shares)]
+                let mut report =
+                    usage::latest(self.region, REPORT_INTERVAL, self.started_at.elapsed(), &self.shares);
+                report.touched = self
+                    .touched
+                    .take()
+                    .map(|(it, at)| Touched { age_ms: at.elapsed().as_millis() as u64, ..it });
+                vec![report]
             }
         };
         for report in usage {

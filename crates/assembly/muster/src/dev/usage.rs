@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_config::graph;
 use fleet_model::assignment::delivery::Signal;
-use fleet_model::usage::report::{Count, Report};
+use fleet_model::usage::report::{Count, Report, Touched};
 use fleet_model::usage::{Kind, Records, Severity, Source, sum, unclassified};
 use opamp_proto::wire::AgentConfigMap;
 
@@ -20,6 +20,7 @@ const SILENT: (&str, &str) = ("billing", "us-east");
 const FLOOD_FACTOR: f64 = 24.0;
 /// How many records of each source and severity show what a pipeline keeps.
 const PROBES: usize = 100;
+const RECEIVER: &str = "otlp";
 const EXPORTER: &str = "otlphttp/backend";
 
 /// Each service's records a second on one agent, and their size.
@@ -68,6 +69,18 @@ impl Shares {
     }
 }
 
+/// The sources of which two configurations keep different shares.
+pub(super) fn touched(old: &Shares, new: &Shares) -> Touched {
+    let share = |shares: &Shares, key: (&'static str, Signal)| {
+        shares.0.get(&key).copied().unwrap_or([1.0; Severity::ALL.len()])
+    };
+    let changed = SERVICES
+        .into_iter()
+        .filter(|&(name, signal, ..)| share(old, (name, signal)) != share(new, (name, signal)));
+    let sources = changed.map(|(name, signal, ..)| Source::new(signal, Kind::Service, name)).collect();
+    Touched { sources, ..Touched::default() }
+}
+
 /// The reports that give an agent a past. The server knows their IDs again when the demo restarts.
 pub(super) fn history(region: &str) -> [Report; 2] {
     let before = report(region, HISTORY, None, &Shares::default());
@@ -98,11 +111,16 @@ fn report(region: &str, length: Duration, incident: Option<Duration>, shares: &S
             }
             _ => {}
         }
+        if idle.is_zero() {
+            let input = Count::new(Source::new(signal, Kind::Input, RECEIVER), unclassified(sum(&records)));
+            counts.push(Count { record_bytes: Some(bytes), ..input });
+        }
         for (count, share) in records.iter_mut().zip(shares.0.get(&(name, signal)).into_iter().flatten()) {
             *count = (*count as f64 * share).round() as u64;
         }
         let source = Source::new(signal, Kind::Service, name);
-        counts.push(Count { source, records, idle_ms: idle.as_millis() as u64, record_bytes: Some(bytes) });
+        let idle_ms = idle.as_millis() as u64;
+        counts.push(Count { idle_ms, record_bytes: Some(bytes), ..Count::new(source, records) });
         if idle.is_zero() {
             counts
                 .push(Count::new(Source::new(signal, Kind::Exporter, EXPORTER), unclassified(sum(&records))));

@@ -62,7 +62,7 @@ impl Rule {
     pub(super) const fn definition(self) -> Definition {
         let (kind, condition, severity, delay_minutes, resolve_minutes, description) = match self {
             Self::AgentsGone => (Agent, "Connected", Warning, 10, 2,
-                "Agents went away without a disconnect message"),
+                "Agents are gone or have shut down, and were not retired"),
             Self::AgentsUnhealthy => (Agent, "Healthy", Warning, 5, 2,
                 "Agents report that they are unhealthy"),
             Self::AgentsNotDelivering => (Agent, "Delivering", Critical, 5, 2,

@@ -28,20 +28,45 @@ service:
     metrics/spans: {receivers: [spanmetrics], exporters: [otlp/a]}
 ";
 
-fn counting(text: &str, has_severities: bool) -> Option<Arc<Node>> {
+/// As in the distributions that have them all.
+const COMPONENTS: [(&str, &str); 6] = [
+    ("connectors", "failover"),
+    ("connectors", "forward"),
+    ("connectors", "round_robin"),
+    ("exporters", "nop"),
+    ("processors", "batch"),
+    ("processors", "queue_batch"),
+];
+
+fn destination(without: &[&str], has_severities: bool) -> Destination {
     let (url, authorization) = ("http://127.0.0.1:1/m".to_owned(), "Bearer ${env:T}".to_owned());
-    with_counts(
-        &parse(text.as_bytes()).unwrap()?,
-        &Destination { url, authorization, exporter_type: "otlp_http", has_severities },
-    )
+    let present = COMPONENTS.into_iter().filter(|(_, kind)| !without.contains(kind));
+    let components = present.map(|(section, kind)| (section.to_owned(), kind.to_owned())).collect();
+    Destination { url, authorization, exporter_type: "otlp_http", has_severities, components }
 }
 
+fn counting(text: &str, has_severities: bool) -> Option<Arc<Node>> {
+    with_counts(&parse(text.as_bytes()).unwrap()?, &destination(&[], has_severities))
+}
+
+fn ids<'r>(root: &'r Node, pipeline: &str, list: &str) -> Vec<&'r str> {
+    let items = root.at(&["service", "pipelines", pipeline, list]).map_or(&[][..], Node::items);
+    items.iter().filter_map(|it| it.text()).collect()
+}
+
+/// The pipelines that a receiver or a connector leads to.
+fn behind<'r>(root: &'r Node, receiver: &str) -> Vec<&'r str> {
+    let all = pipelines(root).unwrap().iter().map(|it| it.key.as_str());
+    all.filter(|pipeline| ids(root, pipeline, "receivers").contains(&receiver)).collect()
+}
+
+/// The `count` connector that a pipeline leads to.
 fn added<'r>(root: &'r Node, pipeline: &str) -> Option<&'r str> {
-    root.at(&["service", "pipelines", pipeline, "exporters"])?
-        .items()
-        .last()?
-        .text()
-        .filter(|id| id.contains(TAP))
+    let last = ids(root, pipeline, "exporters").pop().filter(|id| id.contains(TAP))?;
+    if last.starts_with("count/") {
+        return Some(last);
+    }
+    behind(root, last).into_iter().find_map(|next| added(root, next))
 }
 
 fn definitions<'r>(root: &'r Node, pipeline: &str, section: &str) -> &'r [Entry] {
@@ -61,16 +86,71 @@ fn each_pipeline_with_a_backend_counts_no_more_than_it_needs_and_the_additions_c
     let is_by_attribute =
         |pipeline| definitions(&root, pipeline, "logs")[0].value.get("attributes").is_some();
     assert_eq!(["logs", "logs/app", "logs/pods"].map(is_by_attribute), [false, true, false]);
-    assert!(
-        added(&root, "metrics/spans").unwrap().starts_with("forward/"),
-        "no batch keeps its errors from the sender"
-    );
     assert!(without_tap(root).is_equivalent(&parse(CONFIG.as_bytes()).unwrap().unwrap()));
 
     let printing = "service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}";
     assert!(added(&counting(printing, false).unwrap(), "logs").is_some());
     assert!(counting(&printing.replace("debug", "nop"), false).is_none());
     assert!(counting(&printing.replace("[debug]", "'${env:EXPORTERS}'"), false).is_none());
+}
+
+#[test]
+fn every_build_counts_without_batch_and_keeps_the_errors_of_metrics_from_the_sender() {
+    let original = parse(CONFIG.as_bytes()).unwrap().unwrap();
+    for (without, first_added, samples) in [
+        (&["batch", "queue_batch"][..], "failover", true),
+        (&["round_robin"], "failover", false),
+        (&["failover"], "forward", false),
+        (&["failover", "batch"], "forward", false),
+        (&["failover", "batch", "queue_batch"], "otlp", false),
+    ] {
+        let destination = destination(without, false);
+        let root = with_counts(&original, &destination).unwrap();
+        let last = ids(&root, "metrics/spans", "exporters").pop().unwrap();
+        assert_eq!(
+            (component_type(last).as_str(), destination.samples()),
+            (first_added, samples),
+            "{without:?}"
+        );
+        assert!(added(&root, "logs").is_some(), "{without:?}");
+        let text = print(&root).unwrap();
+        assert!(without.iter().all(|kind| !text.contains(&format!(" {kind}/{TAP}"))), "{text}");
+        assert!(without_tap(root).is_equivalent(&original), "{without:?}");
+    }
+}
+
+/// What the supervisor makes of a request that the sampler with this name sends.
+fn measured(root: &Node, name: &str, export: &[u8]) -> Vec<(String, f64, f64)> {
+    let header = root.at(&["exporters", &graph::id("otlp_http", name), "headers", SIZES_HEADER]).unwrap();
+    let sources = measure(header.text().unwrap().as_bytes(), export).unwrap();
+    sources.into_iter().map(|(source, it)| (source.to_string(), it.records, it.bytes)).collect()
+}
+
+#[test]
+fn one_request_in_a_period_is_measured_on_each_side_and_every_request_reaches_its_pipelines() {
+    let root = counting(CONFIG, false).unwrap();
+    assert_eq!(behind(&root, &graph::id("round_robin", "output-0")).len(), sizes::PERIOD);
+    let [forward] = ids(&root, "logs", "receivers")[..] else { panic!("one receiver") };
+    assert_eq!(behind(&root, forward).len(), 2, "both pipelines of the receiver's logs");
+    let input = diversion(forward).unwrap();
+    let passes = behind(&root, &graph::id("round_robin", input));
+    assert_eq!(passes.len(), sizes::PERIOD);
+    assert!(passes.iter().all(|pass| ids(&root, pass, "exporters").contains(&forward)));
+
+    let line = |file: &str, length: usize| json!({ "body": { "stringValue": "x".repeat(length) }, "attributes": attributes(&[("log.file.name", file)]) });
+    let lines = [line("a.log", 100), line("b.log", 3000), line("a.log", 100)];
+    let request = json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": lines }] }] });
+    let export = Telemetry::from_json(&request.to_string()).unwrap().to_export(Signal::Logs);
+    let whole = export.len() as f64;
+    assert_eq!(measured(&root, input, &export), [("input otlp".to_owned(), 3.0, whole)]);
+    assert_eq!(measured(&root, "output-0", &export), [("receiver otlp".to_owned(), 3.0, whole)]);
+    let files = measured(&root, "output-1", &export);
+    assert_eq!(
+        [(&*files[0].0, files[0].1), (&*files[1].0, files[1].1)],
+        [("file a.log", 2.0), ("file b.log", 1.0)]
+    );
+    assert!(files[0].2 < 300.0 && (files[0].2 + files[1].2 - whole).abs() < 0.01, "{files:?}");
+    assert_eq!(measure(b"zz", &export), None);
 }
 
 fn attributes(pairs: &[(&str, &str)]) -> Json {

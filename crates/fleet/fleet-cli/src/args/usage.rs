@@ -15,8 +15,8 @@ pub struct UsageArgs {
     /// The end [default: now]
     #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
-    /// What a row stands for. `service` adds up a source's environments
-    #[arg(long, default_value = "source", value_parser = ["source", "service", "host", "severity", "exporter"])]
+    /// What a row stands for. `service` adds up a source's environments, and `receiver` is what enters the processors
+    #[arg(long, default_value = "source", value_parser = ["source", "service", "host", "severity", "exporter", "receiver"])]
     pub(crate) by: String,
     /// Only this signal
     #[arg(long, value_parser = ["logs", "traces", "metrics"])]

@@ -19,8 +19,7 @@ use crate::client;
 
 const LISTED_ROLLOUTS: usize = 5;
 const LISTED_SOURCES: usize = 3;
-const HOW_TO_MEASURE: &str =
-    "A rollout that changes its pipeline measures a source, and so does `muster agents sample`.";
+const HOW_TO_MEASURE: &str = "A source is measured once it has sent some more, or by `muster agents sample`.";
 
 /// Shows what each source sends.
 pub fn usage(args: UsageArgs, global: &Global) -> Result<(), Failure> {
@@ -159,7 +158,7 @@ pub(super) fn effect(rollout: &UsageRollout) -> String {
         return reason.to_owned();
     };
     if savings.sources.is_empty() {
-        return "no change in records".to_owned();
+        return "no measurable change".to_owned();
     }
     let verb = if savings.bytes_per_day < 0.0 { "added" } else { "saved" };
     let largest =

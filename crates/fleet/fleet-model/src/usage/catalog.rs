@@ -11,7 +11,10 @@ use model::selector::LABEL_PREFIX;
 use model::{Attribute, Attributes, Labels, RunningTime, Selector, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::absence::Absence;
 use super::ledger::Sender;
+use super::rollout::Touch;
+use super::succession::{Predecessor, Rename};
 use super::watch::Episode;
 use super::{Dimension, Kind, Now, Source, typical_bytes};
 
@@ -35,7 +38,7 @@ const MAX_TAG_BYTES: usize = 128;
 /// The time of a series' last count is stored this coarsely, so that a report rarely changes its row.
 const SEEN_PRECISION: Duration = days(1);
 /// Agents and their senders do not all start at once.
-const START_PERIOD: Duration = Duration::from_mins(15);
+pub(super) const START_PERIOD: Duration = Duration::from_mins(15);
 
 /// What the agents of a group share.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,7 +73,16 @@ pub struct Carrier {
     pub uid: [u8; 16],
     pub host: String,
     per_second: f64,
-    reported_at: RunningTime,
+    #[serde(default)]
+    bytes_per_second: f64,
+    pub(super) reported_at: RunningTime,
+}
+
+impl Carrier {
+    /// Its records and its bytes.
+    pub(super) fn per_minute(&self) -> [f64; 2] {
+        [self.per_second * 60.0, self.bytes_per_second * 60.0]
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -79,16 +91,27 @@ pub struct Series {
     #[serde(with = "crate::shared")]
     pub source: Arc<Source>,
     pub first_seen: WallTime,
-    seen_at: RunningTime,
+    pub(super) seen_at: RunningTime,
+    /// The latest measured size of its records.
     pub record_bytes: Option<u32>,
     pub busiest: Carrier,
     /// Its latest silences and floods, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub episodes: Vec<Episode>,
+    /// Its latest silences on single hosts, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) absences: Vec<Absence>,
+    /// The latest rollouts that changed how it is read or processed, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) touches: Vec<Touch>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) predecessor: Option<Predecessor>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rename: Option<Rename>,
 }
 
 impl Series {
-    /// The estimated size of one record.
+    /// The size that is assumed for a record that was not measured.
     pub fn bytes(&self) -> f64 {
         self.record_bytes.unwrap_or(typical_bytes(self.source.signal)).into()
     }
@@ -213,6 +236,10 @@ impl Catalog {
             record_bytes: None,
             busiest: Carrier::default(),
             episodes: Vec::new(),
+            absences: Vec::new(),
+            touches: Vec::new(),
+            predecessor: None,
+            rename: None,
         };
         self.insert_series(id, series);
         self.changed_series.insert(id);
@@ -221,17 +248,32 @@ impl Catalog {
 
     /// Notes an agent's rate. Among agents that send about the same, the busiest stays who it is. This is stored only
     /// with other changes, since the next reports tell it again.
-    pub(super) fn carried(&mut self, id: SeriesId, sender: &Sender, per_second: f64, now: RunningTime) {
-        let Some(Series { busiest, .. }) = &mut self.series[id as usize] else { return };
+    pub(super) fn carried(
+        &mut self,
+        id: SeriesId,
+        sender: &Sender,
+        (per_second, record_bytes): (f64, Option<u32>),
+        now: RunningTime,
+    ) {
+        let Some(series) = &mut self.series[id as usize] else { return };
+        let bytes_per_second = per_second * record_bytes.map_or(series.bytes(), f64::from);
+        let busiest = &mut series.busiest;
         let is_gone = now.since(busiest.reported_at) > CARRIER_MEMORY;
-        if busiest.uid == sender.uid || is_gone || per_second > 1.25 * busiest.per_second {
-            busiest.host.clone_from(&sender.host);
-            (busiest.uid, busiest.per_second, busiest.reported_at) = (sender.uid, per_second, now);
+        let is_busiest =
+            busiest.uid == sender.uid || is_gone || bytes_per_second > 1.25 * busiest.bytes_per_second;
+        if is_busiest {
+            let host = sender.host.clone();
+            *busiest = Carrier { uid: sender.uid, host, per_second, bytes_per_second, reported_at: now };
+        }
+        if let Some(bytes) = record_bytes
+            && (is_busiest || series.record_bytes.is_none())
+        {
+            self.set_size(id, bytes);
         }
     }
 
-    /// Agents measure slightly different sizes, and only a clear change is worth a write.
-    pub(super) fn set_size(&mut self, id: SeriesId, bytes: u32) {
+    /// Samples measure slightly different sizes, and only a clear change is worth a write.
+    fn set_size(&mut self, id: SeriesId, bytes: u32) {
         let known = self.get(id).and_then(|series| series.record_bytes);
         if known.is_none_or(|known| known.abs_diff(bytes) > known / 4)
             && let Some(series) = self.change(id)

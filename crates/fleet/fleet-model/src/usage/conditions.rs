@@ -12,9 +12,10 @@ use model::{Calendar, WallTime};
 
 use opamp_proto::InstanceUid;
 
+use super::absence::Absence;
 use super::catalog::{GroupId, Series, SeriesId, Tags};
 use super::meter::RETIRED_AFTER;
-use super::rollout::{Mark, Rollout};
+use super::rollout::Mark;
 use super::watch::{Episode, EpisodeKind, EpisodeVerdict};
 use super::{Ledger, Now};
 use crate::assignment::delivery::Signal;
@@ -63,13 +64,16 @@ fn rate(per_minute: f64) -> String {
     }
 }
 
-/// Names the rollout before something that began at `since`. The minutes in between speak against it as the cause.
-fn preceded_by(mark: Option<&Mark>, since: WallTime) -> String {
-    let Some(Rollout { title, ended_at, .. }) = mark.map(|mark| &mark.rollout) else { return String::new() };
-    match ended_at.map_or(0, |end| since.since(end).as_secs() / 60) {
-        0 | 1 => format!(" The rollout of {title} preceded this."),
-        minutes => format!(" The rollout of {title} had ended {minutes} minutes earlier."),
+/// Such as `3.2 GB a day`.
+fn volume(bytes_per_minute: f64) -> String {
+    match bytes_per_minute * 1440.0 / 1e6 {
+        megabytes if megabytes < 1000.0 => format!("{megabytes:.0} MB a day"),
+        megabytes => format!("{:.1} GB a day", megabytes / 1000.0),
     }
+}
+
+fn preceded_by(mark: Option<&Mark>) -> String {
+    mark.map(|mark| format!(" The rollout of {} preceded this.", mark.rollout.title)).unwrap_or_default()
 }
 
 /// By target: since when it is down, and its agent.
@@ -94,14 +98,49 @@ impl Ledger {
         if episode.kind == EpisodeKind::Flood {
             return Some((episode, episode.verdict));
         }
-        let age = now.wall.since(episode.since);
-        if !self.watch.is_witnessed(id, episode.since, now.running) || age > RETIRED_AFTER {
+        if !self.watch.is_witnessed(id, episode.since, now.running) {
             return None;
         }
+        Some((episode, self.present_verdict(series, episode, now)?))
+    }
+
+    /// What a witnessed silence amounts to now. `None` once its source counts as retired.
+    fn present_verdict(&self, series: &Series, silence: &Episode, now: Now) -> Option<EpisodeVerdict> {
+        let age = now.wall.since(silence.since);
         let is_intended =
-            self.mark(episode.rollout).is_some_and(|mark| mark.intends(&series.source, episode));
-        let is_stale = episode.verdict == EpisodeVerdict::Notice && age > NOTICE_LIFETIME;
-        Some((episode, if is_intended || is_stale { EpisodeVerdict::Usual } else { episode.verdict }))
+            self.mark(silence.rollout).is_some_and(|mark| mark.intends(&series.source, silence));
+        let is_stale = silence.verdict == EpisodeVerdict::Notice && age > NOTICE_LIFETIME;
+        let verdict = if is_intended || is_stale { EpisodeVerdict::Usual } else { silence.verdict };
+        (age <= RETIRED_AFTER).then_some(verdict)
+    }
+
+    /// The condition of a source that some of its hosts miss, and since when.
+    fn absence_condition(&self, id: SeriesId, series: &Series, now: Now) -> Option<(Condition, WallTime)> {
+        // A silence on all hosts has its own condition.
+        if series.is_silent() {
+            return None;
+        }
+        let mut standing = Vec::new();
+        for Absence { agent, host, episode } in series.absences.iter().filter(|it| !it.episode.is_over) {
+            let verdict =
+                self.present_verdict(series, episode, now).filter(|it| *it != EpisodeVerdict::Usual);
+            if let Some(verdict) = verdict.filter(|_| self.hosts.is_missed(id, *agent)) {
+                standing.push((verdict, episode, host.clone()));
+            }
+        }
+        standing.sort_by_key(|(verdict, episode, _)| (*verdict, episode.since));
+        let &(verdict, first, _) = standing.first()?;
+        let hosts: Vec<_> = standing.iter().map(|(_, _, host)| host.clone()).collect();
+        let message = format!(
+            "The {} has stopped sending {} on {}, where it sent {}. It still sends on other hosts.{}",
+            series.source,
+            noun(series.source.signal),
+            summarize(&hosts, ", "),
+            rate(standing.iter().map(|(_, episode, _)| episode.before).sum()),
+            preceded_by(self.mark(first.rollout)),
+        );
+        let condition = Condition::unmet(Rule::SourceSilent, "silent_on_host", message);
+        Some((if verdict == EpisodeVerdict::Notice { condition.notice() } else { condition }, first.since))
     }
 
     /// The sources and jobs with a condition that is not true. `path` builds the console's address from a source's
@@ -143,6 +182,16 @@ impl Ledger {
                 subjects.push(subject(series.group, (title, &source.name), condition, episode.since, None));
             }
         }
+        let mut absent_by_group = BTreeMap::<GroupId, usize>::new();
+        for (id, series) in self.catalog.all() {
+            let Some((condition, since)) = self.absence_condition(id, series, now) else { continue };
+            let (source, listed) = (&series.source, absent_by_group.entry(series.group).or_default());
+            *listed += 1;
+            if *listed <= MAX_PER_GROUP {
+                let title = format!("{} of {source}", source.signal.as_str());
+                subjects.push(subject(series.group, (title, &source.name), condition, since, None));
+            }
+        }
         for ((group, job), targets) in self.jobs_down() {
             let Some((since, agent)) = targets.values().copied().min() else { continue };
             // The receiver logs each failed scrape.
@@ -157,7 +206,7 @@ impl Ledger {
                     summarize(&names, ", ")
                 ),
             };
-            let cause = preceded_by(self.mark(self.marks.preceding(group, agent, since)), since);
+            let cause = preceded_by(self.mark(self.marks.cause_of_outage(group, job, since)));
             let condition = Condition::unmet(Rule::ScrapeTargetDown, "target_down", message + &cause);
             let count = names.len() as u64;
             subjects.push(Subject {
@@ -179,6 +228,13 @@ impl Ledger {
                 );
                 (Rule::SourceSilent, "silent", message)
             }
+            EpisodeKind::Flood if episode.is_in_bytes => {
+                let (factor, now) = (episode.during / episode.before, volume(episode.during));
+                let message = format!(
+                    "The {source} sends {factor:.0} times as many bytes of {noun} as before{place}: {now}."
+                );
+                (Rule::SourceFlooding, "flooding", message)
+            }
             EpisodeKind::Flood => {
                 let (factor, now) = (episode.during / episode.before, rate(episode.during));
                 let severity =
@@ -190,12 +246,12 @@ impl Ledger {
                 (Rule::SourceFlooding, "flooding", message)
             }
         };
-        message += &preceded_by(self.mark(episode.rollout), episode.since);
+        message += &preceded_by(self.mark(episode.rollout));
         if verdict == EpisodeVerdict::Notice {
             return Condition::unmet(rule, reason, message + " It is too new to tell whether that is usual.")
                 .notice();
         }
-        if episode.since.since(series.first_seen) < days(1) {
+        if episode.since.since(series.known_since()) < days(1) {
             message +=
                 " Its counts go back less than a day; if it does this daily, that is reported only once.";
         }

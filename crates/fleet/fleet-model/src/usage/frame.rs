@@ -1,24 +1,55 @@
 //! The counts of all series of a dimension in one step of time. A table over any number of series therefore reads one
 //! row for each step, and a flush writes one.
 //!
-//! The stored form is pairs of LEB128 numbers: the distance from the previous key, and the records. A key is a series'
-//! ID times eight, plus the severity.
+//! The stored form is pairs of LEB128 numbers: the distance from the previous key, and the value. A key is a series'
+//! ID times eight, plus a slot: the records of each severity, then the bytes, then the records that those leave out.
 
 use std::collections::BTreeMap;
 
-use super::Severity;
 use super::catalog::SeriesId;
+use super::{Records, Severity, sum};
 
 const KEYS_PER_SERIES: u64 = 8;
+const BYTES: u64 = 6;
+const UNMEASURED: u64 = 7;
+
+/// What a frame has of one series.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Amount {
+    pub records: Records,
+    pub measured_bytes: u64,
+    /// The records whose size was not known yet. Without measured bytes, that is all of them.
+    unmeasured: u64,
+}
+
+impl Amount {
+    /// `record_bytes` is the size of the records that were not measured.
+    pub fn bytes(&self, record_bytes: f64) -> f64 {
+        let unmeasured = if self.measured_bytes == 0 { sum(&self.records) } else { self.unmeasured };
+        self.measured_bytes as f64 + unmeasured as f64 * record_bytes
+    }
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Frame(BTreeMap<u64, u64>);
 
 impl Frame {
     pub fn add(&mut self, series: SeriesId, severity: Severity, records: u64) {
-        if records > 0 {
-            let total = self.0.entry(u64::from(series) * KEYS_PER_SERIES + severity as u64).or_default();
-            *total = total.saturating_add(records);
+        self.add_to_slot(series, severity as u64, records);
+    }
+
+    /// Adds the size of some records that were added, if it is known.
+    pub fn add_size(&mut self, series: SeriesId, records: u64, record_bytes: Option<u32>) {
+        match record_bytes {
+            Some(bytes) => self.add_to_slot(series, BYTES, records.saturating_mul(bytes.into())),
+            None => self.add_to_slot(series, UNMEASURED, records),
+        }
+    }
+
+    fn add_to_slot(&mut self, series: SeriesId, slot: u64, value: u64) {
+        if value > 0 {
+            let total = self.0.entry(u64::from(series) * KEYS_PER_SERIES + slot).or_default();
+            *total = total.saturating_add(value);
         }
     }
 
@@ -43,11 +74,28 @@ impl Frame {
     }
 }
 
-/// The entries of a stored frame, up to any damage.
+/// The records in a stored frame, up to any damage.
 pub fn entries(stored: &[u8]) -> impl Iterator<Item = (SeriesId, Severity, u64)> {
-    pairs(stored).map_while(|(key, records)| {
+    pairs(stored).filter_map(|(key, records)| {
         let severity = Severity::ALL.get((key % KEYS_PER_SERIES) as usize)?;
         Some((SeriesId::try_from(key / KEYS_PER_SERIES).ok()?, *severity, records))
+    })
+}
+
+/// The series of a stored frame, up to any damage.
+pub fn amounts(stored: &[u8]) -> impl Iterator<Item = (SeriesId, Amount)> {
+    let mut pairs = pairs(stored).peekable();
+    std::iter::from_fn(move || {
+        let series = pairs.peek()?.0 / KEYS_PER_SERIES;
+        let mut amount = Amount::default();
+        while let Some((key, value)) = pairs.next_if(|(key, _)| key / KEYS_PER_SERIES == series) {
+            match key % KEYS_PER_SERIES {
+                BYTES => amount.measured_bytes = value,
+                UNMEASURED => amount.unmeasured = value,
+                severity => amount.records[severity as usize] = value,
+            }
+        }
+        Some((SeriesId::try_from(series).ok()?, amount))
     })
 }
 
@@ -97,5 +145,19 @@ mod tests {
         for length in 0..sum.len() {
             assert!(expected.starts_with(&Vec::from_iter(entries(&sum[..length]))));
         }
+    }
+
+    #[test]
+    fn only_records_without_a_measured_size_get_an_assumed_one() {
+        let mut frame = Frame::default();
+        // The first series is stored as releases without sizes did.
+        (0..3).for_each(|series| frame.add(series, Severity::Other, 10));
+        frame.add_size(1, 10, Some(50));
+        frame.add_size(2, 6, Some(50));
+        frame.add_size(2, 4, None);
+        let stored = frame.added_to(&[]);
+        let bytes = amounts(&stored).map(|(series, amount)| (series, amount.bytes(1000.0)));
+        assert_eq!(Vec::from_iter(bytes), [(0, 10_000.0), (1, 500.0), (2, 4300.0)]);
+        assert_eq!(entries(&stored).count(), 3);
     }
 }

@@ -9,15 +9,15 @@ use model::chart::{RETENTION, Tier};
 use model::{AssignmentId, RunningTime, WallTime};
 use serde::{Deserialize, Serialize};
 
+use super::absence::Hosts;
 use super::catalog::{Catalog, GroupId, Series, SeriesId, Tags};
 use super::frame::{self, Frame};
 use super::loss::{self, CollectorRecord, FlowFrame, History, Shard};
-use super::report::{Count, Report, Target};
+use super::report::{Count, Report, Shortfall, Target, mean_size};
 use super::rollout::{Mark, Marks};
-use super::watch::Watch;
-use super::{
-    Dimension, Kind, MINUTES, Now, Records, Severity, Source, TIERS, sum, typical_bytes, unclassified,
-};
+use super::succession::Memberships;
+use super::watch::{WITNESS_LIFETIME, Watch};
+use super::{Dimension, Kind, MINUTES, Now, Severity, Source, TIERS, sum, unclassified};
 
 /// The counts of a longer report are spread over only this time, which bounds the work for one.
 const MAX_SPREAD: Duration = Duration::from_hours(24);
@@ -87,6 +87,10 @@ pub struct Ledger {
     pub(super) watch: Watch,
     pub(super) marks: Marks,
     pub(super) targets: BTreeMap<[u8; 16], TargetsDown>,
+    pub(super) hosts: Hosts,
+    pub(super) memberships: Memberships,
+    /// What agents cannot measure, each with its group, its host and the time of its report.
+    shortfalls: BTreeMap<[u8; 16], (Shortfall, GroupId, String, RunningTime)>,
     /// Each agent's last report, and when it came.
     receipts: HashMap<[u8; 16], (u64, RunningTime)>,
     batch: Batch,
@@ -118,11 +122,13 @@ impl Ledger {
         ledger.losses = History::load(collectors, losses);
         ledger.receipts = receipts.as_chunks::<RECEIPT_BYTES>().0.iter().filter_map(read_receipt).collect();
         ledger.watch.advance(now.wall);
+        ledger.watch.loaded_at = now.wall;
         for (minute, stored) in minutes {
-            for (id, severity, records) in frame::entries(stored) {
-                ledger.watch.add(id, *minute, severity, records);
+            for (id, amount) in frame::amounts(stored) {
+                ledger.watch.add(id, *minute, &amount.records, amount.measured_bytes);
             }
         }
+        ledger.load_successions(now);
         ledger
     }
 
@@ -147,26 +153,25 @@ impl Ledger {
         self.marks.reached(group, sender);
         self.watch.advance(now.wall);
         self.reported_until = self.reported_until.max(Some(end));
+        self.follow_labels(sender, group, now);
         let host_counts = host_counts(&sender.host, &report.counts);
         for count in report.counts.iter().chain(&host_counts) {
-            let idle = Duration::from_millis(count.idle_ms);
-            if count.is_zero() {
-                for id in self.witnessed_series(sender, group, &count.source) {
-                    self.watch.witness(id, idle, Now { wall: end, ..now });
-                }
-                continue;
-            }
-            let id = self.catalog.series_for(group, &count.source, start, now);
-            let per_second = super::sum(&count.records) as f64 / end.since(start).as_secs_f64().max(1.0);
-            self.catalog.carried(id, sender, per_second, now.running);
-            let size = match count.source.dimension() {
-                Dimension::Exporters => mean_size(&report.counts, &count.source),
-                Dimension::Sources | Dimension::Hosts => count.record_bytes,
+            let record_bytes = match count.source.kind {
+                Kind::Exporter => mean_size(sources(&report.counts, &count.source)),
+                _ => count.record_bytes,
             };
-            size.inspect(|bytes| self.catalog.set_size(id, *bytes));
-            // A source that stopped during a long report has sent nothing in the rest of it.
-            let last = if idle > MINUTES.step { end.before(idle).max(start) } else { end };
-            self.spread(id, count.source.dimension(), &count.records, start..last, now.wall);
+            self.add_count((sender, group), count, record_bytes, start..end, now);
+        }
+        if let Some(touched) = &report.touched {
+            self.note_touched(sender, group, touched, end.before(Duration::from_millis(touched.age_ms)));
+        }
+        for names in &report.renames {
+            self.follow_rename(sender, group, names, now);
+        }
+        if let Some(shortfall) = report.shortfall {
+            self.shortfalls.insert(sender.uid, (shortfall, group, sender.host.clone(), now.running));
+        } else {
+            self.shortfalls.remove(&sender.uid);
         }
         if report.targets_down.is_empty() {
             self.targets.remove(&sender.uid);
@@ -176,23 +181,52 @@ impl Ledger {
         }
     }
 
-    /// The series that an agent speaks for when it reports a source as idle.
-    fn witnessed_series(&self, sender: &Sender, group: GroupId, source: &Source) -> Vec<SeriesId> {
-        let carried = self.watch.silences.get(&sender.uid).into_iter().flatten().copied();
-        let carried =
-            carried.filter(|id| self.catalog.get(*id).is_some_and(|series| *series.source == *source));
-        carried.chain(self.catalog.find(group, source)).collect()
+    fn add_count(
+        &mut self,
+        (sender, group): (&Sender, GroupId),
+        count: &Count,
+        record_bytes: Option<u32>,
+        span: Range<WallTime>,
+        now: Now,
+    ) {
+        let (idle, reported) = (Duration::from_millis(count.idle_ms), Now { wall: span.end, ..now });
+        if count.is_zero() {
+            if let Some(id) = self.catalog.find(group, &count.source) {
+                self.watch.witness(id, idle, reported);
+                self.note_host(id, sender, count, reported);
+            }
+            return;
+        }
+        let id = self.catalog.series_for(group, &count.source, span.start, now);
+        let per_second = sum(&count.records) as f64 / span.end.since(span.start).as_secs_f64().max(1.0);
+        self.catalog.carried(id, sender, (per_second, record_bytes), now.running);
+        if count.source.dimension() == Dimension::Sources {
+            self.note_host(id, sender, count, reported);
+            self.check_rename(id, sender);
+        }
+        let record_bytes = record_bytes.or(self.catalog.get(id).and_then(|series| series.record_bytes));
+        // A source that stopped during a long report has sent nothing in the rest of it.
+        let last = if idle > MINUTES.step { span.end.before(idle).max(span.start) } else { span.end };
+        self.spread(id, count, record_bytes, span.start..last, now.wall);
+    }
+
+    /// The hosts in these groups whose Collectors cannot measure something.
+    pub fn hosts_with(&self, shortfall: Shortfall, groups: &BTreeSet<GroupId>) -> Vec<&str> {
+        let all =
+            self.shortfalls.values().filter(|(own, group, ..)| *own == shortfall && groups.contains(group));
+        all.map(|(_, _, host, _)| host.as_str()).collect()
     }
 
     /// Shares records among the steps that a span overlaps, without losing any to rounding.
     fn spread(
         &mut self,
         id: SeriesId,
-        dimension: Dimension,
-        records: &Records,
+        count: &Count,
+        record_bytes: Option<u32>,
         span: Range<WallTime>,
         now: WallTime,
     ) {
+        let dimension = count.source.dimension();
         let length = (span.end.0 - span.start.0).max(1);
         let until = |at: i64, total: u64| {
             let elapsed = (at - span.start.0).clamp(0, length).unsigned_abs();
@@ -202,14 +236,18 @@ impl Ledger {
             let mut step = tier.step_start(span.start.max(now.before(tier.retention)));
             while step.0 < span.start.0 + length {
                 let frame = self.batch.frames.entry((dimension, tier, step)).or_default();
-                for (severity, total) in
-                    Severity::ALL.into_iter().zip(records).filter(|(_, total)| **total > 0)
-                {
-                    let share = until(step.0 + tier.step_ms(), *total) - until(step.0, *total);
-                    frame.add(id, severity, share);
-                    if tier == MINUTES && dimension == Dimension::Sources {
-                        self.watch.add(id, step, severity, share);
-                    }
+                let share = |total| match total {
+                    0 => 0,
+                    _ => until(step.0 + tier.step_ms(), total) - until(step.0, total),
+                };
+                let shares = count.records.map(share);
+                for (severity, records) in Severity::ALL.into_iter().zip(shares) {
+                    frame.add(id, severity, records);
+                }
+                frame.add_size(id, sum(&shares), record_bytes);
+                if tier == MINUTES && dimension == Dimension::Sources {
+                    let bytes = sum(&shares).saturating_mul(record_bytes.unwrap_or(0).into());
+                    self.watch.add(id, step, &shares, bytes);
                 }
                 step = step.after(tier.step);
             }
@@ -226,6 +264,8 @@ impl Ledger {
         self.catalog.expire(now.running);
         self.losses.expire(now.running);
         self.marks.expire(now);
+        self.expire_memberships(now);
+        self.shortfalls.retain(|_, (.., at)| now.running.since(*at) < 2 * WITNESS_LIFETIME);
         self.receipts.retain(|_, (_, at)| now.running.since(*at) < RETENTION);
         if self.receipts.len() > MAX_RECEIPTS {
             let mut times: Vec<_> = self.receipts.values().map(|(_, at)| *at).collect();
@@ -264,22 +304,9 @@ fn read_receipt(bytes: &[u8; RECEIPT_BYTES]) -> Option<([u8; 16], (u64, RunningT
 }
 
 /// The counts of a report's sources that have the signal of `like`.
-fn sources<'r>(counts: &'r [Count], like: &Source) -> impl Iterator<Item = &'r Count> + Clone + use<'r> {
+fn sources<'r>(counts: &'r [Count], like: &Source) -> impl Iterator<Item = &'r Count> + use<'r> {
     let signal = like.signal;
     counts.iter().filter(move |it| it.source.signal == signal && it.source.dimension() == Dimension::Sources)
-}
-
-/// The mean size of a report's records of one signal, if any was measured.
-fn mean_size(counts: &[Count], like: &Source) -> Option<u32> {
-    let all = sources(counts, like);
-    all.clone().find(|count| count.record_bytes.is_some() && !count.is_zero())?;
-    let (mut records, mut bytes) = (0.0, 0.0);
-    for count in all {
-        records += sum(&count.records) as f64;
-        bytes +=
-            sum(&count.records) as f64 * f64::from(count.record_bytes.unwrap_or(typical_bytes(like.signal)));
-    }
-    Some((bytes / records) as u32)
 }
 
 fn host_counts(host: &str, counts: &[Count]) -> Vec<Count> {
@@ -287,7 +314,10 @@ fn host_counts(host: &str, counts: &[Count]) -> Vec<Count> {
     let total = |signal| {
         let source = Source::new(signal, Kind::Host, host);
         let records = sources(counts, &source).map(|count| sum(&count.records)).sum();
-        Count { record_bytes: mean_size(counts, &source), ..Count::new(source, unclassified(records)) }
+        Count {
+            record_bytes: mean_size(sources(counts, &source)),
+            ..Count::new(source, unclassified(records))
+        }
     };
     signals.into_iter().map(total).filter(|count| !count.is_zero()).collect()
 }

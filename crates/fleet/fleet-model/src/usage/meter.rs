@@ -1,6 +1,9 @@
 //! The supervisor's side: sums a Collector's counts, remembers which sources it has carried, and decides when to send
 //! a report. Times are on the machine's clock, and only their differences leave it.
 
+mod edits;
+mod size;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -8,9 +11,15 @@ use std::time::Duration;
 use model::WallTime;
 use serde::{Deserialize, Serialize};
 
+use self::edits::Applied;
+pub use self::edits::Edit;
+pub use self::size::Sampled;
+use self::size::Size;
 use super::cadence::Cadence;
+use super::catalog::START_PERIOD;
 use super::loss::{FlowMeter, Flows, Process};
-use super::report::{Ack, Count, MAX_EXTRAS, MAX_SOURCES, Report, Target, millis};
+use super::report::{Ack, Count, MAX_EXTRAS, MAX_SOURCES, Report, Run, Shortfall, Target, mean_size, millis};
+use super::watch::STEADY_TIME;
 use super::{Dimension, Kind, Records, Source, add_records, sum, unclassified};
 use crate::assignment::delivery::{self, Signal};
 
@@ -25,6 +34,8 @@ const MAX_INTERVAL: Duration = Duration::from_mins(5);
 const MAX_TICK: Duration = Duration::from_secs(30);
 /// Covers the default scrape interval of a minute.
 const MIN_TARGET_MEMORY: Duration = Duration::from_secs(150);
+/// A source that sends once a minute has no pause.
+const MAX_GAP: Duration = Duration::from_secs(90);
 
 /// What a meter knows of one source.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +48,41 @@ struct Known {
     receivers: BTreeSet<String>,
     #[serde(skip)]
     cadence: Cadence,
+    /// The uptime at its first record after its last pause, and its records since.
+    #[serde(default)]
+    run_began: Duration,
+    #[serde(default)]
+    run_records: u64,
+    /// Whether it has sent nothing since an edit that touched it.
+    #[serde(default)]
+    is_unconfirmed: bool,
+    /// The uptime at its first record, until it is known whether it is another source under a new name.
+    #[serde(default)]
+    new_since: Option<Duration>,
+}
+
+impl Known {
+    fn add(&mut self, records: &Records, uptime: Duration) {
+        if self.run_records == 0 || uptime.saturating_sub(self.seen) > MAX_GAP {
+            self.run_began = uptime;
+            self.run_records = 0;
+        }
+        self.run_records = self.run_records.saturating_add(sum(records));
+        add_records(&mut self.records, records);
+        self.seen = uptime;
+        self.cadence.add(uptime, sum(records));
+    }
+
+    /// Its run, if that is young or has ended.
+    fn notable_run(&self) -> Option<Run> {
+        let length = self.seen.saturating_sub(self.run_began);
+        let run = Run {
+            length_ms: millis(length),
+            records: self.run_records,
+            is_first: self.run_began < START_PERIOD,
+        };
+        (!self.receivers.is_empty() && (length < STEADY_TIME || sum(&self.records) == 0)).then_some(run)
+    }
 }
 
 /// A source that a Collector has carried lately.
@@ -78,8 +124,15 @@ pub struct Meter {
     is_running: bool,
     ticked_at: WallTime,
     sources: BTreeMap<Source, Known>,
-    /// Without environments, which a processor may add after a sample is taken.
+    /// Whether the Collector sends a part of its requests, which then measure all sizes.
+    pub is_sampling: bool,
+    pub shortfall: Option<Shortfall>,
+    sampled: BTreeMap<Source, Size>,
+    /// From captures and comparisons. Without environments, which a processor may add after those.
     sizes: BTreeMap<Source, u32>,
+    applied: Option<Applied>,
+    /// Those that no report has had yet.
+    renames: Vec<(Source, Source)>,
     outages: BTreeMap<(String, String), Outage>,
     /// When the next report's time began.
     since: WallTime,
@@ -160,14 +213,23 @@ impl Meter {
     pub fn add(&mut self, source: Source, records: &Records, receivers: &[&str], now: WallTime) {
         self.tick(now, self.is_running);
         let has_room = self.sources.len() < MAX_KNOWN || self.sources.contains_key(&source);
-        let known = self.sources.entry(if has_room { source } else { source.overflow() }).or_default();
-        add_records(&mut known.records, records);
-        known.seen = self.uptime;
-        known.cadence.add(self.uptime, sum(records));
+        let source = if has_room { source } else { source.overflow() };
+        let (uptime, is_new) = (self.uptime, !self.sources.contains_key(&source));
+        let is_reloading = self.is_reloading();
+        let known = self.sources.entry(source.clone()).or_default();
+        if is_new {
+            known.new_since = Some(uptime);
+        }
+        known.add(records, uptime);
+        let has_appeared = known.is_unconfirmed || is_new;
+        known.is_unconfirmed &= is_reloading;
         for receiver in receivers {
             if !known.receivers.contains(*receiver) {
                 known.receivers.insert((*receiver).to_owned());
             }
+        }
+        if has_appeared {
+            self.appeared(&source);
         }
     }
 
@@ -243,7 +305,21 @@ impl Meter {
         }
     }
 
-    /// Records mean record sizes. One of the kind `Other` stands for the sources of its signal that have none.
+    /// Adds a sampled request.
+    pub fn sample(&mut self, request: BTreeMap<Source, Sampled>, now: WallTime) {
+        let uptime = self.uptime(now);
+        for (source, sample) in request.into_iter().filter(|(_, sample)| sample.records > 0.0) {
+            if self.sampled.len() == MAX_KNOWN && !self.sampled.contains_key(&source) {
+                self.sampled.retain(|_, size| uptime.saturating_sub(size.sampled_at) < STEADY_TIME);
+            }
+            if self.sampled.len() < MAX_KNOWN || self.sampled.contains_key(&source) {
+                self.sampled.entry(source).or_default().add(sample, uptime);
+            }
+        }
+    }
+
+    /// Records the mean record sizes of a capture or a comparison. One of the kind `Other` stands for the sources of its
+    /// signal that have none.
     pub fn measured(&mut self, sizes: BTreeMap<Source, u32>) {
         if self.sizes.len() + sizes.len() > MAX_KNOWN {
             self.sizes.clear();
@@ -290,31 +366,48 @@ impl Meter {
     fn cut(&mut self, now: WallTime) {
         let length_ms = millis(now.since(self.since));
         self.since = now;
+        self.find_renames();
         let (counts, targets_down) = (self.take_counts(), self.targets_down());
         let flows = self.flows.take();
-        if counts.is_empty() && targets_down.is_empty() && flows.is_empty() {
+        let touched = self.take_touched(now);
+        let has_changes = touched.is_some() || !self.renames.is_empty();
+        if counts.is_empty() && targets_down.is_empty() && flows.is_empty() && !has_changes {
             return;
         }
-        let report = Report { id: Some(self.next_id), length_ms, age_ms: 0, counts, targets_down, flows };
+        let report = Report {
+            id: Some(self.next_id),
+            length_ms,
+            age_ms: 0,
+            counts,
+            targets_down,
+            flows,
+            touched,
+            renames: self.renames.drain(..self.renames.len().min(MAX_EXTRAS)).collect(),
+            shortfall: self.shortfall,
+        };
         self.next_id = self.next_id.wrapping_add(1);
         self.unacknowledged.push_back((report, now));
     }
 
     fn take_counts(&mut self) -> Vec<Count> {
-        let (mut sending, mut idle, mut exporters) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut sending, mut idle, mut components) = (Vec::new(), Vec::new(), Vec::new());
         for (source, known) in &mut self.sources {
+            let record_bytes = match self.is_sampling {
+                true => self.sampled.get(source).map(Size::bytes),
+                false => size_of(&self.sizes, source),
+            };
+            let run = known.notable_run();
             let count = Count {
                 source: source.clone(),
                 records: std::mem::take(&mut known.records),
                 idle_ms: millis(self.uptime.saturating_sub(known.seen)),
-                record_bytes: size_of(&self.sizes, source),
+                record_bytes,
+                run,
             };
             match (source.dimension(), count.is_zero()) {
                 (Dimension::Sources, false) => sending.push(count),
-                (Dimension::Sources, true) if self.is_running && !known.receivers.is_empty() => {
-                    idle.push(count)
-                }
-                (_, false) => exporters.push(count),
+                (Dimension::Sources, true) if !known.receivers.is_empty() => idle.push(count),
+                (_, false) => components.push(count),
                 (_, true) => {}
             }
         }
@@ -326,8 +419,10 @@ impl Meter {
         self.sources.retain(|source, _| kept.contains(source));
         // A source that has only just paused proves nothing, and must not crowd out one that has stopped.
         idle.retain(|count| count.idle_ms >= millis(super::watch::MIN_SILENCE) / 2);
+        // A stopped Collector is no witness, but it expects its sources again when it runs.
+        idle.retain(|_| self.is_running);
         idle.truncate(MAX_EXTRAS);
-        [largest(sending, MAX_SOURCES), largest(exporters, MAX_EXTRAS), idle].concat()
+        [largest(sending, MAX_SOURCES), largest(components, MAX_EXTRAS), idle].concat()
     }
 
     fn targets_down(&mut self) -> Vec<Target> {
@@ -357,10 +452,14 @@ pub fn whole_signal(signal: Signal) -> Source {
 /// Keeps the largest counts, and adds up the others for each signal.
 fn largest(mut counts: Vec<Count>, limit: usize) -> Vec<Count> {
     counts.sort_by_key(|count| Reverse(sum(&count.records)));
-    let mut others = BTreeMap::new();
+    let mut others = BTreeMap::<Source, Vec<Count>>::new();
     for count in counts.split_off(limit.min(counts.len())) {
-        add_records(others.entry(count.source.overflow()).or_default(), &count.records);
+        others.entry(count.source.overflow()).or_default().push(count);
     }
-    counts.extend(others.into_iter().map(|(source, records)| Count::new(source, records)));
+    for (source, parts) in others {
+        let mut records = Records::default();
+        parts.iter().for_each(|part| add_records(&mut records, &part.records));
+        counts.push(Count { record_bytes: mean_size(parts.iter()), ..Count::new(source, records) });
+    }
     counts
 }

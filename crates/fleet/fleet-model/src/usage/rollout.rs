@@ -1,5 +1,5 @@
-//! Remembers rollouts for as long as their counts: when they ran, which groups they reached, which drops somebody
-//! accepted, and what they saved. An assignment itself knows only its last one.
+//! Remembers rollouts for as long as their counts: when they ran, which groups they reached, which sources they
+//! touched, which drops somebody accepted, and what they saved. An assignment itself knows only its last one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,12 +9,14 @@ use model::chart::{RETENTION, Tier, days};
 use model::{AssignmentId, RevisionId, RunningTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{GroupId, SeriesId};
-use super::watch::{Episode, LAG, WINDOW};
-use super::{HOURS, Ledger, MINUTES, Now, Sender, Source, frame};
+use super::catalog::{GroupId, Series, SeriesId};
+use super::report::{MAX_EXTRAS, Touched};
+use super::watch::{BLUR, Episode, LAG};
+use super::{HOURS, Kind, Ledger, MINUTES, Now, Sender, Severity, Source, frame, sum};
+use crate::assignment::delivery::Signal;
 use crate::finding::{Change, Review, is_declared};
 
-/// A silence or flood that begins this soon after a rollout's end names it.
+/// Reports about a rollout arrive within this time after its end.
 const AFTERMATH: Duration = Duration::from_mins(10);
 /// Reports are spread over their time, so the minutes this near to a rollout mix both sides.
 const MARGIN: Duration = Duration::from_secs(15);
@@ -24,6 +26,9 @@ pub const COMPARED_MINUTES: u32 = 5;
 const MIN_CHANGE: f64 = 0.1;
 const MAX_CHANGES: usize = 500;
 const MAX_MARKS: usize = 5000;
+const MAX_TOUCHES: usize = 3;
+/// A target that an edit has broken has failed a scrape within this time.
+const FIRST_SCRAPE: Duration = Duration::from_mins(3);
 
 /// A rollout as its assignment has it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -37,11 +42,55 @@ pub struct Rollout {
     pub is_rolled_back: bool,
     /// Patterns for the IDs of the findings whose total loss somebody has accepted.
     pub cuts: Vec<String>,
+    /// The subjects of all its findings.
+    #[serde(default)]
+    pub subjects: Vec<(Signal, String)>,
+}
+
+/// The time in which a rollout changed how agents read or process one series.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Touch {
+    mark: u32,
+    first: WallTime,
+    last: WallTime,
+}
+
+impl Series {
+    /// The marks that touched it in a span or shortly before, latest first.
+    pub(super) fn touch_in(&self, span: Range<WallTime>) -> impl Iterator<Item = u32> {
+        let is_near = move |touch: &&Touch| touch.first <= span.end && span.start <= touch.last.after(BLUR);
+        self.touches.iter().rev().filter(is_near).map(|touch| touch.mark)
+    }
 }
 
 impl Rollout {
+    /// Whether it can have changed the number of records of a source whose pipeline it has changed. It cannot if its
+    /// findings are all about other sources.
+    fn can_affect(&self, source: &Source, has_debug: bool) -> bool {
+        let debug = format!("{} {}", Kind::Severity.as_str(), Severity::Debug.as_str());
+        let includes = |subject: &str| {
+            // Such as `service cart`, or `attribute user.id of service cart`.
+            let owner = subject.rsplit_once(" of ").map_or(subject, |(_, owner)| owner);
+            match owner.split_once(' ').and_then(|(kind, name)| Some((Kind::of(kind)?, name))) {
+                Some((Kind::Service | Kind::Container | Kind::File, name)) => stands_for(source, name),
+                _ => has_debug || subject != debug,
+            }
+        };
+        let mut subjects = self.subjects.iter().filter(|(signal, _)| *signal == source.signal).peekable();
+        subjects.peek().is_none() || subjects.any(|(_, subject)| includes(subject))
+    }
+
     fn undoes(&self, earlier: &Self) -> bool {
         self.assignment == earlier.assignment && self.revision < earlier.revision
+    }
+}
+
+/// Whether a name in a finding is a source's, with the generated parts or the directory that the source lacks.
+fn stands_for(source: &Source, name: &str) -> bool {
+    let (start, end) = (source.name.split('*').next(), source.name.rsplit('*').next());
+    match source.name.contains('*') {
+        true => name.starts_with(start.unwrap_or_default()) && name.ends_with(end.unwrap_or_default()),
+        false => name.split('/').any(|part| part == source.name) || name == source.name,
     }
 }
 
@@ -70,6 +119,9 @@ pub struct Mark {
     pub rollout: Rollout,
     pub groups: BTreeSet<GroupId>,
     pub savings: Option<Savings>,
+    /// The scrape jobs that it has changed.
+    #[serde(default)]
+    jobs: BTreeSet<String>,
     /// Whether more time would not change its savings.
     is_final: bool,
     created_at: RunningTime,
@@ -79,10 +131,13 @@ pub struct Mark {
 pub struct Savings {
     /// The time that was compared on the shorter side.
     pub minutes: u32,
-    /// Each group's estimated bytes a minute, before.
+    /// Each group's bytes a minute, before.
     pub bytes_before: Vec<(GroupId, f64)>,
     /// The series that changed, with their records a minute before and after.
     pub changes: Vec<(SeriesId, f64, f64)>,
+    /// The bytes a minute that each of them no longer sends.
+    #[serde(default)]
+    pub saved_bytes: BTreeMap<SeriesId, f64>,
 }
 
 /// The frames that show what a rollout has saved.
@@ -156,35 +211,50 @@ pub(super) struct Marks {
     pub(super) changed: BTreeSet<u32>,
     /// The marks that can still reach a group, by their assignment.
     active: BTreeMap<AssignmentId, u32>,
-    /// The agents that recent marks have reached. After a restart, only their groups may be known.
-    agents: BTreeMap<u32, BTreeSet<[u8; 16]>>,
 }
 
 impl Marks {
     /// Notes the assignments of an agent in a group.
     pub(super) fn reached(&mut self, group: GroupId, sender: &Sender) {
         for id in sender.assignments.iter().filter_map(|assignment| self.active.get(assignment)) {
-            self.agents.entry(*id).or_default().insert(sender.uid);
             if self.all.get_mut(id).is_some_and(|mark| mark.groups.insert(group)) {
                 self.changed.insert(*id);
             }
         }
     }
 
-    /// The latest rollout that can have caused something on an agent in a group.
-    pub(super) fn preceding(&self, group: GroupId, agent: [u8; 16], at: WallTime) -> Option<u32> {
-        let can_be_cause = |(id, mark): &(&u32, &Mark)| {
-            mark.groups.contains(&group)
-                && self.agents.get(id).is_none_or(|agents| agents.contains(&agent))
-                && mark.rollout.started_at <= at.after(MINUTES.step)
-                && mark.rollout.ended_at.is_none_or(|end| at <= end.after(AFTERMATH))
+    /// The rollout that was under way when an agent changed its configuration or build.
+    fn applied_by(&self, sender: &Sender, at: WallTime) -> Option<u32> {
+        let is_under_way = |id: &u32| {
+            self.all.get(id).is_some_and(|Mark { rollout, .. }| {
+                rollout.started_at <= at.after(MARGIN)
+                    && rollout.ended_at.is_none_or(|end| at <= end.after(LAG))
+            })
+        };
+        let active = sender.assignments.iter().filter_map(|assignment| self.active.get(assignment));
+        active.copied().filter(is_under_way).max()
+    }
+
+    /// The latest rollout that can have caused what began to happen to a series in a span.
+    pub(super) fn cause(&self, series: &Series, span: Range<WallTime>, has_debug: bool) -> Option<u32> {
+        let can_affect = |id: &u32| {
+            self.all.get(id).is_some_and(|mark| mark.rollout.can_affect(&series.source, has_debug))
+        };
+        series.touch_in(span).find(can_affect)
+    }
+
+    /// The latest rollout that changed a group's scrape job when one of its targets went down.
+    pub(super) fn cause_of_outage(&self, group: GroupId, job: &str, since: WallTime) -> Option<u32> {
+        let can_be_cause = |(_, mark): &(&u32, &Mark)| {
+            mark.jobs.contains(job)
+                && mark.groups.contains(&group)
+                && mark.rollout.started_at <= since.after(MARGIN)
+                && mark.rollout.ended_at.is_none_or(|end| since <= end.after(FIRST_SCRAPE))
         };
         self.all.iter().rev().find(can_be_cause).map(|(id, _)| *id)
     }
 
     pub(super) fn expire(&mut self, now: Now) {
-        let is_recent = |mark: &Mark| mark.rollout.ended_at.is_none_or(|end| now.wall.since(end) < WINDOW);
-        self.agents.retain(|id, _| self.all.get(id).is_some_and(is_recent));
         // The latest one stays, so that no ID is used again while an episode names it.
         while self.all.len() > 1
             && let is_full = self.all.len() > MAX_MARKS
@@ -203,6 +273,36 @@ impl Ledger {
 
     pub(super) fn mark(&self, id: Option<u32>) -> Option<&Mark> {
         self.marks.all.get(&id?)
+    }
+
+    /// Credits what an agent changed at a time to the rollout that was under way.
+    pub(super) fn note_touched(&mut self, sender: &Sender, group: GroupId, touched: &Touched, at: WallTime) {
+        let Some(id) = self.marks.applied_by(sender, at) else { return };
+        if let Some(mark) = self.marks.all.get_mut(&id) {
+            for job in &touched.jobs {
+                if mark.jobs.len() < MAX_EXTRAS && mark.jobs.insert(job.clone()) {
+                    self.marks.changed.insert(id);
+                }
+            }
+        }
+        let is_known = |touch: &Touch| touch.mark == id && touch.first <= at && at <= touch.last.after(LAG);
+        for source in &touched.sources {
+            let Some(series) = self.catalog.find(group, source) else { continue };
+            // Each agent of a stage says the same, and one write is enough.
+            if self.catalog.get(series).is_some_and(|series| series.touches.iter().any(is_known)) {
+                continue;
+            }
+            let Some(Series { touches, .. }) = self.catalog.change(series) else { continue };
+            match touches.iter_mut().find(|touch| touch.mark == id) {
+                Some(touch) => {
+                    *touch = Touch { mark: id, first: touch.first.min(at), last: touch.last.max(at) }
+                }
+                None => touches.push(Touch { mark: id, first: at, last: at }),
+            }
+            if touches.len() > MAX_TOUCHES {
+                touches.remove(0);
+            }
+        }
     }
 
     /// Follows the current or last rollout of every assignment. A retry continues the rollout of its revision.
@@ -228,6 +328,7 @@ impl Ledger {
                 rollout: rollout.clone(),
                 groups: BTreeSet::new(),
                 savings: None,
+                jobs: BTreeSet::new(),
                 is_final: false,
                 created_at: now.running,
             };
@@ -303,39 +404,87 @@ impl Ledger {
         let lengths = ranges
             .clone()
             .map(|range| (range.end.since(range.start).as_secs() / tier.step.as_secs()) as usize);
-        let mut steps = BTreeMap::<SeriesId, [Vec<f64>; 2]>::new();
+        let per_minute = 60.0 / tier.step.as_secs_f64();
+        let mut all_rates = BTreeMap::<SeriesId, Rates>::new();
         for (side, range) in ranges.iter().enumerate() {
             for (start, stored) in frames[side].iter().filter(|(start, _)| range.contains(start)) {
                 let index = (start.since(range.start).as_secs() / tier.step.as_secs()) as usize;
-                for (id, _, records) in frame::entries(stored) {
-                    if self.catalog.get(id).is_some_and(|series| mark.groups.contains(&series.group)) {
-                        let sides =
-                            steps.entry(id).or_insert_with(|| lengths.map(|length| vec![0.0; length]));
-                        sides[side][index] += records as f64 * 60.0 / tier.step.as_secs_f64();
-                    }
+                for (id, amount) in frame::amounts(stored) {
+                    let Some(series) = self.catalog.get(id).filter(|it| mark.groups.contains(&it.group))
+                    else {
+                        continue;
+                    };
+                    let (present, _) = self.catalog.under_present_name(id, series);
+                    let rates = all_rates.entry(present).or_insert_with(|| Rates::new(lengths));
+                    rates.records[side][index] += sum(&amount.records) as f64 * per_minute;
+                    rates.bytes[side][index] += amount.bytes(series.bytes()) * per_minute;
+                    rates.has_debug |= amount.records[Severity::Debug as usize] > 0;
+                    rates.is_touched |= series.touches.iter().any(|touch| touch.mark == comparison.mark);
                 }
             }
         }
         let minutes = lengths[0].min(lengths[1]) as u32 * (tier.step.as_secs() / 60) as u32;
-        let (mut bytes_before, mut changes) = (BTreeMap::new(), Vec::new());
-        for (id, [before, after]) in steps.iter().filter(|_| minutes > 0) {
-            let series = self.catalog.get(*id)?;
-            let (before, after) = (latest_level(before), &after[..]);
-            *bytes_before.entry(series.group).or_default() += mean(before) * series.bytes();
-            let stop = self.watch.last_record(*id).filter(|_| mean(after) == 0.0);
+        let (mut bytes_before, mut changes) = (BTreeMap::<GroupId, f64>::new(), Vec::new());
+        for (id, mut rates) in all_rates.into_iter().filter(|_| minutes > 0) {
+            let series = self.catalog.get(id)?;
+            rates.keep_latest_level();
+            let [records, bytes] =
+                [&rates.records, &rates.bytes].map(|[before, after]| [mean(before), mean(after)]);
+            *bytes_before.entry(series.group).or_default() += bytes[0];
+            let stop = self.watch.last_record(id).filter(|_| records[1] == 0.0);
             let has_stopped_before =
                 stop.is_some_and(|at| at.after(MINUTES.step + MARGIN) < mark.rollout.started_at);
-            changes.extend(
-                (differs(before, after) && !has_stopped_before).then(|| (*id, mean(before), mean(after))),
-            );
+            if !rates.is_touched || has_stopped_before {
+                continue;
+            }
+            let can_affect = records[0] == 0.0 || mark.rollout.can_affect(&series.source, rates.has_debug);
+            if can_affect && differs(&rates.records[0], &rates.records[1]) {
+                changes.push(((id, records[0], records[1]), bytes[0] - bytes[1]));
+            } else if let Some(saved) = rates.saved_per_record() {
+                changes.push(((id, records[1], records[1]), saved * records[1]));
+            }
         }
-        changes.sort_by(|one, other| (other.1 - other.2).abs().total_cmp(&(one.1 - one.2).abs()));
+        changes.sort_by(|(_, one), (_, other)| f64::abs(*other).total_cmp(&f64::abs(*one)));
         changes.truncate(MAX_CHANGES);
         (!bytes_before.is_empty()).then(|| Savings {
             minutes,
             bytes_before: bytes_before.into_iter().collect(),
-            changes,
+            saved_bytes: changes.iter().map(|((id, ..), bytes)| (*id, *bytes)).collect(),
+            changes: changes.into_iter().map(|(change, _)| change).collect(),
         })
+    }
+}
+
+/// What one source sent a minute in each step, before a rollout and after it.
+struct Rates {
+    records: [Vec<f64>; 2],
+    bytes: [Vec<f64>; 2],
+    has_debug: bool,
+    is_touched: bool,
+}
+
+impl Rates {
+    fn new(lengths: [usize; 2]) -> Self {
+        let empty = lengths.map(|length| vec![0.0; length]);
+        Self { records: empty.clone(), bytes: empty, has_debug: false, is_touched: false }
+    }
+
+    fn keep_latest_level(&mut self) {
+        let kept = latest_level(&self.records[0]).len().min(latest_level(&self.bytes[0]).len());
+        for before in [&mut self.records[0], &mut self.bytes[0]] {
+            before.drain(..before.len() - kept);
+        }
+    }
+
+    /// By how many bytes a record has shrunk, if that is more than its size varies.
+    fn saved_per_record(&self) -> Option<f64> {
+        let [before, after] = [0_usize, 1].map(|side| {
+            let steps =
+                self.records[side].iter().zip(&self.bytes[side]).filter(|(records, _)| **records > 0.0);
+            Vec::from_iter(steps.map(|(records, bytes)| bytes / records))
+        });
+        (!before.is_empty() && !after.is_empty() && differs(&before, &after))
+            .then(|| mean(&before) - mean(&after))
     }
 }
 

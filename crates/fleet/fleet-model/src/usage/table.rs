@@ -9,7 +9,7 @@ use model::chart::{Tier, days};
 
 use super::catalog::{Carrier, GroupId, Series, SeriesId};
 use super::watch::{EpisodeKind, EpisodeVerdict};
-use super::{Dimension, Kind, Ledger, Now, Records, Severity, Source, TIERS, frame, sum};
+use super::{Dimension, Kind, Ledger, Now, Records, Severity, Source, TIERS, add_records, frame, sum};
 use crate::assignment::delivery::Signal;
 
 /// The largest rows get points for a chart.
@@ -29,6 +29,8 @@ states! {
         Host = "host",
         Severity = "severity",
         Exporter = "exporter",
+        /// What each receiver takes in, before the processors.
+        Receiver = "receiver",
     }
 
     pub enum ChangeKind {
@@ -46,6 +48,7 @@ impl By {
             Self::Source | Self::Service | Self::Severity => Dimension::Sources,
             Self::Host => Dimension::Hosts,
             Self::Exporter => Dimension::Exporters,
+            Self::Receiver => Dimension::Inputs,
         }
     }
 }
@@ -98,7 +101,7 @@ pub struct Change {
     pub kind: ChangeKind,
     pub since: Option<WallTime>,
     pub factor: Option<f64>,
-    /// A flood's present rate, in estimated bytes.
+    /// A flood's present rate, in bytes.
     pub bytes_per_minute: Option<f64>,
     pub severity: Option<(Severity, u8)>,
     pub rollout: Option<String>,
@@ -137,24 +140,38 @@ struct Part<'l> {
     severities: Range<usize>,
 }
 
-/// Records by series ID.
-fn totals(frames: &Frames, length: usize) -> Vec<Records> {
-    let mut totals = vec![Records::default(); length];
-    for (id, severity, records) in frames.stored.iter().flat_map(|(_, stored)| frame::entries(stored)) {
-        if let Some(total) = totals.get_mut(id as usize) {
-            total[severity as usize] = total[severity as usize].saturating_add(records);
-        }
-    }
-    totals
+/// What one series has in a period.
+#[derive(Debug, Clone, Copy, Default)]
+struct Total {
+    records: Records,
+    bytes: f64,
 }
 
 impl Part<'_> {
-    fn records(&self, totals: &[Records]) -> u64 {
-        totals[self.id as usize][self.severities.clone()].iter().copied().fold(0, u64::saturating_add)
+    fn records(&self, totals: &[Total]) -> u64 {
+        totals[self.id as usize].records[self.severities.clone()].iter().copied().fold(0, u64::saturating_add)
+    }
+
+    /// Sizes are measured for a series, so its severities share its bytes by their records.
+    fn bytes(&self, totals: &[Total]) -> f64 {
+        let total = &totals[self.id as usize];
+        total.bytes * (self.records(totals) as f64 / sum(&total.records).max(1) as f64)
     }
 }
 
 impl Ledger {
+    /// By series ID.
+    fn totals(&self, frames: &Frames, length: usize) -> Vec<Total> {
+        let mut totals = vec![Total::default(); length];
+        for (id, amount) in frames.stored.iter().flat_map(|(_, stored)| frame::amounts(stored)) {
+            if let Some((total, series)) = totals.get_mut(id as usize).zip(self.catalog.get(id)) {
+                add_records(&mut total.records, &amount.records);
+                total.bytes += amount.bytes(series.bytes());
+            }
+        }
+        totals
+    }
+
     /// `earlier` are the frames of [`Period::earlier`].
     pub fn table(&self, query: &Query, frames: &Frames, earlier: &Frames, now: Now) -> Table {
         let in_groups = || self.catalog.all().filter(|(_, series)| query.groups.contains(&series.group));
@@ -166,7 +183,7 @@ impl Ledger {
         };
         let seconds = |period| counted(period).end.since(counted(period).start).as_secs_f64();
         let length = self.catalog.all().last().map_or(0, |(id, _)| id as usize + 1);
-        let (current, previous) = (totals(frames, length), totals(earlier, length));
+        let (current, previous) = (self.totals(frames, length), self.totals(earlier, length));
         // A period that counting covers only in part has other hours of the day.
         let is_comparable = earlier.period.range.start >= first_seen && !earlier.stored.is_empty();
         let scale = seconds(&frames.period) / seconds(&earlier.period).max(1.0);
@@ -175,7 +192,10 @@ impl Ledger {
         let mut rows = Vec::new();
         for (source, parts) in self.parts(query) {
             let mut row = row(source, &parts, &current);
-            let expected = parts.iter().map(|part| part.records(&previous) as f64).sum::<f64>() * scale;
+            let expected = (
+                parts.iter().map(|part| part.records(&previous) as f64).sum::<f64>() * scale,
+                parts.iter().map(|part| part.bytes(&previous)).sum::<f64>() * scale,
+            );
             let episode = self
                 .episode_change(&parts, query.by, now)
                 .filter(|it| it.since < Some(frames.period.range.end));
@@ -204,11 +224,14 @@ impl Ledger {
     fn parts(&self, query: &Query) -> BTreeMap<Source, Vec<Part<'_>>> {
         let mut rows = BTreeMap::<_, Vec<_>>::new();
         for (id, series) in self.catalog.all() {
-            let source = &*series.source;
+            let source = &*self.catalog.under_present_name(id, series).1.source;
+            let has_name = |name: &String| {
+                [&source.name, &series.source.name].iter().any(|it| name.eq_ignore_ascii_case(it))
+            };
             let is_wanted = source.dimension() == query.by.dimension()
                 && query.groups.contains(&series.group)
                 && query.signal.is_none_or(|signal| signal == source.signal)
-                && query.name.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&source.name));
+                && query.name.as_ref().is_none_or(has_name);
             if !is_wanted {
                 continue;
             }
@@ -224,7 +247,9 @@ impl Ledger {
                 By::Service => {
                     add(Source::new(source.signal, source.kind, &source.name), 0..Severity::ALL.len())
                 }
-                By::Source | By::Host | By::Exporter => add(source.clone(), 0..Severity::ALL.len()),
+                By::Source | By::Host | By::Exporter | By::Receiver => {
+                    add(source.clone(), 0..Severity::ALL.len())
+                }
             }
         }
         rows
@@ -235,18 +260,20 @@ impl Ledger {
         let standing =
             parts.iter().filter_map(|part| Some((self.standing(part.id, part.series, now)?, part.series)));
         // A usual pause in one group says little about a source that goes on in another.
-        let is_everywhere = standing.clone().count() == parts.len();
+        let is_everywhere =
+            standing.clone().count() >= parts.iter().filter(|it| it.series.rename.is_none()).count();
         let standing = standing.filter(|((_, verdict), _)| {
             by != By::Severity && (is_everywhere || *verdict != EpisodeVerdict::Usual)
         });
         let ((episode, verdict), series) =
             standing.min_by_key(|((episode, verdict), _)| (*verdict, episode.since))?;
         let is_flood = episode.kind == EpisodeKind::Flood;
+        let unit = if episode.is_in_bytes { 1.0 } else { series.bytes() };
         Some(Change {
             kind: if is_flood { ChangeKind::Flood } else { ChangeKind::Silent },
             since: Some(episode.since),
             factor: is_flood.then(|| episode.during / episode.before),
-            bytes_per_minute: is_flood.then(|| episode.during * series.bytes()),
+            bytes_per_minute: is_flood.then_some(episode.during * unit),
             severity: episode.severity.filter(|_| is_flood),
             rollout: self.mark(episode.rollout).map(|mark| mark.rollout.title.clone()),
             needs_attention: verdict == EpisodeVerdict::Problem,
@@ -254,13 +281,13 @@ impl Ledger {
     }
 }
 
-fn row(source: Source, parts: &[Part<'_>], totals: &[Records]) -> Row {
+fn row(source: Source, parts: &[Part<'_>], totals: &[Total]) -> Row {
     let (mut records, mut bytes) = (Records::default(), 0.0);
     for part in parts {
         for index in part.severities.clone() {
-            records[index] = records[index].saturating_add(totals[part.id as usize][index]);
+            records[index] = records[index].saturating_add(totals[part.id as usize].records[index]);
         }
-        bytes += part.records(totals) as f64 * part.series.bytes();
+        bytes += part.bytes(totals);
     }
     let largest = parts.iter().max_by_key(|part| part.records(totals)).map(|part| part.series);
     Row {
@@ -274,9 +301,9 @@ fn row(source: Source, parts: &[Part<'_>], totals: &[Records]) -> Row {
     }
 }
 
-/// How a row compares with the records that the earlier period lets one expect.
-fn trend(row: &Row, parts: &[Part<'_>], expected: Option<f64>, period: &Period) -> Option<Change> {
-    let (records, expected) = (sum(&row.records) as f64, expected?);
+/// How a row compares with the records and the bytes that the earlier period lets one expect.
+fn trend(row: &Row, parts: &[Part<'_>], expected: Option<(f64, f64)>, period: &Period) -> Option<Change> {
+    let (expected_records, expected_bytes) = expected?;
     let change = |kind, since, factor| Change {
         kind,
         since,
@@ -286,14 +313,14 @@ fn trend(row: &Row, parts: &[Part<'_>], expected: Option<f64>, period: &Period) 
         rollout: None,
         needs_attention: false,
     };
-    let first_seen = parts.iter().map(|part| part.series.first_seen).min()?;
+    let first_seen = parts.iter().map(|part| part.series.known_since()).min()?;
     if first_seen > period.range.start {
         return Some(change(ChangeKind::New, Some(first_seen), None));
     }
-    if records.max(expected) < NOTABLE_RECORDS || expected == 0.0 {
+    if expected_records.max(sum(&row.records) as f64) < NOTABLE_RECORDS || expected_bytes == 0.0 {
         return None;
     }
-    let factor = records / expected;
+    let factor = row.bytes / expected_bytes;
     let kind = if factor > 1.0 { ChangeKind::Grew } else { ChangeKind::Fell };
     (factor >= NOTABLE_FACTOR || factor <= 1.0 / NOTABLE_FACTOR).then(|| change(kind, None, Some(factor)))
 }
@@ -307,7 +334,7 @@ fn chart(
     length: usize,
 ) -> Vec<Option<f32>> {
     let period = &frames.period;
-    // For each series and severity, its row and the size of a record.
+    // For each series and severity, its row and the size that is assumed for a record.
     let mut owners = vec![[None; Severity::ALL.len()]; length];
     for (index, (_, parts)) in rows.iter().enumerate() {
         for part in parts {
@@ -327,15 +354,15 @@ fn chart(
         let covered = start.after(period.tier.step).min(counted.end).since((*start).max(counted.start));
         let (step, seconds) = (period.index(*start), covered.as_secs_f64().max(1.0));
         let mut all = 0.0;
-        for (id, severity, records) in frame::entries(stored) {
-            let Some((index, bytes)) = owners.get(id as usize).and_then(|owner| owner[severity as usize])
-            else {
-                continue;
-            };
-            let rate = records as f64 * bytes / seconds;
-            all += rate;
-            if let Some(point) = rows[index].0.points.get_mut(step) {
-                *point += rate as f32;
+        for (id, amount) in frame::amounts(stored) {
+            let Some(owners) = owners.get(id as usize) else { continue };
+            for (owner, records) in owners.iter().zip(amount.records).filter(|(_, records)| *records > 0) {
+                let Some((index, assumed)) = *owner else { continue };
+                let rate = amount.bytes(assumed) * records as f64 / sum(&amount.records) as f64 / seconds;
+                all += rate;
+                if let Some(point) = rows[index].0.points.get_mut(step) {
+                    *point += rate as f32;
+                }
             }
         }
         total[step] = Some(all as f32).filter(|_| !covered.is_zero());

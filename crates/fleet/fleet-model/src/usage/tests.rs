@@ -1,5 +1,7 @@
 //! Tests of meters and the ledger together, on a virtual clock and with a store in memory.
 
+mod bytes;
+mod identity;
 mod month;
 mod rules;
 
@@ -13,7 +15,7 @@ use model::condition::Subject;
 use model::{AssignmentId, Calendar, RevisionId, RunningTime, WallTime};
 
 use super::catalog::{self, Tags};
-use super::meter::{Meter, Saved};
+use super::meter::{Edit, Meter, Saved};
 use super::report::{self, Ack, Count, Report};
 use super::rollout::Rollout;
 use super::table::{By, Frames, Period, Query, Table};
@@ -196,7 +198,14 @@ impl World {
         self.table(by, length).rows.into_iter().map(|row| (row.source.name, sum(&row.records))).collect()
     }
 
+    /// Starts a rollout that changes the pipeline of all logs on every agent.
     fn start_rollout(&mut self, revision: i64, cuts: &[&str]) {
+        let changed = [(Signal::Logs, "otlp".to_owned())].into();
+        self.start_rollout_of(&Edit { changed, ..Edit::default() }, revision, cuts);
+    }
+
+    fn start_rollout_of(&mut self, edit: &Edit, revision: i64, cuts: &[&str]) {
+        self.agents.values_mut().for_each(|agent| agent.meter.edited(edit.clone(), self.now));
         self.rollouts = vec![Rollout {
             is_rolled_back: false,
             assignment: AssignmentId(1),
@@ -205,6 +214,7 @@ impl World {
             started_at: self.now,
             ended_at: None,
             cuts: cuts.iter().map(|cut| (*cut).to_owned()).collect(),
+            subjects: Vec::new(),
         }];
     }
 

@@ -1,4 +1,4 @@
-//! Finds the sources that stop or flood, from their last hour by the minute.
+//! Finds the sources that stop or flood, from their records and bytes of the last hour by the minute.
 //!
 //! Missing counts are no evidence, since their agents may be gone. A silence needs a *witness*: an agent that carried
 //! the source last, still runs, and reports that it gets nothing. Each silence and flood becomes an [`Episode`] of its
@@ -12,7 +12,7 @@ use model::{RunningTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{Series, SeriesId};
-use super::{HOURS, Kind, Ledger, MINUTES, Now, Records, Severity, frame, sum};
+use super::{HOURS, Kind, Ledger, MINUTES, Now, Records, Severity, add_records, frame, sum};
 
 /// The minutes in memory.
 const LENGTH: usize = 70;
@@ -24,16 +24,17 @@ pub const MIN_SILENCE: Duration = Duration::from_mins(5);
 const MAX_SILENCE: Duration = Duration::from_mins(30);
 /// The minutes before a silence that show whether the source was steady.
 const STEADY_MINUTES: usize = 30;
+pub(super) const STEADY_TIME: Duration = Duration::from_mins(STEADY_MINUTES as u64);
 /// As many suffice for a source that has sent since counting began.
-const FIRST_MINUTES: usize = 2;
+pub(super) const FIRST_MINUTES: usize = 2;
 /// With this many records in every minute, five empty minutes are no chance.
 const BUSY_RECORDS: u32 = 5;
 /// A source that sends at random must have missed this many records. Chance explains that once in 70 billion times.
-const MISSED_RECORDS: f64 = 25.0;
+pub(super) const MISSED_RECORDS: f64 = 25.0;
 /// A witness counts for this long after its report.
 pub(super) const WITNESS_LIFETIME: Duration = Duration::from_mins(4);
 /// Reports are spread over their time, and an agent's last record may lie this far from the minute that has it.
-const BLUR: Duration = Duration::from_mins(2);
+pub(super) const BLUR: Duration = Duration::from_mins(2);
 
 pub const FLOOD_FACTOR: u32 = 5;
 /// A flood has lasted for this many minutes, and reached its rate within `RAMP_MINUTES`.
@@ -42,11 +43,17 @@ const RAMP_MINUTES: usize = 15;
 const BASELINE_MINUTES: usize = 10;
 /// Ten records a second. Less costs nobody anything.
 const FLOOD_RECORDS: u32 = 600;
+/// As many bytes as those records typically have.
+const FLOOD_BYTES: u32 = FLOOD_RECORDS * 400;
+/// The bytes of a minute are kept in this unit, so that they fit the type of its records.
+const BYTE_UNIT: u32 = 64;
+/// The last record of a steady source lies this close before the restart that ends it.
+const MAX_STEADY_PAUSE: Duration = Duration::from_secs(150);
 /// A flood that lasts this long is the source's new rate.
 const MAX_FLOOD: Duration = days(7);
 
 /// The days that show a source's rhythm.
-const RHYTHM_DAYS: u64 = 7;
+pub(super) const RHYTHM_DAYS: u64 = 7;
 /// Daylight saving time moves a schedule by an hour.
 const SAME_TIME: Duration = Duration::from_mins(70);
 /// A young source that stops twice within this time may be an hourly job.
@@ -73,12 +80,15 @@ pub struct Episode {
     pub since: WallTime,
     pub is_over: bool,
     pub verdict: EpisodeVerdict,
-    /// Records a minute before it, and in it.
+    /// Records or bytes a minute before it, and in it.
     pub before: f64,
     pub during: f64,
+    /// Whether it is a flood of larger records, rather than of more.
+    #[serde(default)]
+    pub is_in_bytes: bool,
     /// The severity of most log records in a flood or before a silence, with its percentage.
     pub severity: Option<(Severity, u8)>,
-    /// The mark of the rollout that preceded it.
+    /// The mark of the rollout that touched its source when it began.
     pub rollout: Option<u32>,
 }
 
@@ -87,7 +97,16 @@ impl Series {
         self.episodes.last().filter(|episode| !episode.is_over)
     }
 
-    fn is_silent(&self) -> bool {
+    /// Replaces its open episode, or adds one.
+    pub(super) fn add_episode(&mut self, episode: Episode) {
+        self.episodes.pop_if(|last| !last.is_over);
+        if self.episodes.len() >= MAX_EPISODES {
+            self.episodes.remove(0);
+        }
+        self.episodes.push(episode);
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
         self.open_episode().is_some_and(|open| open.kind == EpisodeKind::Silence)
     }
 
@@ -98,11 +117,14 @@ impl Series {
 
     /// Whether it had such an episode at this time of an earlier day.
     fn is_scheduled(&self, kind: EpisodeKind, at: WallTime) -> bool {
-        self.precedents(kind, at).any(|earlier| {
-            let ago = at.since(earlier.since) + SAME_TIME;
-            ago >= days(1) && ago.as_secs() % days(1).as_secs() <= 2 * SAME_TIME.as_secs()
-        })
+        self.precedents(kind, at).any(|earlier| is_same_time_of_day(earlier.since, at))
     }
+}
+
+/// Whether one time is that of the other on an earlier day.
+pub(super) fn is_same_time_of_day(earlier: WallTime, later: WallTime) -> bool {
+    let ago = later.since(earlier) + SAME_TIME;
+    ago >= days(1) && ago.as_secs() % days(1).as_secs() <= 2 * SAME_TIME.as_secs()
 }
 
 #[derive(Debug, Clone)]
@@ -111,9 +133,29 @@ struct Recent {
     minutes: [u32; LENGTH],
     /// Its latest records, halved with each minute that has any.
     severities: Records,
+    /// The measured bytes of the same minutes, in [`BYTE_UNIT`].
+    bytes: [u32; LENGTH],
+    /// When its main agent went on as another series, which then has any flood up to that time.
+    released_at: Option<WallTime>,
 }
 
 impl Recent {
+    const EMPTY: Self = Self {
+        minutes: [0; LENGTH],
+        severities: [0; Severity::ALL.len()],
+        bytes: [0; LENGTH],
+        released_at: None,
+    };
+
+    /// The minutes in records or bytes, and what one unit of them is.
+    fn measure(&self, is_in_bytes: bool) -> (&[u32; LENGTH], f64) {
+        if is_in_bytes { (&self.bytes, f64::from(BYTE_UNIT)) } else { (&self.minutes, 1.0) }
+    }
+
+    fn has_debug(&self) -> bool {
+        self.severities[Severity::Debug as usize] > 0
+    }
+
     fn main_severity(&self) -> Option<(Severity, u8)> {
         let (severity, records) =
             Severity::ALL.into_iter().zip(self.severities).max_by_key(|(_, count)| *count)?;
@@ -134,8 +176,8 @@ pub(super) struct Watch {
     current_minute: WallTime,
     recent: BTreeMap<SeriesId, Recent>,
     witnesses: BTreeMap<SeriesId, Witness>,
-    /// The silent series by the agent that carried them. It stays their witness if it gets other labels.
-    pub(super) silences: BTreeMap<[u8; 16], Vec<SeriesId>>,
+    /// The minutes before this time may lack the reports that agents are about to repeat.
+    pub(super) loaded_at: WallTime,
 }
 
 /// A steady source that has stopped. [`Ledger::judge`] needs some frames of earlier days for it.
@@ -172,8 +214,10 @@ impl Watch {
             if recent.minutes[LENGTH - 1] > 0 {
                 recent.severities = recent.severities.map(|records| records.div_ceil(2));
             }
-            recent.minutes.copy_within(steps.., 0);
-            recent.minutes[LENGTH - steps..].fill(0);
+            for minutes in [&mut recent.minutes, &mut recent.bytes] {
+                minutes.copy_within(steps.., 0);
+                minutes[LENGTH - steps..].fill(0);
+            }
             recent.minutes != [0; LENGTH]
         });
     }
@@ -188,20 +232,63 @@ impl Watch {
         self.current_minute.before(MINUTES.step * (LENGTH - 1 - index) as u32)
     }
 
-    pub(super) fn add(&mut self, id: SeriesId, minute: WallTime, severity: Severity, records: u64) {
-        if records == 0 || minute < self.start_of(0) || minute > self.current_minute {
+    pub(super) fn add(&mut self, id: SeriesId, minute: WallTime, records: &Records, bytes: u64) {
+        if sum(records) == 0 || minute < self.start_of(0) || minute > self.current_minute {
             return;
         }
         let index = self.index(minute);
-        let recent =
-            self.recent.entry(id).or_insert(Recent { minutes: [0; LENGTH], severities: Records::default() });
-        recent.minutes[index] =
-            recent.minutes[index].saturating_add(u32::try_from(records).unwrap_or(u32::MAX));
+        let recent = self.recent.entry(id).or_insert(Recent::EMPTY);
+        let narrow = |value: u64| u32::try_from(value).unwrap_or(u32::MAX);
+        recent.minutes[index] = recent.minutes[index].saturating_add(narrow(sum(records)));
+        recent.bytes[index] = recent.bytes[index].saturating_add(narrow(bytes.div_ceil(BYTE_UNIT.into())));
         // Older minutes arrive only after a start or an outage.
         if index + FLOOD_MINUTES >= LENGTH {
-            recent.severities[severity as usize] =
-                recent.severities[severity as usize].saturating_add(records);
+            add_records(&mut recent.severities, records);
         }
+    }
+
+    /// Gives a series the minutes that its predecessor had up to a time, unless its own have more.
+    pub(super) fn inherit(&mut self, old: SeriesId, new: SeriesId, until: WallTime) {
+        let Some(earlier) = self.recent.get(&old).cloned() else { return };
+        let last = self.index(until);
+        let later =
+            self.recent.entry(new).or_insert(Recent { severities: earlier.severities, ..Recent::EMPTY });
+        for (own, inherited) in [(&mut later.minutes, earlier.minutes), (&mut later.bytes, earlier.bytes)] {
+            for (own, inherited) in own.iter_mut().zip(inherited).take(last + 1) {
+                *own = inherited.max(*own);
+            }
+        }
+        later.released_at = None;
+    }
+
+    /// Forgets the witness of a series whose busiest agent has left it. `at` is set if that agent sent most of it.
+    pub(super) fn release(&mut self, id: SeriesId, at: Option<WallTime>) {
+        self.witnesses.remove(&id);
+        if let Some(recent) = self.recent.get_mut(&id) {
+            recent.released_at = at.or(recent.released_at);
+        }
+    }
+
+    /// The records and the bytes of the last minute whose reports have arrived.
+    pub(super) fn last_minute(&self, id: SeriesId, now: WallTime) -> [f64; 2] {
+        let index = self.index(now.before(LAG)).saturating_sub(1);
+        let recent = self.recent.get(&id).unwrap_or(&Recent::EMPTY);
+        [false, true].map(|is_in_bytes| {
+            let (minutes, unit) = recent.measure(is_in_bytes);
+            f64::from(minutes[index]) * unit
+        })
+    }
+
+    pub(super) fn has_records_after(&self, id: SeriesId, at: WallTime) -> bool {
+        self.minutes(id)[self.index(at)..].iter().any(|records| *records > 0)
+    }
+
+    /// The records a minute shortly before a time, and shortly after it.
+    pub(super) fn rates_around(&self, id: SeriesId, series: &Series, at: WallTime) -> [f64; 2] {
+        let (minutes, index) = (self.minutes(id), self.index(at));
+        let before = minutes.get(index.saturating_sub(3).max(self.first_whole(series))..index);
+        let after = minutes.get(index + 1..(index + 4).min(LENGTH - 1));
+        [before, after].map(|side| mean(side.unwrap_or_default()))
     }
 
     /// Records that an agent has had nothing from a series for a time. One that lost it earlier than another knows
@@ -231,7 +318,8 @@ impl Watch {
 
     /// The position of a series' first whole minute.
     fn first_whole(&self, series: &Series) -> usize {
-        if series.first_seen < self.start_of(0) { 0 } else { self.index(series.first_seen) + 1 }
+        let known_since = series.known_since();
+        if known_since < self.start_of(0) { 0 } else { self.index(known_since) + 1 }
     }
 }
 
@@ -277,11 +365,7 @@ impl Ledger {
         let whole = self.watch.index(now.wall.before(LAG));
         let mut changes = Vec::new();
         let mut stops = Vec::new();
-        self.watch.silences.clear();
         for (id, series) in self.catalog.all().filter(|(_, series)| series.source.kind != Kind::Other) {
-            if series.is_silent() {
-                self.watch.silences.entry(series.busiest.uid).or_default().push(id);
-            }
             let stop = self.find_stop(id, series);
             match series.open_episode() {
                 Some(open) => changes.extend(self.revise(id, open, stop.is_some(), now).map(|new| (id, new))),
@@ -293,44 +377,59 @@ impl Ledger {
         for (id, episode) in changes {
             self.record(id, episode);
         }
+        self.review_hosts(now);
         stops
     }
 
-    /// Replaces a series' open episode, or adds one.
     fn record(&mut self, id: SeriesId, episode: Episode) {
-        let Some(series) = self.catalog.change(id) else { return };
-        series.episodes.pop_if(|last| !last.is_over);
-        if series.episodes.len() == MAX_EPISODES {
-            series.episodes.remove(0);
+        if let Some(series) = self.catalog.change(id) {
+            series.add_episode(episode);
         }
-        series.episodes.push(episode);
     }
 
     /// An open episode, if it has ended or its size has changed.
     fn revise(&self, id: SeriesId, open: &Episode, has_stopped: bool, now: Now) -> Option<Episode> {
-        let minutes = self.watch.minutes(id);
         let over = Episode { is_over: true, ..open.clone() };
         if open.kind == EpisodeKind::Silence {
-            let later = &minutes[self.watch.index(open.since.after(2 * BLUR))..];
-            return later.iter().any(|records| *records > 0).then_some(over);
+            return self.watch.has_records_after(id, open.since.after(2 * BLUR)).then_some(over);
         }
-        if has_stopped || now.wall.since(open.since) > MAX_FLOOD || minutes == &[0; LENGTH] {
+        let recent = self.watch.recent.get(&id).unwrap_or(&Recent::EMPTY);
+        let Some(latest) = recent.minutes.iter().rposition(|records| *records > 0) else { return Some(over) };
+        // No report is that late, so its agents have left.
+        let has_left = now.wall.since(self.watch.start_of(latest).max(self.watch.loaded_at)) > MIN_SILENCE;
+        if has_stopped || has_left || now.wall.since(open.since) > MAX_FLOOD {
             return Some(over);
         }
         // The last minute with records may be incomplete, and so may the empty ones after it.
-        let whole =
-            minutes.iter().rposition(|records| *records > 0)?.min(self.watch.index(now.wall.before(LAG)));
+        let whole = latest.min(self.watch.index(now.wall.before(LAG)));
+        let (minutes, unit) = recent.measure(open.is_in_bytes);
         let last = &minutes[whole.saturating_sub(FLOOD_MINUTES)..whole];
-        if last.iter().all(|records| f64::from(*records) < 2.0 * open.before) {
+        let during = f64::from(last.iter().copied().max().unwrap_or(0)) * unit;
+        if during < 2.0 * open.before {
             return Some(over);
         }
-        let during = f64::from(last.iter().copied().max()?);
         (during > 1.5 * open.during || during < open.during / 1.5).then(|| Episode { during, ..open.clone() })
     }
 
-    fn is_original(&self, series: &Series) -> bool {
-        series.first_seen
-            <= self.catalog.start_of_counting(series.group, series.source.kind == Kind::Receiver)
+    pub(super) fn is_original(&self, series: &Series) -> bool {
+        match series.predecessor {
+            Some(predecessor) => predecessor.is_original,
+            None => {
+                series.first_seen
+                    <= self.catalog.start_of_counting(series.group, series.source.kind == Kind::Receiver)
+            }
+        }
+    }
+
+    /// The rollout that can have ended a steady source with this last record.
+    pub(super) fn cause_of_silence(
+        &self,
+        id: SeriesId,
+        series: &Series,
+        last_record: WallTime,
+    ) -> Option<u32> {
+        let has_debug = self.watch.recent.get(&id).is_some_and(Recent::has_debug);
+        self.marks.cause(series, last_record..last_record.after(MAX_STEADY_PAUSE), has_debug)
     }
 
     fn find_stop(&self, id: SeriesId, series: &Series) -> Option<Episode> {
@@ -346,17 +445,14 @@ impl Ledger {
         let end = self.watch.index(witness.last_record).min(last);
         let first = self.watch.first_whole(series);
         let before = recent.minutes.get(first.max(end.saturating_sub(STEADY_MINUTES))..end)?;
-        let mut rollout = self.marks.preceding(series.group, series.busiest.uid, witness.last_record);
+        let mut rollout = self.cause_of_silence(id, series, witness.last_record);
         let is_all = first > 0 && before.len() >= FIRST_MINUTES && self.is_original(series);
         let is_known = before.len() >= STEADY_MINUTES || is_all;
         if !is_known || patience(before).is_none_or(|patience| witness.idle < patience) {
             // A source that sends rarely says little by its silence, unless a rollout came when its next record was due.
             let period = timer_period(&recent.minutes[first.saturating_sub(1)..=last])?;
-            rollout = Some(self.marks.preceding(
-                series.group,
-                series.busiest.uid,
-                witness.last_record.after(period),
-            )?);
+            let due = witness.last_record.after(period + MINUTES.step);
+            rollout = Some(series.touch_in(witness.last_record..due).next()?);
             if witness.idle < period * 5 / 2 {
                 return None;
             }
@@ -370,6 +466,7 @@ impl Ledger {
             verdict: if has_moved { EpisodeVerdict::Usual } else { EpisodeVerdict::Problem },
             before: rate,
             during: 0.0,
+            is_in_bytes: false,
             severity: recent.main_severity(),
             rollout,
         })
@@ -398,7 +495,14 @@ impl Ledger {
 
     /// Begins the silences of stopped sources. `hours` are the stored frames of sources at [`needed_hours`].
     pub fn judge(&mut self, stops: Vec<Stop>, hours: &[(WallTime, Vec<u8>)]) {
-        let stopped: BTreeSet<_> = stops.iter().map(|stop| stop.series).collect();
+        let with_predecessor = |ledger: &Self, stop: &Stop| {
+            let series = ledger.catalog.get(stop.series);
+            [
+                stop.series,
+                series.and_then(|it| it.recent_predecessor(stop.episode.since)).unwrap_or(stop.series),
+            ]
+        };
+        let stopped: BTreeSet<_> = stops.iter().flat_map(|stop| with_predecessor(self, stop)).collect();
         let mut sent = BTreeSet::new();
         for (hour, stored) in hours {
             sent.extend(
@@ -409,11 +513,12 @@ impl Ledger {
             if stop.episode.verdict == EpisodeVerdict::Problem
                 && let Some(series) = self.catalog.get(stop.series)
             {
-                let known =
-                    stop.following_hours().filter(|[first, _]| first.after(HOURS.step) > series.first_seen);
-                let days: Vec<_> = known
-                    .map(|hours| hours.iter().all(|hour| sent.contains(&(stop.series, *hour))))
-                    .collect();
+                let ids = with_predecessor(self, &stop);
+                let has_sent = |hour: &WallTime| ids.iter().any(|id| sent.contains(&(*id, *hour)));
+                let known = stop
+                    .following_hours()
+                    .filter(|[first, _]| first.after(HOURS.step) > series.known_since());
+                let days: Vec<_> = known.map(|hours| hours.iter().all(has_sent)).collect();
                 stop.episode.verdict = self.verdict(series, stop.episode.since, &days);
             }
             self.record(stop.series, stop.episode);
@@ -447,17 +552,36 @@ impl Ledger {
     /// `whole` is the position after the last minute whose reports have arrived.
     fn find_flood(&self, id: SeriesId, series: &Series, whole: usize) -> Option<Episode> {
         let recent = self.watch.recent.get(&id)?;
-        let last = recent.minutes.get(whole.checked_sub(FLOOD_MINUTES)?..whole)?;
-        let level = last.iter().copied().min().filter(|level| *level >= FLOOD_RECORDS)?;
-        let first = self.watch.first_whole(series);
-        let onset = first + recent.minutes.get(first..)?.iter().position(|it| *it > level / FLOOD_FACTOR)?;
-        let baseline = &recent.minutes[first..onset];
+        [false, true]
+            .into_iter()
+            .find_map(|is_in_bytes| self.find_flood_in(series, recent, whole, is_in_bytes))
+    }
+
+    fn find_flood_in(
+        &self,
+        series: &Series,
+        recent: &Recent,
+        whole: usize,
+        is_in_bytes: bool,
+    ) -> Option<Episode> {
+        let (minutes, unit) = recent.measure(is_in_bytes);
+        let least = if is_in_bytes { FLOOD_BYTES / BYTE_UNIT } else { FLOOD_RECORDS };
+        let last = minutes.get(whole.checked_sub(FLOOD_MINUTES)?..whole)?;
+        let level = last.iter().copied().min().filter(|level| *level >= least)?;
+        // The minute of the first measured size lacks bytes, like those before it.
+        let unmeasured = (0..whole).rfind(|index| minutes[*index] == 0 && recent.minutes[*index] > 0);
+        let first = self.watch.first_whole(series).max(unmeasured.map_or(0, |index| index + 2));
+        let onset = first + minutes.get(first..)?.iter().position(|it| *it > level / FLOOD_FACTOR)?;
+        let baseline = &minutes[first..onset];
         // A source that returns, or catches up after an outage, has empty minutes.
         if baseline.len() < FIRST_MINUTES || baseline.contains(&0) || onset + RAMP_MINUTES < whole {
             return None;
         }
         let since = self.watch.start_of(onset);
-        let is_young = since.since(series.first_seen) < days(1) && !self.is_original(series);
+        if recent.released_at >= Some(since) {
+            return None;
+        }
+        let is_young = since.since(series.known_since()) < days(1) && !self.is_original(series);
         if (is_young && baseline.len() < BASELINE_MINUTES) || self.has_fleet_grown(series, since.before(BLUR))
         {
             return None;
@@ -474,15 +598,20 @@ impl Ledger {
             is_over: false,
             verdict,
             // The flood may have begun in the last of these minutes.
-            before: mean(&baseline[..baseline.len() - 1]),
-            during: f64::from(last.iter().copied().max()?),
-            severity: recent.main_severity(),
-            rollout: self.marks.preceding(series.group, series.busiest.uid, since),
+            before: mean(&baseline[..baseline.len() - 1]) * unit,
+            during: f64::from(last.iter().copied().max()?) * unit,
+            is_in_bytes,
+            severity: recent.main_severity().filter(|_| !is_in_bytes),
+            rollout: self.marks.cause(series, since..since.after(MINUTES.step + LAG), recent.has_debug()),
         })
     }
 
     /// Whether most hosts of a series' group are new, as during a first rollout. They bring more of everything.
     fn has_fleet_grown(&self, series: &Series, since: WallTime) -> bool {
+        // Its hosts are new only to this group.
+        if series.predecessor.is_some() && series.first_seen > since {
+            return false;
+        }
         let is_host =
             |other: &&Series| other.source.kind == Kind::Host && other.source.signal == series.source.signal;
         let (new, old): (Vec<_>, Vec<_>) =

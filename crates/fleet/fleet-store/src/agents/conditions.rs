@@ -137,7 +137,8 @@ fn visit_suspects(
         "SELECT a.id FROM agent a WHERE CASE WHEN {connected}
              THEN a.silent_since IS NOT NULL OR a.healthy = 0
                  OR (a.healthy IS NULL AND (a.capabilities & {reports_health}) <> 0)
-             ELSE a.departed = 0 AND a.replaced_by IS NULL END
+             ELSE a.replaced_by IS NULL AND (a.departed = 0
+                 OR a.credential_id IN (SELECT id FROM credential WHERE agent_expiry IS NULL)) END
          UNION SELECT agent_id FROM agent_config WHERE state > {in_sync}
          UNION SELECT agent_id FROM agent_slot WHERE state = {refused} AND slot LIKE 'layer/%'
          UNION SELECT agent_id FROM agent_finding WHERE is_adverse = 1

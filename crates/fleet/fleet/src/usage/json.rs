@@ -8,6 +8,7 @@ use fleet_api::usage::{
 use fleet_model::AssignmentState;
 use fleet_model::assignment::delivery::Signal;
 use fleet_model::usage::catalog::GroupId;
+use fleet_model::usage::report::Shortfall;
 use fleet_model::usage::rollout::{Mark, Savings};
 use fleet_model::usage::table::{Change, Period, Query, Row, Table};
 use fleet_model::usage::{Dimension, Kind, Ledger, Severity, sum};
@@ -19,6 +20,7 @@ const SECONDS_PER_DAY: f64 = 86_400.0;
 const MINUTES_PER_DAY: f64 = 1440.0;
 const MAX_ROLLOUTS: usize = 200;
 const MAX_SAVED_SOURCES: usize = 10;
+const NAMED_HOSTS: usize = 3;
 
 pub(super) fn usage(
     (ledger, plan): (&Ledger, &Plan),
@@ -49,6 +51,7 @@ pub(super) fn usage(
     {
         notes.push("\"other\" is anything but debug. `agent.count_severities: true` in supervisor.yaml counts each severity.".to_owned());
     }
+    notes.extend(shortfalls(ledger, &query.groups));
     let row = |row: Row| UsageRow {
         amount: amount(sum(&row.records), row.bytes),
         share: if table.bytes > 0.0 { row.bytes / table.bytes } else { 0.0 },
@@ -82,6 +85,28 @@ pub(super) fn usage(
         rollouts,
         notes,
     }
+}
+
+/// Says which Collectors measure less than they should, and what they lack.
+fn shortfalls(ledger: &Ledger, groups: &BTreeSet<GroupId>) -> Vec<String> {
+    let note = |shortfall| {
+        let hosts = ledger.hosts_with(shortfall, groups);
+        let mut named = hosts[..hosts.len().min(NAMED_HOSTS)].join(", ");
+        if hosts.len() > NAMED_HOSTS {
+            named += &format!(" and {} more", hosts.len() - NAMED_HOSTS);
+        }
+        (!hosts.is_empty()).then(|| match shortfall {
+            Shortfall::Sources => format!(
+                "Sources are not counted on {named}. That needs a Collector with the count connector and the \
+                 OTLP/HTTP exporter; the supervisor's log has the reason."
+            ),
+            Shortfall::Sizes => format!(
+                "Sizes are measured only by samples and comparisons on {named}. Measuring them all the time needs a \
+                 Collector with the round_robin, failover and forward connectors and the nop exporter."
+            ),
+        })
+    };
+    Shortfall::ALL.into_iter().filter_map(note).collect()
 }
 
 fn severities(row: &Row) -> BTreeMap<String, u64> {
@@ -134,7 +159,8 @@ fn savings(ledger: &Ledger, all: &Savings, groups: &BTreeSet<GroupId>) -> UsageS
         let saved = by_name.entry((&series.source.name, series.source.signal)).or_default();
         saved.records_before += (before * MINUTES_PER_DAY).round();
         saved.records_after += (after * MINUTES_PER_DAY).round();
-        saved.bytes_per_day += ((before - after) * MINUTES_PER_DAY * series.bytes()).round();
+        let bytes = all.saved_bytes.get(id).copied().unwrap_or((before - after) * series.bytes());
+        saved.bytes_per_day += (bytes * MINUTES_PER_DAY).round();
     }
     let named = |((name, signal), saved): ((&String, Signal), _)| SourceSavings {
         name: name.clone(),

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use crate::meter::{self, SharedMeter};
 use crate::process::{Event, Events};
 
-/// Where the Collector exports its own metrics, and the counts of its sources.
+/// Where the Collector exports its own metrics, the counts of its sources, and the requests that measure them.
 pub(crate) const METRICS_PATH: &str = "/muster-supervisor/metrics";
 /// The largest export, uncompressed. It must fit into a custom message.
 const MAX_EXPORT: usize = 1 << 20;
@@ -84,6 +84,14 @@ impl Link {
                         true => Ok(()),
                         false => Err((StatusCode::BAD_REQUEST, "invalid OTLP metrics export")),
                     }
+                }));
+            }
+            if let Some(point) = headers.get(counting::SIZES_HEADER).cloned() {
+                return Ok(Box::new(move |body| {
+                    let request = counting::measure(point.as_bytes(), &body);
+                    let request = request.ok_or((StatusCode::BAD_REQUEST, "invalid OTLP export"))?;
+                    meter.lock().sample(request, meter::now());
+                    Ok(())
                 }));
             }
             Ok(Box::new(move |body| {

@@ -1,7 +1,9 @@
 //! The agent-facing part of the driver: starts, reloads and checks the agent, and forwards its reports.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use agent_config::counting::diversion;
 use agent_config::sampling::TAP;
 use fleet_model::remote_config::waiting_status;
 use opamp_proto::agent::Status;
@@ -220,6 +222,7 @@ impl Driver {
             Report::Disconnected => run.connection = run.connection.take().filter(|it| it.is_live()),
             Report::Responded => self.feed(Input::Responded),
             Report::Health(mut health) => {
+                restore_receivers(&mut health);
                 hide_own_components(&mut health);
                 let result = if health.healthy { Ok(()) } else { Err(failure_cause(&health)) };
                 run.health = wire::ComponentHealth { start_time_unix_nano: run.started, ..health };
@@ -327,8 +330,55 @@ fn failure_cause(health: &wire::ComponentHealth) -> String {
     }
 }
 
+/// Shows the receivers that counting has diverted in their own pipelines again.
+fn restore_receivers(health: &mut wire::ComponentHealth) {
+    let pipelines = health.component_health_map.iter();
+    let inputs: BTreeMap<_, _> = pipelines
+        .filter_map(|(name, pipeline)| Some((diversion(name)?.to_owned(), pipeline.clone())))
+        .collect();
+    for (_, pipeline) in health.component_health_map.iter_mut().filter(|(name, _)| !name.contains(TAP)) {
+        let own: Vec<_> =
+            pipeline.component_health_map.keys().filter_map(|id| inputs.get(diversion(id)?)).collect();
+        for input in own {
+            if pipeline.healthy && !input.healthy {
+                pipeline.healthy = false;
+                pipeline.status.clone_from(&input.status);
+                pipeline.last_error.clone_from(&input.last_error);
+                pipeline.status_time_unix_nano = input.status_time_unix_nano;
+            }
+            pipeline.component_health_map.extend(input.component_health_map.clone());
+        }
+    }
+}
+
 /// Removes the pipelines that the supervisor has added, and its components in the user's.
 fn hide_own_components(health: &mut wire::ComponentHealth) {
     health.component_health_map.retain(|name, _| !name.contains(TAP));
     health.component_health_map.values_mut().for_each(hide_own_components);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn health(healthy: bool, parts: &[(&str, wire::ComponentHealth)]) -> wire::ComponentHealth {
+        let component_health_map =
+            parts.iter().map(|(name, part)| ((*name).to_owned(), part.clone())).collect();
+        wire::ComponentHealth { healthy, component_health_map, ..Default::default() }
+    }
+
+    #[test]
+    fn a_diverted_receiver_fails_in_its_own_pipeline() {
+        let (receiver, exporter) =
+            (("receiver:otlp", health(false, &[])), ("exporter:debug", health(true, &[])));
+        let forward = ("connector:forward/muster-supervisor-tap-input-0", health(true, &[]));
+        let pipelines = [
+            ("pipeline:logs", health(true, &[forward, exporter.clone()])),
+            ("pipeline:logs/muster-supervisor-tap-input-0", health(false, std::slice::from_ref(&receiver))),
+        ];
+        let mut reported = health(false, &pipelines);
+        restore_receivers(&mut reported);
+        hide_own_components(&mut reported);
+        assert_eq!(reported, health(false, &[("pipeline:logs", health(false, &[receiver, exporter]))]));
+    }
 }

@@ -1,16 +1,20 @@
 //! Reports what each source sends. A Collector that cannot count sources, or may not, is counted by its receivers.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_config::comparison::without_tap;
 use agent_config::counting::{self, Destination};
 use agent_config::sampling::component_type;
 use agent_config::{exporter_traits, notes};
 use fleet_model::assignment::delivery::{self, Window};
 use fleet_model::remote_config::USAGE_CAPABILITY;
-use fleet_model::usage::Kind;
-use fleet_model::usage::report::{REPORT_TYPE, Report};
+use fleet_model::usage::report::{REPORT_TYPE, Report, Shortfall};
+use fleet_model::usage::{Kind, Source};
 use model::RunningTime;
+use model::document::tree::Node;
 use opamp_proto::wire::CustomMessage;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
@@ -33,8 +37,10 @@ pub(super) struct Usage {
     pub(super) meter: SharedMeter,
     /// `None` if the supervisor reports no usage.
     pub(super) ticks: Option<Interval>,
-    /// Whether the last Collector that was started counts sources.
-    is_counting: bool,
+    /// For each signal, whether the last Collector that was started counts its sources.
+    is_counting: [bool; delivery::Signal::ALL.len()],
+    /// That Collector's configuration and executable.
+    started: Option<(Arc<Node>, PathBuf)>,
     own_metrics: Window,
     saved_at: Instant,
 }
@@ -46,7 +52,14 @@ impl Usage {
         );
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let ticks = launcher.settings.relays_metrics().then_some(ticks);
-        Self { meter, ticks, is_counting: false, own_metrics: Window::default(), saved_at: Instant::now() }
+        Self {
+            meter,
+            ticks,
+            is_counting: Default::default(),
+            started: None,
+            own_metrics: Window::default(),
+            saved_at: Instant::now(),
+        }
     }
 }
 
@@ -57,11 +70,29 @@ impl Launcher {
         plan: &LaunchPlan,
         components: &Components,
     ) -> Result<bool, String> {
-        let Some(destination) = self.counts_destination(components) else { return Ok(false) };
-        let Some(counting) = plan.with_counts(&destination) else { return Ok(false) };
-        self.validate_addition(&counting).await?;
-        let _ = plan.counts.set(destination);
-        Ok(true)
+        let mut next = self.counts_destination(components);
+        let mut outcome = Ok(false);
+        while let Some(destination) = next {
+            let Some(counting) = plan.with_counts(&destination) else { break };
+            match self.validate_addition(&counting).await {
+                Ok(()) => {
+                    if let Err(reason) = outcome {
+                        tracing::warn!("not measuring the sizes of records: {reason}");
+                    }
+                    let _ = plan.counts.set(destination);
+                    return Ok(true);
+                }
+                Err(reason) => outcome = Err(reason),
+            }
+            next = destination.simpler();
+        }
+        outcome
+    }
+
+    /// Whether the settings let a Collector count its sources.
+    fn may_count(&self) -> bool {
+        let settings = &self.settings;
+        settings.allows_usage && settings.relays_metrics() && !args_define_config(&settings.agent.args)
     }
 
     fn counts_destination(&self, components: &Components) -> Option<Destination> {
@@ -70,9 +101,12 @@ impl Launcher {
         let names =
             |section: &str| components.get(section).into_iter().flat_map(|it| it.sub_component_map.keys());
         let has_connector = names("connectors").any(|name| component_type(name) == "count");
-        let can_count =
-            has_connector && settings.relays_metrics() && !args_define_config(&settings.agent.args);
-        (can_count && settings.allows_usage).then(|| Destination {
+        let mut types = BTreeSet::new();
+        for section in ["connectors", "processors", "exporters"] {
+            types.extend(names(section).map(|name| (section.to_owned(), name.clone())));
+        }
+        (has_connector && self.may_count()).then(|| Destination {
+            components: types,
             url: format!("http://127.0.0.1:{}{METRICS_PATH}", self.port()),
             authorization: format!("Bearer ${{env:{METRICS_TOKEN_VARIABLE}}}"),
             exporter_type: exporter_type(|wanted| names("exporters").any(|name| name == wanted)),
@@ -91,22 +125,50 @@ impl Driver {
             .flows
             .configure(exporter_traits::of(&root), exporter_traits::samples_log(&root));
         let counting = plan.counts.get().and_then(|destination| plan.with_counts(destination));
-        let is_counting = counting.is_some();
+        let destination = plan.counts.get().filter(|_| counting.is_some());
+        let is_counting = delivery::Signal::ALL.map(|signal| destination.is_some_and(|it| it.counts(signal)));
         self.usage.is_counting = is_counting;
+        let root = without_tap(root);
+        self.note_edit(&root, &plan);
+        let mut meter = self.usage.meter.lock();
+        meter.is_sampling = destination.is_some_and(Destination::samples);
+        meter.shortfall = match destination {
+            Some(destination) => (!destination.samples()).then_some(Shortfall::Sizes),
+            None => {
+                (self.launcher.may_count() && counting::sends_anything(&root)).then_some(Shortfall::Sources)
+            }
+        };
         let receivers = delivery::Signal::ALL.map(|signal| counting::receivers(&root, signal));
-        self.usage.meter.lock().forget(|source, receiver| match receiver {
-            OWN_METRICS => is_counting,
-            _ => {
-                !receivers[source.signal as usize].contains(receiver)
-                    || (!is_counting && source.kind != Kind::Receiver)
+        meter.forget(|source, receiver| {
+            let is_counting = is_counting[source.signal as usize];
+            match receiver {
+                OWN_METRICS => is_counting,
+                _ => {
+                    !receivers[source.signal as usize].contains(receiver)
+                        || (!is_counting && source.kind != Kind::Receiver)
+                }
             }
         });
         counting.map_or(plan, Arc::new)
     }
 
+    /// Tells the meter what differs from the last start.
+    fn note_edit(&mut self, root: &Arc<Node>, plan: &LaunchPlan) {
+        let executable = &plan.desired.executable;
+        let Some((old, old_executable)) = self.usage.started.replace((root.clone(), executable.clone()))
+        else {
+            return;
+        };
+        let edit = counting::edit(&old, root, old_executable != *executable);
+        if !edit.changed.is_empty() || !edit.renamed.is_empty() {
+            self.usage.meter.lock().edited(edit, meter::now());
+        }
+    }
+
+    /// Counts what each receiver takes in. That also stands for the sources of a signal that is not counted.
     pub(super) fn count_receivers(&mut self, report: delivery::Report) {
         let now = RunningTime(self.now().0.cast_signed());
-        let Usage { meter, is_counting: false, own_metrics, .. } = &mut self.usage else { return };
+        let Usage { meter, is_counting, own_metrics, .. } = &mut self.usage;
         own_metrics.record(report, now);
         let reading = own_metrics.reading().filter(|reading| reading.at() == now);
         let counts =
@@ -114,8 +176,11 @@ impl Driver {
         for count in
             counts.into_iter().filter(|count| count.source.kind == Kind::Receiver && !count.is_zero())
         {
-            let name = count.source.name.clone();
-            meter.lock().add(count.source, &count.records, &[&name, OWN_METRICS], meter::now());
+            let (signal, name) = (count.source.signal, count.source.name.clone());
+            meter.lock().add(Source::new(signal, Kind::Input, &name), &count.records, &[], meter::now());
+            if !is_counting[signal as usize] {
+                meter.lock().add(count.source, &count.records, &[&name, OWN_METRICS], meter::now());
+            }
         }
     }
 

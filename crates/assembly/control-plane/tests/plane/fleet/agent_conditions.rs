@@ -224,7 +224,7 @@ async fn metrics_that_stop_are_unknown_unless_the_configuration_turns_them_off()
 }
 
 #[tokio::test]
-async fn an_agent_is_gone_unless_it_said_goodbye() {
+async fn an_agent_without_work_is_gone_unless_it_said_goodbye() {
     let (_dir, server, operator) = start().await;
     let mut socket = server.websocket().await;
     socket.round_trip(&full_report(1)).await;
@@ -239,6 +239,27 @@ async fn an_agent_is_gone_unless_it_said_goodbye() {
     socket.send_message(&wire::AgentToServer { sequence_num: 1, agent_disconnect, ..full_report(1) }).await;
     until_worst(&operator, "inactive stopped").await;
     recover(&server, &operator, Rule::AgentsGone).await;
+}
+
+#[tokio::test]
+async fn a_configured_agent_that_shuts_down_is_reported_until_it_is_forgotten() {
+    let (_dir, server, operator) = start().await;
+    let mut agent = poller(&server, 1, &[]).await;
+    config(&operator, super::configs::GOOD).await;
+    let assignment = format!("/assignments/{}", assign(&operator, json!({})).await);
+    apply(&mut agent).await;
+    offers::until_state(&operator, &assignment, "done").await;
+    agent.state.agent_disconnect = Some(Default::default());
+    agent.poll().await;
+    until_worst(&operator, "warning stopped").await;
+    agree(&server, &operator, Rule::AgentsGone, SUBJECT).await;
+    operator.call_ok("DELETE", &page(), Value::Null).await;
+    let is_gone = |item: &Value| item["condition"]["rule"] == "agents_gone";
+    operator
+        .poll_until("the end of the condition", "/status", |it| {
+            !it["items"].as_array().unwrap().iter().any(is_gone)
+        })
+        .await;
 }
 
 #[tokio::test]

@@ -179,6 +179,8 @@ async fn a_finished_rollout_shows_what_it_saved() {
     revise(&admin, "receivers: {otlp: {}}\nprocessors: {filter: {}}\n").await;
     set_revision(&admin, &assignment, 2).await;
     apply(&mut agent).await;
+    let touched = json!({ "age_ms": 0, "sources": [count("cart", [0, 0], 0)["source"]] });
+    send(&mut agent, json!({ "length_ms": 0, "age_ms": 0, "counts": [], "touched": touched })).await;
     run(&mut agent, 0).await;
     run(&mut agent, 0).await;
     let rollout = admin.call_ok("GET", &format!("{assignment}/usage"), Value::Null).await["rollout"].take();

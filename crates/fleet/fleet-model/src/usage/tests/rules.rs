@@ -4,7 +4,7 @@ use super::*;
 use crate::usage::table::ChangeKind;
 
 /// Two agents, each of which has had 200 info logs a minute from `cart` for ten minutes. The first also has `billing`.
-fn steady() -> World {
+pub(super) fn steady() -> World {
     let mut world = World::new(MONDAY.after(Duration::from_hours(14)));
     world.join(1, "prod");
     world.join(2, "prod");
@@ -12,23 +12,23 @@ fn steady() -> World {
     world
 }
 
-fn cart(world: &mut World) {
+pub(super) fn cart(world: &mut World) {
     for agent in Vec::from_iter(world.agents.keys().copied()) {
         world.send(agent, "cart", Severity::Info, 100);
     }
 }
 
-fn both(world: &mut World) {
+pub(super) fn both(world: &mut World) {
     cart(world);
     world.send(1, "billing", Severity::Info, 50);
 }
 
-fn flooding(world: &mut World) {
+pub(super) fn flooding(world: &mut World) {
     both(world);
     world.send(1, "cart", Severity::Debug, 4800);
 }
 
-fn only_problem(world: &World, rule: Rule) -> String {
+pub(super) fn only_problem(world: &World, rule: Rule) -> String {
     let [(found, message)] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
     assert_eq!(*found, rule);
     message.clone()
@@ -325,14 +325,51 @@ fn a_rollout_is_not_credited_with_a_source_that_stopped_before_it_or_if_it_was_r
 }
 
 #[test]
-fn a_silence_says_for_how_long_its_source_had_worked_after_a_rollout() {
+fn a_silence_does_not_name_a_rollout_after_which_its_source_had_worked() {
     let mut world = steady();
     world.start_rollout(2, &[]);
     world.end_rollout();
     world.run(5, both);
     world.run(8, cart);
     let problem = only_problem(&world, Rule::SourceSilent);
-    assert!(problem.contains("base revision 2 had ended 5 minutes earlier."), "{problem}");
+    assert!(!problem.contains("rollout"), "{problem}");
+}
+
+#[test]
+fn only_a_rollout_that_touches_a_source_is_named_or_credited() {
+    for (signal, finding, is_cause) in [
+        (Signal::Logs, None, true),
+        (Signal::Logs, Some("service billing"), true),
+        (Signal::Logs, Some("some records"), true),
+        (Signal::Traces, None, false),
+        (Signal::Logs, Some("service crawler"), false),
+        (Signal::Logs, Some("severity debug"), false),
+    ] {
+        let mut world = steady();
+        let changed = [(signal, "otlp".to_owned())].into();
+        world.start_rollout_of(&Edit { changed, ..Edit::default() }, 2, &[]);
+        world.rollouts[0].subjects.extend(finding.map(|subject| (signal, subject.to_owned())));
+        world.run(1, cart);
+        world.end_rollout();
+        world.run(9, cart);
+        let problem = only_problem(&world, Rule::SourceSilent);
+        assert_eq!(problem.contains("rollout"), is_cause, "{finding:?}: {problem}");
+        let savings = world.ledger.marks().next().unwrap().savings.clone().unwrap();
+        assert_eq!(savings.changes.len(), usize::from(is_cause), "{finding:?}: {savings:?}");
+    }
+}
+
+#[test]
+fn a_dead_target_names_only_a_rollout_that_changed_its_job() {
+    for job in ["node", "postgres"] {
+        let mut world = steady();
+        world.start_rollout_of(&Edit { jobs: [job.to_owned()].into(), ..Edit::default() }, 2, &[]);
+        world.run(3, |world| {
+            both(world);
+            world.meter(2).scraped("node".to_owned(), "10.0.0.7:9100".to_owned(), false);
+        });
+        assert_eq!(only_problem(&world, Rule::ScrapeTargetDown).contains("rollout"), job == "node");
+    }
 }
 
 #[test]
@@ -341,7 +378,6 @@ fn a_silence_does_not_name_a_rollout_to_other_agents() {
     world.agents.get_mut(&1).unwrap().sender.assignments.clear();
     world.start_rollout(2, &[]);
     world.end_rollout();
-    world.run(5, both);
     world.run(8, cart);
     let problem = only_problem(&world, Rule::SourceSilent);
     assert!(!problem.contains("rollout"), "{problem}");
