@@ -46,13 +46,7 @@ pub(super) async fn start(
     let (desired, LastOffer { interrupted, error, pairing }) =
         restore(&launcher, takeover, packages.as_ref(), out_of_memory.as_ref())?;
     let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone());
-    let (current, rejection) = match LaunchPlan::render(settings, desired.clone(), launcher.port()) {
-        Ok(plan) => (plan, None),
-        Err(reason) => (
-            LaunchPlan::render(settings, Desired { remote: None, ..desired }, launcher.port())?,
-            Some(reason),
-        ),
-    };
+    let (current, rejection) = first_plan(&launcher, desired)?;
     let (Identity { description, components }, probe_error) =
         match launcher.probe(&current.desired.executable).await {
             Ok(identity) => (identity.unwrap_or_default(), None),
@@ -111,6 +105,15 @@ pub(super) async fn start(
         was_connected: false,
         is_connected: false,
     })
+}
+
+/// The plan to start with. It leaves out a stored remote configuration that cannot be rendered, and says why.
+fn first_plan(launcher: &Launcher, desired: Desired) -> Result<(LaunchPlan, Option<String>), String> {
+    let render = |desired| LaunchPlan::render(&launcher.settings, desired, launcher.port());
+    match render(desired.clone()) {
+        Ok(plan) => Ok((plan, None)),
+        Err(reason) => Ok((render(Desired { remote: None, ..desired })?, Some(reason))),
+    }
 }
 
 /// Loads the counts, and listens for the Collector that adds to them.
