@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import hashlib
 import http.client
 import http.server
 import itertools
@@ -32,8 +33,9 @@ def export_request(signal: str, service: str, records: dict[int, str]) -> Json:
         logs = [{"timeUnixNano": now, "severityNumber": LEVELS[level], "body": {"stringValue": f"record-{number};"}} for number, level in records.items()]
         return {"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": logs}]}]}
     if signal == "traces":
-        spans = [{"traceId": f"{number + 1:032x}", "spanId": f"{number + 1:016x}", "name": "GET /", "attributes": [attribute("id", f"record-{number};")]}
-                 for number in records]
+        # Samplers expect trace IDs to be random.
+        spans = [{"traceId": hashlib.sha256(str(number).encode()).hexdigest()[:32], "spanId": f"{number + 1:016x}", "name": "GET /",
+                  "attributes": [attribute("id", f"record-{number};")]} for number in records]
         return {"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]}
     points = [{"timeUnixNano": now, "asInt": "1", "attributes": [attribute("id", f"record-{number};")]} for number in records]
     return {"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": [{"name": "queue.length", "gauge": {"dataPoints": points}}]}]}]}

@@ -229,6 +229,25 @@ export interface components {
             /** @description Capability bits unknown to this version, as a decimal string. */
             unknown_capability_bits: string;
         };
+        /** @description One Collector. */
+        AgentLoss: {
+            /**
+             * Format: double
+             * @description Its mean CPU use, in cores.
+             */
+            cpu_cores: number | null;
+            /** @description What became of its records. */
+            figures: components["schemas"]["LossFigures"];
+            /** @description Its `host.name`, or else its instance_uid. */
+            host: string;
+            /** @description The agent may have been forgotten since. */
+            instance_uid: string;
+            /**
+             * Format: int64
+             * @description Its largest resident set.
+             */
+            memory_bytes: number | null;
+        };
         /** @description A message between an agent and the server, decoded. */
         AgentMessage: {
             /** @description When it was sent or received, RFC 3339. */
@@ -521,7 +540,7 @@ export interface components {
             items: components["schemas"]["AlertRule"][];
         };
         /** @enum {string} */
-        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "reindex_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed" | "backup_lagging" | "domain_failing" | "service_memory_high" | "host_memory_high" | "source_silent" | "source_flooding" | "scrape_target_down" | "setup_incomplete";
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "reindex_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded" | "restore_test_failed" | "backup_lagging" | "domain_failing" | "service_memory_high" | "host_memory_high" | "source_silent" | "source_flooding" | "scrape_target_down" | "data_lost" | "setup_incomplete";
         /** @enum {string} */
         AlertSeverity: "warning" | "critical";
         /** @enum {string} */
@@ -712,6 +731,8 @@ export interface components {
             kind: components["schemas"]["AssignmentKind"];
             /** @description Whether the configuration is a layer, merged into each agent's base configuration. */
             layer: boolean;
+            /** @description If a package's rollout has carried one of its revisions: what its agents get with each build. */
+            paired_revisions?: components["schemas"]["PairedRevision"][];
             pause: components["schemas"]["Pause"] | null;
             /**
              * Format: int32
@@ -1147,6 +1168,30 @@ export interface components {
             /** @description SHA-256 of each blob, in lowercase hexadecimal. */
             items: string[];
         };
+        /** @description What supervisors say about a build that they have not installed. */
+        BuildCheck: {
+            /** @description The request's `configs`, with the renames that the build declares. Empty if it declares none that they use. */
+            offer: components["schemas"]["CarriedConfig"][];
+            /** @description Whether a supervisor is still at work. Repeat the request until it is not. */
+            pending: boolean;
+            /** @description One for each distinct configuration and platform, the largest first. */
+            results: components["schemas"]["BuildCheckResult"][];
+        };
+        /** @description The check of one configuration. */
+        BuildCheckResult: {
+            /**
+             * Format: int64
+             * @description How many agents would have them.
+             */
+            agents: number;
+            /** @description The base and the layers that the agents would have. Empty if they run only their own files. */
+            configs: components["schemas"]["RevisionRef"][];
+            /** @description The result with these revisions. */
+            verdict: components["schemas"]["BuildVerdict"];
+            with_offer: components["schemas"]["BuildVerdict"] | null;
+        };
+        /** @enum {string} */
+        BuildCheckState: "valid" | "invalid" | "not installable" | "pending" | "unchecked";
         /** @description The local files of one service's build. */
         BuildFiles: {
             /**
@@ -1202,6 +1247,15 @@ export interface components {
                 [key: string]: components["schemas"]["BuildFiles"];
             };
         };
+        /** @description One supervisor's answer. */
+        BuildVerdict: {
+            /** @description The host name, or else the instance_uid, of the agent that was asked. */
+            agent: string | null;
+            /** @description The error, with secrets masked, or why there is no result. */
+            detail: string | null;
+            /** @description `valid`, `invalid`, `not installable`, `pending` or `unchecked`. */
+            state: components["schemas"]["BuildCheckState"];
+        };
         /** @description A period in which a service's new release gets a share of its requests. */
         CanaryStage: {
             /** @description Who approved it. */
@@ -1236,6 +1290,20 @@ export interface components {
              * @default false
              */
             force?: boolean;
+        };
+        /** @description A configuration that each agent gets together with a package's build, and gives back together with it. */
+        CarriedConfig: {
+            /** @description One assignment of the configuration. Default: all that govern any of the package's agents. */
+            assignment?: string | null;
+            /** @description The name of a configuration that is assigned to the package's agents, as their base or as a layer. */
+            config: string;
+            /** @description Changes to the revision. The result is saved as a new one when the rollout starts. */
+            renames?: components["schemas"]["ComponentRename"][];
+            /**
+             * Format: int32
+             * @description Default: the latest.
+             */
+            revision?: number | null;
         };
         /** @enum {string} */
         CatchUp: "latest" | "none";
@@ -1453,6 +1521,26 @@ export interface components {
             revision: number;
             /** @description Agent selector; empty matches every agent. */
             selector: string;
+        };
+        /** @description One signal of a receiver or an exporter, on all selected agents. */
+        ComponentLoss: {
+            /** @description What became of its records. */
+            figures: components["schemas"]["LossFigures"];
+            /** @description Its ID in the configuration. */
+            id: string;
+            /** @description `receiver` or `exporter`. */
+            role: string;
+            /** @description `logs`, `traces`, `metrics` or `profiles`. */
+            signal: string;
+        };
+        /** @description A component type that has another name in a build. */
+        ComponentRename: {
+            /** @description Such as `otlphttp`. */
+            from: string;
+            /** @description `receivers`, `processors`, `exporters`, `connectors` or `extensions`. */
+            section: string;
+            /** @description Such as `otlp_http`. */
+            to: string;
         };
         /** @description An agent's available components. */
         Components: {
@@ -2382,7 +2470,7 @@ export interface components {
             path: string;
         };
         /** @enum {string} */
-        EffectKind: "invalid merge" | "undefined component" | "lost pipeline" | "lost exporter" | "lost receiver" | "lost layer" | "lost queue" | "waits for queue" | "dropped records" | "removed attribute" | "more series" | "unknown configuration" | "more records" | "changed values" | "lost masking" | "lost state" | "changed destination";
+        EffectKind: "invalid merge" | "undefined component" | "lost pipeline" | "lost exporter" | "lost receiver" | "lost layer" | "lost queue" | "waits for queue" | "dropped records" | "removed attribute" | "more series" | "unknown configuration" | "more records" | "changed values" | "lost masking" | "lost state" | "changed destination" | "lost protection";
         /** @description An agent's effective configuration. */
         EffectiveConfig: {
             /** @description Its files. */
@@ -3333,6 +3421,77 @@ export interface components {
             /** @description Hosts that could not be queried, with the reason. */
             missing: string[];
         };
+        /** @description What became of records in a range. */
+        LossFigures: {
+            /**
+             * Format: int64
+             * @description Lost from a queue in memory when a Collector died. An estimate.
+             */
+            abandoned: number;
+            /** @description How most of them were lost, for people; `null` if none were. */
+            cause: string | null;
+            /**
+             * Format: int64
+             * @description Lost in a backend's partial successes.
+             */
+            discarded: number;
+            /**
+             * Format: int64
+             * @description Lost because a receiver without a sender, such as a scraper, could not pass them on.
+             */
+            dropped: number;
+            /**
+             * Format: int64
+             * @description Lost because a backend rejected them, or the retries ran out.
+             */
+            failed: number;
+            /** @description The start of a sustained loss that goes on now, whatever the range, RFC 3339. */
+            losing_since: string | null;
+            /**
+             * Format: int64
+             * @description The sum of `failed`, `overflowed`, `discarded`, `abandoned` and `dropped`.
+             */
+            lost: number;
+            /** @description The start of the first step with a loss, RFC 3339. */
+            lost_from: string | null;
+            /**
+             * Format: double
+             * @description The part that was lost, from 0 to 1.
+             */
+            lost_share: number;
+            /** @description The end of the last step with a loss, or the present time if that is earlier, RFC 3339. */
+            lost_until: string | null;
+            /**
+             * Format: int64
+             * @description Lost because a queue was full.
+             */
+            overflowed: number;
+            /**
+             * Format: int64
+             * @description The longest queue of any one exporter, in the unit of its `sizer`.
+             */
+            queued: number;
+            /**
+             * Format: int64
+             * @description Accepted by receivers.
+             */
+            received: number;
+            /**
+             * Format: int64
+             * @description Refused by receivers. Apart from `dropped`, their senders were told, and may have sent them again.
+             */
+            refused: number;
+            /**
+             * Format: int64
+             * @description Handed back by exporters, to be sent again.
+             */
+            returned: number;
+            /**
+             * Format: int64
+             * @description Accepted by backends.
+             */
+            sent: number;
+        };
         /** @description The mesh. */
         Mesh: {
             /** @description Every host, by name. */
@@ -3465,13 +3624,18 @@ export interface components {
         NewAgentRestart: {
             /** @description Agents by instance_uid. Conflicts with `selector`. */
             agents?: string[] | null;
+            /**
+             * Format: int32
+             * @description The share of the agents in each stage: 1 to 100. Default: 10 with `selector`, and 100 with `agents`.
+             */
+            batch_percent?: number | null;
             /** @description Restart even if that loses data queued for a failing exporter. Otherwise such a request fails with 409. */
             lose_queues?: boolean;
             /** @description Agent selector; empty matches every agent. Conflicts with `agents`. */
             selector?: string | null;
             /**
              * Format: int64
-             * @description Time allowed for agents to reconnect: 1 to 3600 seconds. Default: 120.
+             * @description Time allowed for a stage's agents to reconnect: 1 to 3600 seconds. Default: 120.
              */
             timeout_seconds?: number | null;
         };
@@ -3541,6 +3705,8 @@ export interface components {
             batch_percent?: number | null;
             /** @description A configuration's name, `layer/NAME` to add it as a layer, `package/NAME` or `connection/NAME`. */
             config: string;
+            /** @description For a package, the configurations that move with its build. */
+            configs?: components["schemas"]["CarriedConfig"][];
             /**
              * Format: int32
              * @description Default: 0.
@@ -4043,6 +4209,16 @@ export interface components {
             /** @description The version that agents see. */
             version: string;
         };
+        /** @description A revision that an assignment gives only to the agents that have certain builds. */
+        PairedRevision: {
+            /** @description The package and its first version that has the revision, such as `otelcol 0.167.0`; `null` for all other agents. */
+            build: string | null;
+            /**
+             * Format: int32
+             * @description The revision's number.
+             */
+            revision: number;
+        };
         /** @description Response of `POST /variables/parse`. */
         ParsedVariables: {
             /** @description The first error, with its line. */
@@ -4217,6 +4393,7 @@ export interface components {
              * @description How many batches the rollout would have.
              */
             batches: number;
+            build_check?: components["schemas"]["BuildCheck"] | null;
             /**
              * Format: int64
              * @description Of those, how many do not have it yet.
@@ -4334,8 +4511,15 @@ export interface components {
              * @description 1 to 100. Default: 10.
              */
             batch_percent?: number | null;
+            /**
+             * @description For a top-level package: one supervisor for each distinct configuration downloads the build and validates that
+             *     with it. Requires the operator role.
+             */
+            check_build?: boolean;
             /** @description A configuration's name, `layer/NAME` to add it as a layer, `package/NAME` or `connection/NAME`. */
             config: string;
+            /** @description For a package, the configurations that move with its build. */
+            configs?: components["schemas"]["CarriedConfig"][];
             /** @description Plan these files as the next revision, without saving them. Conflicts with `revision` and `with`. */
             files?: components["schemas"]["NewFile"][];
             /**
@@ -5050,7 +5234,7 @@ export interface components {
         /** @enum {string} */
         ReplicaStatus: "starting" | "healthy" | "running" | "unhealthy" | "stopped" | "completed" | "failed" | "replaced" | "stranded";
         /** @enum {string} */
-        RestartState: "requested" | "executing" | "restarted" | "failed" | "reconnected" | "unhealthy" | "timed out" | "offline" | "unsupported" | "unapproved";
+        RestartState: "requested" | "executing" | "restarted" | "failed" | "reconnected" | "unhealthy" | "timed out" | "offline" | "unsupported" | "unapproved" | "waiting" | "skipped";
         /** @description One agent of a restart. */
         RestartedAgent: {
             /** @description The error that the agent reported, or what the state is inferred from. */
@@ -5064,9 +5248,9 @@ export interface components {
             /** @description Whether the agent reports the result of the command. */
             reports_result?: boolean;
             /**
-             * @description `requested` at first. An agent that reports the result goes on to `executing`, and `restarted`, `failed` or
+             * @description `waiting` until its stage, and then `requested`. An agent that reports the result goes on to `executing`, and `restarted`, `failed` or
              *     `unsupported`. For other agents the server infers `restarted`, `reconnected` or `unhealthy`. Without either it is
-             *     `timed out`. An agent that was not sent the command is `offline`, `unsupported` or `unapproved`.
+             *     `timed out`. An agent that was not sent the command is `offline`, `unsupported`, `unapproved` or `skipped`.
              */
             state: components["schemas"]["RestartState"];
         };
@@ -5916,6 +6100,8 @@ export interface components {
              *     for an older one that has run.
              */
             batch_percent?: number | null;
+            /** @description For a package, the configurations that move with its build. */
+            configs?: components["schemas"]["CarriedConfig"][];
             /**
              * Format: int32
              * @description The revision's number.
@@ -6458,6 +6644,36 @@ export interface components {
         };
         /** @enum {string} */
         TaskState: "queued" | "running" | "succeeded" | "failed" | "cancelled" | "timed_out" | "lost" | "skipped";
+        /** @description Response of `GET /telemetry/loss`. The figures are records, from the Collectors' own metrics. */
+        TelemetryLoss: {
+            /** @description The agents, the worst first. At most `limit` are listed. */
+            agents: components["schemas"]["AgentLoss"][];
+            /** @description Their receivers and exporters, the worst first. At most `limit` are listed. */
+            components: components["schemas"]["ComponentLoss"][];
+            /** @description A Collector's mean CPU use in each step, in cores. */
+            cpu_points: (number | null)[];
+            /**
+             * Format: int64
+             * @description The length of a step.
+             */
+            interval_seconds: number;
+            /** @description The records lost in each step; `null` for a step without figures. */
+            lost_points: (number | null)[];
+            /** @description The largest resident set of a Collector in each step, in bytes. */
+            memory_points: (number | null)[];
+            /**
+             * Format: int64
+             * @description The number of agents with figures in the range. With none, nothing is known about loss.
+             */
+            reporting: number;
+            /**
+             * Format: int64
+             * @description Unix time in seconds at which the first step begins.
+             */
+            start: number;
+            /** @description All of them together. A record that goes to two destinations is sent twice. */
+            total: components["schemas"]["LossFigures"];
+        };
         /** @description A log record, span or metric point, with every value as text. */
         TelemetryRecord: {
             attributes: {
@@ -6485,7 +6701,7 @@ export interface components {
             /** @description Nanoseconds since the Unix epoch, in decimal. */
             time: string;
         };
-        /** @description Response of `GET /telemetry/usage`. Records are counted. Bytes are estimates: records times a record's size. */
+        /** @description Response of `GET /telemetry/usage`. Records are counted. Bytes are records times the size of those sampled then. */
         TelemetryUsage: {
             /** @description What a row stands for. */
             by: components["schemas"]["UsageDimension"];
@@ -6951,7 +7167,7 @@ export interface components {
             kind: components["schemas"]["UsageChangeKind"];
             /** @description Whether it is a problem that `GET /status` lists. A nightly pause or an intended cut is none. */
             needs_attention: boolean;
-            /** @description The rollout that preceded it, such as `base revision 4`. */
+            /** @description The rollout that changed its pipeline when it began, such as `base revision 4`. */
             rollout: string | null;
             /** @description The severity of most of a flood's log records, such as `debug`. */
             severity: string | null;
@@ -6966,9 +7182,9 @@ export interface components {
         /** @enum {string} */
         UsageChangeKind: "silent" | "flood" | "new" | "grew" | "fell";
         /** @enum {string} */
-        UsageDimension: "source" | "service" | "host" | "severity" | "exporter";
+        UsageDimension: "source" | "service" | "host" | "severity" | "exporter" | "receiver";
         /** @enum {string} */
-        UsageKind: "service" | "container" | "file" | "receiver" | "host" | "exporter" | "severity" | "other";
+        UsageKind: "service" | "container" | "file" | "receiver" | "host" | "exporter" | "input" | "severity" | "other";
         /** @description A service's deployment, or its restarts or OOM kills within one interval. */
         UsageMark: {
             /**
@@ -7038,7 +7254,7 @@ export interface components {
             /** @description Such as `base revision 4`. */
             title: string;
         };
-        /** @description One signal of a source, a host, a severity or an exporter. */
+        /** @description One signal of a source, a host, a severity, an exporter or a receiver. */
         UsageRow: {
             /** @description The instance_uid of the agent that has lately sent the most of it, for a sample. */
             agent: string | null;
@@ -7049,7 +7265,7 @@ export interface components {
             environment: string;
             /** @description That agent's host. */
             host?: string | null;
-            /** @description Whether a sample or a comparison has measured its records. If not, the bytes assume a typical record. */
+            /** @description Whether its records were measured. If not, the bytes assume a typical record. */
             is_size_measured: boolean;
             /** @description What the name is the name of. */
             kind: components["schemas"]["UsageKind"];
@@ -7094,7 +7310,7 @@ export interface components {
              * @description Those bytes as a part of what was sent before, from 0 to 1. Negative if more is sent.
              */
             share: number;
-            /** @description The sources that changed by more than they vary, the largest change first. At most ten are listed. */
+            /** @description The sources that it touched and that changed by more than they vary, the largest change first. At most ten. */
             sources: components["schemas"]["SourceSavings"][];
         };
         /** @description A user who can log in. */

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::states;
+
 /// Response of `GET /telemetry/loss`. The figures are records, from the Collectors' own metrics.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TelemetryLoss {
@@ -70,7 +72,7 @@ pub struct LossFigures {
 /// One signal of a receiver or an exporter, on all selected agents.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ComponentLoss {
-    /// `receiver` or `exporter`.
+    #[schema(value_type = states::ComponentRole)]
     pub role: String,
     /// Its ID in the configuration.
     pub id: String,

@@ -11,6 +11,7 @@ publish! {
     AttributeType = model::states::AttributeType::ALL,
     BuildCheckState = fleet_model::assignment::pairing::BuildCheckState::ALL,
     ChangeKind = fleet_model::states::ChangeKind::ALL,
+    ComponentRole = fleet_model::assignment::delivery::Role::ALL,
     ConfigState = fleet_model::ConfigState::ALL,
     ConnectionKind = [fleet_model::states::AssignmentKind::Opamp, fleet_model::states::AssignmentKind::Telemetry, fleet_model::states::AssignmentKind::Other],
     ConnectionState = fleet_model::ConnectionState::ALL,

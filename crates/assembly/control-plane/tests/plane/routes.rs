@@ -83,9 +83,6 @@ fn table() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("GET", "/assignments/{id}/agents", Viewer, none.clone()),
         ("POST", "/assignments/{id}/approve", Operator, none.clone()),
         ("GET", "/assignments/{id}/timeline", Viewer, none.clone()),
-        ("GET", "/assignments/{id}/usage", Viewer, none.clone()),
-        ("GET", "/telemetry/loss", Viewer, none.clone()),
-        ("GET", "/telemetry/usage", Viewer, none.clone()),
         ("GET", "/throughput", Viewer, none.clone()),
         ("GET", "/agents/{uid}/pipelines", Viewer, none.clone()),
         ("GET", "/configs/{name}/pipelines", Viewer, none.clone()),
@@ -112,9 +109,12 @@ fn table() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     ]
 }
 
-/// Rows for previews, trust, restarts and custom messages.
+/// Rows for usage, previews, trust, restarts and custom messages.
 fn trust() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
+        ("GET", "/assignments/{id}/usage", Viewer, Value::Null),
+        ("GET", "/telemetry/loss", Viewer, Value::Null),
+        ("GET", "/telemetry/usage", Viewer, Value::Null),
         ("GET", "/assignments/{id}/delete-preview", Viewer, Value::Null),
         ("GET", "/agents/{uid}/config/unpin-preview", Viewer, Value::Null),
         ("POST", "/labels/preview", Operator, json!({ "selector": "a=b", "set": { "a": "b" } })),
