@@ -178,7 +178,8 @@ impl Setup {
         }
         let mut streams = [id, id].map(|id| Stream { signal, component: id.to_owned() });
         if method == Method::Twins {
-            let kind = ids[0].split('/').next().unwrap_or_default();
+            // The twins run on the new build, which may lack the type's old name.
+            let kind = id.split('/').next().unwrap_or_default();
             streams[0].component = format!("{kind}/{TAP}-{}", self.sources.len());
         }
         self.sources.push(SharedInput { method, ids: ids.map(str::to_owned), streams });

@@ -133,9 +133,14 @@ impl Configs {
         // Their response deadline restarts, and a second failure counts.
         let retried_uids: HashSet<_> = retried.iter().collect();
         let mut renewed = Vec::new();
+        let paired_at = plan.followers(current.slot).map(|(follower, _)| follower.updated_at).max();
         for (uid, grant) in retained() {
-            if retried_uids.contains(&uid) || grant.has_open_failure() {
-                renewed.push((uid, Grant { at: now, forgiven: false, failure: None, ..*grant }));
+            // It now gets another revision with its build than the one that was compared.
+            let is_outdated = paired_at.is_some_and(|at| at > grant.at);
+            if is_outdated || retried_uids.contains(&uid) || grant.has_open_failure() {
+                let baseline =
+                    grant.baseline.map(|it| if is_outdated { it.without_comparison() } else { it });
+                renewed.push((uid, Grant { at: now, forgiven: false, failure: None, baseline, ..*grant }));
             }
         }
         let change = AssignmentChange {
@@ -497,15 +502,16 @@ impl Configs {
 
     /// Lets agents that failed try again.
     pub(crate) fn clear_failures(&self, server: &Server<Endpoint>, slot: Slot, uids: &[InstanceUid]) {
+        if slot.is_config() {
+            uids.iter().for_each(|uid| self.rejections.set(*uid, None));
+        }
+        // An agent that still reports its failure gets another fault here, which belongs to the old attempt too.
+        self.reevaluate_agents(server, uids);
         for uid in uids {
-            if slot.is_config() {
-                self.rejections.set(*uid, None);
-            }
             for mut all in [self.updates(), server_base::lock(&self.relay.updates)] {
                 all.entry((*uid, slot)).and_modify(|update| update.fault = None);
             }
         }
-        self.reevaluate_agents(server, uids);
     }
 
     /// Offers a version again to this server's agents that failed to install it, and returns them.

@@ -201,7 +201,11 @@ pub(crate) fn acknowledge(server: &Server<Endpoint>, acks: &[(Uid, Ack)]) {
 /// An assignment's current or last rollout, if it can change what Collectors send.
 fn rollout(plan: &Plan, assignment: &Assignment) -> Option<Rollout> {
     let is_relevant = assignment.slot.is_config() || matches!(assignment.slot, Slot::Package(_));
-    let revision = assignment.goal().filter(|_| is_relevant)?;
+    // A revision that came with a build belongs to the package's rollout.
+    let is_carried = assignment
+        .active_pairing()
+        .is_some_and(|pairing| assignment.goal() == Some(pairing.settled) && pairing.settled != pairing.base);
+    let revision = assignment.goal().filter(|_| is_relevant && !is_carried)?;
     let review = assignment.rollout_strategy.review.as_ref();
     let findings = review.iter().flat_map(|review| &review.findings);
     Some(Rollout {

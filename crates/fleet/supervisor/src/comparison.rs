@@ -21,7 +21,8 @@ use crate::sidecar::{Listener, Program};
 pub(crate) struct Job {
     pub(crate) request: CompareRequest,
     pub(crate) setup: Setup,
-    pub(crate) program: Program,
+    /// The build of the old configuration, and that of the new.
+    pub(crate) programs: [Program; 2],
     pub(crate) listener: Listener,
     /// For how long it collects if no source is slow.
     pub(crate) duration: Duration,
@@ -185,7 +186,7 @@ impl Job {
         if lookups == Lookups::Run {
             replay.run_lookups();
         }
-        crate::replay::run(&self.program, replay).await
+        crate::replay::run(&self.programs[side], replay).await
     }
 
     fn live_input(&self, inputs: &Inputs) -> LiveInput {

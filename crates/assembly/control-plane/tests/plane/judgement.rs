@@ -221,7 +221,8 @@ async fn a_layer_that_is_taken_back_no_longer_saves_anything() {
         tokio::time::sleep(Duration::from_secs(30)).await;
         let source = json!({ "signal": "logs", "kind": "service", "name": "cart" });
         let count = json!({ "source": source, "records": [0, 0, 0, 0, 0, if step < 16 { 900 } else { 100 }], "idle_ms": 0 });
-        let report = json!({ "id": step + 1, "length_ms": 30_000, "age_ms": 0, "counts": [count] });
+        let touched = (step == 16).then(|| json!({ "age_ms": 30_000, "sources": [source] }));
+        let report = json!({ "id": step + 1, "length_ms": 30_000, "age_ms": 0, "counts": [count], "touched": touched });
         let capability = USAGE_CAPABILITY.to_owned();
         agent.state.custom_message =
             Some(CustomMessage { capability, r#type: "report".to_owned(), data: report.to_string().into() });

@@ -20,7 +20,7 @@ const TENANTS: &str = "tenant tenantid org orgid organization accountid projecti
 /// Words of the headers that authenticate, or that describe the request.
 const NOT_ROUTING: &str = "auth team license signature dsn agent content accept encoding version";
 /// Sections that say how data is sent.
-const TRANSPORT: [&str; 5] = ["tls", "sending_queue", "retry_on_failure", "proxy_url", "auth"];
+const TRANSPORT: [&str; 6] = ["tls", "sending_queue", "wal", "retry_on_failure", "proxy_url", "auth"];
 
 #[derive(PartialEq)]
 struct Setting {

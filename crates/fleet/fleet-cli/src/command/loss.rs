@@ -77,10 +77,11 @@ pub(super) fn text(loss: &TelemetryLoss, now: SystemTime) -> String {
     };
     let mut parts = vec![summary];
     if !loss.components.is_empty() {
-        let header = ["component", "signal", "received", "refused", "sent", "queued", "lost", "when"];
+        let header = ["component", "signal", "received", "refused", "sent", "longest queue", "lost", "when"];
         parts.push(output::full_table(&header, loss.components.iter().map(component)));
     }
-    let header = ["host", "received", "refused", "sent", "queued", "lost", "cpu", "memory", "when", "agent"];
+    let header =
+        ["host", "received", "refused", "sent", "longest queue", "lost", "cpu", "memory", "when", "agent"];
     parts.push(output::full_table(&header, loss.agents.iter().map(agent)));
     let omitted = loss.reporting.saturating_sub(loss.agents.len() as u64);
     if omitted > 0 {

@@ -46,10 +46,13 @@ pub(super) fn progress(assignment: &Assignment) -> String {
     format!(
         "{applied} of {eligible} agents applied {}{}, {released} released, {applying} applying, {failed} failed, \
          {waiting} waiting, {offline} offline{}{}",
-        assignment.version.as_ref().map_or_else(
-            || format!("revision {}", assignment.revision),
-            |version| format!("version {version}")
-        ),
+        match &assignment.version {
+            Some(version) => format!("version {version}"),
+            None if assignment.paired_revisions.iter().any(|it| it.revision == assignment.revision) => {
+                "the revision for their build".to_owned()
+            }
+            None => format!("revision {}", assignment.revision),
+        },
         count_suffix(assignment.unhealthy, "unhealthy"),
         count_suffix(incapable, "not configurable"),
         count_suffix(outranked, "in a higher-priority rollout"),

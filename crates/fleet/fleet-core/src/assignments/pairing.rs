@@ -26,6 +26,9 @@ impl Configs {
         let plan: &Plan = &self.plan();
         self.require_secrets(plan, revision).await?;
         let updated = paired(plan, (package, build), (id, revision))?;
+        if plan.assignment(id).is_some_and(|current| current.pairing == updated.pairing) {
+            return Ok(());
+        }
         let change = AssignmentChange { settle: true, ..AssignmentChange::of(updated) };
         self.change(server, plan, change, audit).await.map(drop)
     }

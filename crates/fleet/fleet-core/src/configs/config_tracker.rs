@@ -134,6 +134,14 @@ impl ConfigTracker {
         self.status == RemoteConfigStatus::Applied && self.hash.as_deref() == Some(hash)
     }
 
+    /// What its configuration is made of: the base, and any layers.
+    pub(crate) fn sources(&self) -> Vec<Desired> {
+        match &self.stack {
+            Some(stack) => stack.parts.iter().map(|part| part.desired).collect(),
+            None => vec![self.desired],
+        }
+    }
+
     pub(super) fn has_failed(&self) -> bool {
         self.status == RemoteConfigStatus::Failed
     }

@@ -154,10 +154,7 @@ impl Configs {
         let is_refused = matches!(withheld, Some(Withheld::Unsuitable(_) | Withheld::Unneeded));
         let wanted = hash.filter(|_| !is_refused && tracker.rolled_back.is_none());
         let is_held = matches!(withheld, Some(Withheld::Held(_))) && wanted != Some(tracker.reported_hash());
-        let sources: Vec<_> = match &tracker.stack {
-            Some(stack) => stack.parts.iter().map(|part| part.desired).collect(),
-            None => vec![tracker.desired],
-        };
+        let sources = tracker.sources();
         let attempts = self.attempts(agent, plan, &sources);
         state.update(plan, |state| {
             state.config.set(wanted.map(<[u8]>::to_vec), &sources, attempts);

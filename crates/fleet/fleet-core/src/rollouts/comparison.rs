@@ -9,6 +9,7 @@ use opamp_proto::wire::CustomMessage;
 use server_base::clock;
 
 use super::coverage::expectations;
+use super::pairings::changes_config_of;
 use crate::opamp::LiveAgent;
 
 /// The comparisons of one stage.
@@ -62,7 +63,7 @@ impl<'p> Comparisons<'p> {
         if self.repeats_settled && stopped.is_none() {
             return baseline;
         }
-        if !self.assignment.slot.is_config() {
+        if !self.assignment.slot.is_config() && !changes_config_of(self.plan, self.assignment, agent) {
             baseline.skipped = Some(Skipped::NoConfiguration);
         } else if stopped.is_some() && base.is_none() {
             baseline.skipped = Some(Skipped::NoBase);

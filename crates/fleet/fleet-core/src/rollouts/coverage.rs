@@ -40,20 +40,26 @@ pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations
         scrape: own.scrape,
         keeps_exporters: is_change && have_same_exporters(old, new),
         edit: revisions.map_or_else(|| super::pairings::carried_edit(plan, assignment), |it| it.edit()),
-        reach: changed_components(plan, assignment).reach(),
+        // A build can affect every signal, whatever its revision changes.
+        reach: revisions_of(plan, assignment).map(|it| it.changed_components()).unwrap_or_default().reach(),
         has_pipelines: has_pipelines(plan, assignment),
     }
 }
 
-/// What an assignment's goal changes in its settled revision.
+/// What an assignment's goal changes in its settled revision, or in the one configuration that moves with it.
 pub(super) fn changed_components(plan: &Plan, assignment: &Assignment) -> ChangedComponents {
+    let mut carried = super::pairings::carried_revisions(plan, assignment);
+    let only_carried = carried.next().filter(|_| carried.next().is_none());
+    revisions_of(plan, assignment).or(only_carried).map(|it| it.changed_components()).unwrap_or_default()
+}
+
+fn revisions_of(plan: &Plan, assignment: &Assignment) -> Option<Revisions> {
     let [old, new] = [assignment.settled, assignment.goal()].map(|id| plan.revision(id?)?.files.as_ref());
-    let revisions = if assignment.slot.is_layer() && assignment.settled.is_none() {
+    if assignment.slot.is_layer() && assignment.settled.is_none() {
         Revisions::of_added(new)
     } else {
         Revisions::of(old, new).filter(|_| assignment.slot.is_config())
-    };
-    revisions.map(|revisions| revisions.changed_components()).unwrap_or_default()
+    }
 }
 
 /// Whether an assignment's agents run pipelines. A layer may only set values for those of a base.

@@ -122,6 +122,9 @@ pub struct Mark {
     /// The scrape jobs that it has changed.
     #[serde(default)]
     jobs: BTreeSet<String>,
+    /// The minute in which it last changed an agent.
+    #[serde(default)]
+    last_change: Option<WallTime>,
     /// Whether more time would not change its savings.
     is_final: bool,
     created_at: RunningTime,
@@ -279,6 +282,11 @@ impl Ledger {
     pub(super) fn note_touched(&mut self, sender: &Sender, group: GroupId, touched: &Touched, at: WallTime) {
         let Some(id) = self.marks.applied_by(sender, at) else { return };
         if let Some(mark) = self.marks.all.get_mut(&id) {
+            let minute = Some(MINUTES.step_start(at));
+            if mark.last_change < minute {
+                mark.last_change = minute;
+                self.marks.changed.insert(id);
+            }
             for job in &touched.jobs {
                 if mark.jobs.len() < MAX_EXTRAS && mark.jobs.insert(job.clone()) {
                     self.marks.changed.insert(id);
@@ -329,6 +337,7 @@ impl Ledger {
                 groups: BTreeSet::new(),
                 savings: None,
                 jobs: BTreeSet::new(),
+                last_change: None,
                 is_final: false,
                 created_at: now.running,
             };
@@ -363,16 +372,18 @@ impl Ledger {
     fn cut_at_neighbours(&self, mark: &Mark, mut comparison: Comparison) -> Comparison {
         let tier = comparison.tier;
         let others = self.marks().filter(|other| *other != mark && !other.groups.is_disjoint(&mark.groups));
-        for Rollout { started_at, ended_at, .. } in others.map(|other| &other.rollout) {
+        for Mark { rollout: Rollout { started_at, ended_at, .. }, last_change, .. } in others {
             if Some(*started_at) >= mark.rollout.ended_at && started_at.before(MARGIN) < comparison.after.end
             {
                 comparison.after.end = tier.step_start(started_at.before(MARGIN));
                 comparison.is_final = true;
             }
             if let Some(end) = ended_at.filter(|end| *end <= mark.rollout.started_at) {
-                // Its last minute is better than none: the agents changed at the start of its soak.
+                // Its last minute is better than none, unless its agents were still restarting.
                 let first = tier.step_start(end).min(comparison.before.end.before(tier.step));
-                comparison.before.start = comparison.before.start.max(first);
+                let calm = last_change.map_or(first, |at| tier.step_start(at).after(tier.step));
+                comparison.before.start =
+                    comparison.before.start.max(first).max(calm).min(comparison.before.end);
             }
         }
         comparison

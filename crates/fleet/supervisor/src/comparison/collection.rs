@@ -83,7 +83,7 @@ impl Collection<'_> {
     async fn run_copies(&mut self) -> Result<Instant, String> {
         let job = self.job;
         let Some(config) = job.setup.copies(&job.listener.sink) else { return Ok(self.started) };
-        let start = timeout(START_TIMEOUT, Sidecar::start(&job.program, &config));
+        let start = timeout(START_TIMEOUT, Sidecar::start(&job.programs[1], &config));
         // The tap is already open, and what it sends must not pile up.
         let mut sidecar = tokio::select! {
             started = start => started.map_err(|_| format!("a second Collector did not start within {START_TIMEOUT:?}"))??,

@@ -19,7 +19,8 @@ use model::document::tree::Node;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::{Driver, Prepared};
+use super::sampling::Binary;
+use super::{ConfigTrial, Driver, Prepared};
 use crate::comparison::{Job, Progress};
 use crate::plan::LaunchPlan;
 use crate::sidecar::Listener;
@@ -83,6 +84,8 @@ struct Base {
     /// The IDs of the requests that it has served. The server may not have stored the last.
     requests: BTreeSet<u32>,
     root: Arc<Node>,
+    /// The build that ran it. The package's previous version stays on the disk.
+    binary: Binary,
     /// How the running configuration differs from it, if that is known.
     result: Option<Comparison>,
 }
@@ -147,7 +150,12 @@ impl Driver {
         let Some(request) = notes::decode_json::<CompareRequest>(body) else { return };
         self.comparing.base = match request.base {
             Some(earlier) => self.comparing.base.take().filter(|base| base.requests.contains(&earlier)),
-            None => self.merged(None).ok().map(|root| Base { requests: BTreeSet::new(), root, result: None }),
+            None => self.merged(None).ok().map(|root| Base {
+                requests: BTreeSet::new(),
+                root,
+                binary: self.running_binary(),
+                result: None,
+            }),
         };
         if let Some(base) = self.comparing.base.as_mut().filter(|base| base.requests.len() < MAX_REQUESTS) {
             base.requests.insert(request.id);
@@ -167,11 +175,11 @@ impl Driver {
     }
 
     /// The comparison with a candidate, or else what goes without one.
-    fn plan_comparison(&self, candidate: &LaunchPlan, request: CompareRequest) -> Result<Job, Vec<String>> {
-        let new = candidate.root().ok_or_else(Vec::new)?;
-        let old = match (request.base, &self.comparing.base) {
-            (None, _) => self.merged(None).map_err(|reason| failure(&reason))?,
-            (Some(_), Some(base)) => base.root.clone(),
+    fn plan_comparison(&self, candidate: &ConfigTrial, request: CompareRequest) -> Result<Job, Vec<String>> {
+        let new = candidate.plan.root().ok_or_else(Vec::new)?;
+        let (old, old_binary) = match (request.base, &self.comparing.base) {
+            (None, _) => (self.merged(None).map_err(|reason| failure(&reason))?, self.running_binary()),
+            (Some(_), Some(base)) => (base.root.clone(), base.binary.clone()),
             (Some(_), None) => {
                 return Err(failure(NO_BASE));
             }
@@ -189,13 +197,20 @@ impl Driver {
         if !self.launcher.settings.allows_comparison {
             return Err(failure("`allow.comparison` is off in a supervisor.yaml"));
         }
-        let program = self.program(Some(("receivers", "otlp"))).map_err(|it| failure(&it))?;
-        let listener = Listener::bind(program.exporter_type).map_err(|it| failure(&it))?;
+        let upgraded = candidate.prepared.identity.as_ref();
+        let new_binary = Binary {
+            executable: candidate.plan.desired.executable.clone(),
+            components: upgraded.map_or(&self.sampling.components, |it| &it.components).clone(),
+        };
+        let program =
+            |binary| self.program_of(binary, Some(("receivers", "otlp"))).map_err(|it| failure(&it));
+        let programs = [program(&old_binary)?, program(&new_binary)?];
+        let listener = Listener::bind(programs[1].exporter_type).map_err(|it| failure(&it))?;
         Ok(Job {
             request,
             scrape_round: setup.scrape_round(),
             setup,
-            program,
+            programs,
             listener,
             duration,
             waiting,
@@ -212,11 +227,9 @@ impl Driver {
             .trial
             .as_ref()
             .filter(|it| it.job.change.remote().is_some() && it.prepared.comparison.is_none());
-        let Some((plan, request)) = trial.map(|it| it.plan.clone()).zip(self.comparing.request.clone())
-        else {
-            return false;
-        };
-        let mut job = match self.plan_comparison(&plan, request) {
+        let Some((trial, request)) = trial.zip(self.comparing.request.clone()) else { return false };
+        let plan = trial.plan.clone();
+        let mut job = match self.plan_comparison(trial, request) {
             Ok(job) => job,
             Err(not_compared) => {
                 self.comparing.answer(Comparison { not_compared, ..Comparison::default() });

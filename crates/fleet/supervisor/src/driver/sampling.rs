@@ -79,12 +79,19 @@ impl Sampling {
             state.send_modify(|state| *state = Err(reason));
         }
     }
+}
 
-    /// Whether the Collector has a component; `None` if it has not said.
-    fn has(&self, section: &str, kind: &str) -> Option<bool> {
-        let names = self.components.get(section)?.sub_component_map.keys();
-        Some(names.map(|name| component_type(name)).any(|name| name == kind))
-    }
+/// Whether a Collector has a component; `None` if it has not said.
+fn has(components: &Components, section: &str, kind: &str) -> Option<bool> {
+    let names = components.get(section)?.sub_component_map.keys();
+    Some(names.map(|name| component_type(name)).any(|name| name == kind))
+}
+
+/// A build of the Collector.
+#[derive(Clone)]
+pub(super) struct Binary {
+    pub(super) executable: std::path::PathBuf,
+    pub(super) components: Components,
 }
 
 async fn respond(client: Client, id: Bytes, response: Result<Response, String>) {
@@ -141,7 +148,18 @@ impl Driver {
     }
 
     /// `needs` is the component that the work takes besides the exporter, with its section.
-    pub(super) fn program(&self, needs: Option<(&str, &str)>) -> Result<Program, String> {
+    fn program(&self, needs: Option<(&str, &str)>) -> Result<Program, String> {
+        self.program_of(&self.running_binary(), needs)
+    }
+
+    pub(super) fn running_binary(&self) -> Binary {
+        Binary {
+            executable: self.current.desired.executable.clone(),
+            components: self.sampling.components.clone(),
+        }
+    }
+
+    pub(super) fn program_of(&self, binary: &Binary, needs: Option<(&str, &str)>) -> Result<Program, String> {
         let (launcher, agent) = (&self.launcher, &self.launcher.settings.agent);
         let sets_component = |arg: &String| {
             ["receivers", "processors", "connectors"]
@@ -155,7 +173,7 @@ impl Driver {
             );
         }
         for (section, kind) in needs.into_iter().chain([("exporters", "otlphttp")]) {
-            if self.sampling.has(section, kind) == Some(false) {
+            if has(&binary.components, section, kind) == Some(false) {
                 return Err(format!("its Collector lacks {section}/{kind}; use a build that includes it"));
             }
         }
@@ -163,9 +181,9 @@ impl Driver {
             arg.starts_with("--feature-gates")
                 || agent.args[..*index].last().is_some_and(|it| it == "--feature-gates")
         });
-        let exporters = self.sampling.components.get("exporters");
+        let exporters = binary.components.get("exporters");
         Ok(Program {
-            executable: self.current.desired.executable.clone(),
+            executable: binary.executable.clone(),
             args: gates.map(|(_, arg)| arg.clone()).collect(),
             env: agent.env.clone().into_iter().collect(),
             directory: launcher.storage.directory.join(DIRECTORY),

@@ -182,6 +182,13 @@ pub struct Baseline {
 }
 
 impl Baseline {
+    /// For an agent that has since been given another revision.
+    #[must_use]
+    pub fn without_comparison(self) -> Self {
+        let skipped = self.comparison.map(|_| Skipped::NoBase).or(self.skipped);
+        Self { is_compared: false, comparison: None, quiet_seconds: None, skipped, ..self }
+    }
+
     /// The baseline of an agent; `None` if it is not reporting.
     pub fn of(window: &Window, now: RunningTime) -> Option<Self> {
         let reading = window.reading().filter(|reading| !reading.is_silent(now))?;

@@ -382,3 +382,19 @@ fn a_silence_does_not_name_a_rollout_to_other_agents() {
     let problem = only_problem(&world, Rule::SourceSilent);
     assert!(!problem.contains("rollout"), "{problem}");
 }
+
+#[test]
+fn a_minute_in_which_the_rollout_before_restarted_agents_is_no_measure() {
+    for (calm_minutes, has_savings) in [(0, false), (2, true)] {
+        let mut world = steady();
+        world.start_rollout(2, &[]);
+        world.run(1, cart);
+        world.end_rollout();
+        world.run(calm_minutes, both);
+        world.start_rollout(3, &[]);
+        world.end_rollout();
+        world.run(8, both);
+        let mark = world.ledger.marks().next_back().unwrap();
+        assert_eq!(mark.savings.is_some(), has_savings, "{mark:?}");
+    }
+}

@@ -48,7 +48,8 @@ async fn cmd_1_a_restart_is_sent_alone_and_once_and_its_outcome_is_observed() {
 
     set_health(&mut agents[1], false, 7);
     agents[1].exchange(&server).await;
-    let short_timeout = from_value(json!({ "selector": "", "timeout_seconds": 1 })).unwrap();
+    let short_timeout =
+        from_value(json!({ "selector": "", "batch_percent": 100, "timeout_seconds": 1 })).unwrap();
     let restart = server.admin.restart_agents(&short_timeout).await.unwrap();
     assert_eq!(outcomes(&server, &restart.id).await, ["timed out", "unhealthy", "offline"]);
 }
