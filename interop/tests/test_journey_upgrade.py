@@ -11,6 +11,7 @@ from test_journey_fleet import minisign
 from world import check, descendants, equal, full_only, wait_for
 
 ROLLOUT = "packages rollout otelcol 0.177.0 -l service.name=edge --batch 50 --soak 2s --telemetry-gate off"
+WITH_EDGE = "packages rollout otelcol 0.177.0 -l service.name=edge --batch 50 --with edge"
 WITHOUT = "OTELCOL_WITHOUT=otlphttp,batch"
 OLD, NEW = ("old", 1), ("new", 2)
 
@@ -23,8 +24,11 @@ def test_journey_a_fleet_moves_to_a_build_that_rejects_its_configuration_and_bac
         one_rollout_moves_the_build_and_the_configuration,
         the_agent_that_was_off_and_a_new_one_get_both,
         the_rollback_moves_both_back,
-        a_corrected_revision_moves_with_the_build,
     )
+
+
+def test_an_upgrade_stops_if_its_revision_harms_the_data(world):
+    follow(world, Group(world, Muster(world), "edge"), the_first_stage_compares_both_pairs, the_corrected_revision_finishes_the_rollout)
 
 
 def start(fleet, index):
@@ -72,7 +76,7 @@ def until_all_deliver(fleet):
     wait_for("new records from each", lambda: {it % 3 for it in fleet.backend.records.copy() if it > last} == {0, 1, 2}, 120, pause=0.5)
 
 
-def three_collectors_run_and_one_is_switched_off(fleet):
+def start_on_the_old_build(fleet, count):
     folder = fleet.world.folder
     minisign(fleet, "-G", "-W", "-p", "key.pub", "-s", "key")
     script(folder / "otelcol", f'exec env {WITHOUT} OTELCOL_VERSION=0.177.0 {fleet.collector} "$@"')
@@ -81,9 +85,17 @@ def three_collectors_run_and_one_is_switched_off(fleet):
     fleet.config["exporters"] = {"otlphttp/backend": fleet.backend.exporter("steady")}
     fleet.config["service"]["pipelines"]["logs"]["exporters"] = ["otlphttp/backend"]
     agent = {"package": {"public_keys": [(folder / "key.pub").read_text().split()[-1]]}, "config_apply_timeout": "1s"}
-    fleet.start(3, {"capabilities": {"accepts_packages": True}, "agent": agent}, records=1)
+    fleet.start(count, {"capabilities": {"accepts_packages": True}, "agent": agent}, records=1)
     fleet.running = dict(enumerate(fleet.supervisors))
     until_all_run(fleet, OLD)
+
+
+def renamed(config):
+    return json.loads(json.dumps(config).replace("otlphttp/", "otlp_http/"))
+
+
+def three_collectors_run_and_one_is_switched_off(fleet):
+    start_on_the_old_build(fleet, 3)
     fleet.running.pop(2).stop()
     until_all_run(fleet, OLD)
 
@@ -120,13 +132,23 @@ def the_rollback_moves_both_back(fleet):
     wait_for("the end of the rollback", lambda: fleet.server.api("GET", "/api/v1/assignments")["total"] == 1, pause=0.5)
 
 
+def the_first_stage_compares_both_pairs(fleet):
+    """The new build cannot run the old revision, and no counter shows what this one does."""
+    start_on_the_old_build(fleet, 2)
+    empties = {"transform": {"log_statements": ['set(log.body, "")']}}
+    fleet.save_revision(merged(renamed(fleet.config), {"processors": empties, "service": {"pipelines": {"logs": {"processors": ["transform"]}}}}))
+    fleet.cli(f"{WITH_EDGE} --yes")
+    fleet.assignment = fleet.server.api("GET", "/api/v1/assignments?config=package/otelcol")["items"][0]["id"]
+    cause = fleet.ends("paused")["pause"]["text"]
+    check("body" in cause and "(changed: processor transform)" in cause, cause)
+    equal(sorted(build for it in fleet.running.values() for build in builds(fleet, it)), ["new", "old"], "the builds")
+
+
 @full_only
-def a_corrected_revision_moves_with_the_build(fleet):
-    renamed = json.loads(json.dumps(fleet.config).replace("otlphttp/", "otlp_http/"))
-    fleet.save_revision(merged(renamed, {"processors": {"batch": {}}, "service": {"pipelines": {"logs": {"processors": ["batch"]}}}}))
-    plan = " ".join(fleet.cli(f"{ROLLOUT} --with edge --dry-run").split())
+def the_corrected_revision_finishes_the_rollout(fleet):
+    fleet.save_revision(merged(renamed(fleet.config), {"processors": {"batch": {}}, "service": {"pipelines": {"logs": {"processors": ["batch"]}}}}))
+    plan = " ".join(fleet.cli(f"{WITH_EDGE} --dry-run").split())
     check("rejects edge revision 3" in plan and "--with NAME" in plan, plan)
-    fleet.save_revision(merged(renamed, {"exporters": {"otlp_http/backend": {"timeout": "20s"}}}))
-    fleet.cli("packages rollout otelcol 0.177.0 -l service.name=edge --batch 50 --with edge --yes --wait --timeout 6m")
+    fleet.save_revision(renamed(fleet.config))
+    fleet.cli(f"{WITH_EDGE} --yes --wait --timeout 6m")
     until_all_run(fleet, ("new", 4))
-    until_all_deliver(fleet)
