@@ -139,13 +139,15 @@ def the_first_stage_compares_both_pairs(fleet):
     fleet.save_revision(merged(renamed(fleet.config), {"processors": empties, "service": {"pipelines": {"logs": {"processors": ["transform"]}}}}))
     fleet.cli(f"{WITH_EDGE} --yes")
     fleet.assignment = fleet.server.api("GET", "/api/v1/assignments?config=package/otelcol")["items"][0]["id"]
-    cause = fleet.ends("paused")["pause"]["text"]
-    check("body" in cause and "(changed: processor transform)" in cause, cause)
-    equal(sorted(build for it in fleet.running.values() for build in builds(fleet, it)), ["new", "old"], "the builds")
+    cause = fleet.ends("rolled back")["conditions"][0]["detail"]
+    check("removes the field body" in cause and "(changed: processor transform)" in cause, cause)
+    until_all_run(fleet, OLD)
 
 
 @full_only
 def the_corrected_revision_finishes_the_rollout(fleet):
+    fleet.cli(f"{WITH_EDGE} --on-failure pause --yes")
+    fleet.ends("paused")
     fleet.save_revision(merged(renamed(fleet.config), {"processors": {"batch": {}}, "service": {"pipelines": {"logs": {"processors": ["batch"]}}}}))
     plan = " ".join(fleet.cli(f"{WITH_EDGE} --dry-run").split())
     check("rejects edge revision 3" in plan and "--with NAME" in plan, plan)

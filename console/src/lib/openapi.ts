@@ -1528,8 +1528,7 @@ export interface components {
             figures: components["schemas"]["LossFigures"];
             /** @description Its ID in the configuration. */
             id: string;
-            /** @description `receiver` or `exporter`. */
-            role: string;
+            role: components["schemas"]["ComponentRole"];
             /** @description `logs`, `traces`, `metrics` or `profiles`. */
             signal: string;
         };
@@ -1542,6 +1541,8 @@ export interface components {
             /** @description Such as `otlp_http`. */
             to: string;
         };
+        /** @enum {string} */
+        ComponentRole: "receiver" | "processor" | "exporter";
         /** @description An agent's available components. */
         Components: {
             /** @description The agent's hash of the list, hex. */
