@@ -23,7 +23,6 @@ from package_store import url
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = (HERE.parents[1] / "interop" / ".cache" / "bases").resolve()
-USED_IN_CI = ("node:24-slim", "python:3.13-slim")
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # The Debian packages that a root has besides the essential ones.
 ROOTS = {

@@ -45,6 +45,7 @@ def source_of(cluster, client, server, address):
             return listener.accept()[1][0]
 
 
+@full_only
 @on_each_engine
 def test_a_client_that_resolves_once_keeps_working_through_updates_beside_a_dns_server(world, engine):
     cluster = Cluster(world, 1, engine)

@@ -118,6 +118,7 @@ def a_deployment_marks_a_point_that_an_undo_returns_to(shop):
     equal(shop.sql("SELECT count(*), max(n) FROM orders"), "101|102", "orders")
 
 
+@full_only
 def a_missing_or_damaged_piece_fails_the_restore_test(shop):
     base, objects = shop.backups("base")[-1], shop.cluster.bucket.objects
     for key in (pieces(shop, base)[0], pieces(shop, base)[-1]):

@@ -96,6 +96,7 @@ def round_trip(world, database):
     return shop, rows
 
 
+@full_only
 def test_mariadb_is_dumped_under_a_writer_and_restored_and_a_truncated_dump_fails(world):
     shop, _ = round_trip(world, SETUPS["mariadb-tuned"])
     equal(shop.client.run("sql 'SELECT length(body) FROM files'"), "800000", "the BLOB")
@@ -131,7 +132,6 @@ def test_valkey_is_dumped_under_a_writer_and_restored(world):
     round_trip(world, VALKEY)
 
 
-@full_only
 def test_mongodb_is_dumped_under_a_writer_and_restored_with_its_index_and_users(world):
     shop, rows = round_trip(world, MONGO)
     equal(shop.client.run("write 0; write 0 || echo refused"), "refused", "a duplicate in the unique index")
@@ -252,6 +252,7 @@ def test_clickhouse_is_frozen_under_a_writer_and_restored_with_its_view_and_log_
     equal(int(shop.client.run("write 0; count")), rows + 1, "rows in the view after a write")
 
 
+@full_only
 def test_a_mongodb_replica_set_is_restored_as_a_primary_of_a_later_term_and_a_second_member_fails_the_dump(world):
     shop = Shop(world, REPLICA_SET)
     wait_for("some writes", lambda: shop.written() >= 5, 240, pause=0.3)

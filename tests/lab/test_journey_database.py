@@ -19,7 +19,7 @@ from cluster import Cluster
 from grounds import on_each_engine
 from plane import join
 from witness import Poller, paced
-from world import check, equal, starts_first, wait_for
+from world import check, equal, full_only, starts_first, wait_for
 
 USERS = 500
 # pg_cron keeps a connection open, and earthdistance's functions need a search path. Either can keep a dump from loading.
@@ -254,6 +254,7 @@ def a_restore_brings_back_deleted_rows(shop):
     shop.check_data(shop.backed_up)
 
 
+@full_only
 def it_runs_again_after_docker_restarts(shop):
     started = shop.starts()["db"]
     shop.host.run("systemctl", "restart", "docker")

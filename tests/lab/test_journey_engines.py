@@ -57,10 +57,10 @@ class Site(Cluster):
         equal(sorted(found - self.checksums), sorted(self.checksums - found), "the checksums that differ")
 
 
+@full_only
 def databases_with_a_volume_at_their_images_pgdata_get_a_schedule(site):
     database_images.load(site.lab, "postgres:17", "postgres:18")
-    if FULL:
-        database_images.derive(site.lab, "postgres:17-custom", "postgres:17", {"PGDATA": "/srv/pg/data"})
+    database_images.derive(site.lab, "postgres:17-custom", "postgres:17", {"PGDATA": "/srv/pg/data"})
     site.scheduled = site.deploy("wiki", AT_PGDATA, backup="daily")
     wait_for("the schedules", lambda: equal(sorted(scheduled_volumes(site)), sorted(AT_PGDATA), "the scheduled volumes") or True, 60, pause=0.5)
 
@@ -75,6 +75,7 @@ def mysql_and_redis_are_restored(site):
     site.round_trip([mysql, site.redis], "--mode", "dump")
 
 
+@full_only
 def a_truncated_redis_snapshot_fails_its_restore_test(site):
     site.redis.run(databases.truncating("redis-cli"))
     site.muster("backups", "create", "blog/redis", "--mode", "dump")
@@ -83,6 +84,7 @@ def a_truncated_redis_snapshot_fails_its_restore_test(site):
 
 
 def postgresql_is_restored_with_content_that_looks_like_a_dump(site):
+    database_images.load(site.lab, "postgres:17", "postgres:18")
     site.muster("deploy", "--file", site.plane.files("shop", SHOP.format(version=17, client=17, mount=NAMED), None), "--yes")
     test_undo.sql(site, test_undo.FILL)
     postgres_content.create(site.postgres)
@@ -118,6 +120,7 @@ def supabase_is_restored_with_its_extensions(site):
     equal(client.run("""sql "SET ROLE anon; SELECT graphql_public.graphql(query => 'it')" """), "resolved it", "the GraphQL endpoint")
 
 
+@full_only
 def the_scheduled_databases_were_dumped_and_tested_and_are_restored(site):
     def are_tested():
         tests = [(it["last_restore_test"] or {}).get("state") for it in scheduled_volumes(site).values()]

@@ -1,4 +1,4 @@
-"""A Node app and a Django app go from repositories without a Dockerfile to their URLs, and take the next push."""
+"""Apps go from repositories without a Dockerfile to their URLs, and take the next push."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -11,11 +11,15 @@ from grounds import OneHost
 from package_store import Store
 from pebble import Pebble, Visitor
 from released_sources import GIT_ADDRESS, GIT_TOKEN, commit, git, serve_repository
-from world import check, equal, starts_first, wait_for
+from world import FULL, check, equal, starts_first, wait_for
 
 unready = base_images.unready
 
 PATIENCE = 400
+# Each app's base image, the suffix of its packages, and its files before and after the push.
+APPS = {"node": ("node:24-slim", ".tgz", bare_apps.NODE, bare_apps.NODE_V2)}
+if FULL:
+    APPS["django"] = ("python:3.13-slim", ".whl", bare_apps.DJANGO, bare_apps.DJANGO_V2)
 NOTE = "passport"
 
 
@@ -55,12 +59,12 @@ class Site(OneHost):
     def __init__(self, world):
         with ThreadPoolExecutor() as pool:
             # The packages download while the host boots and joins.
-            layers = pool.submit(base_images.prepare, *base_images.USED_IN_CI)
+            layers = pool.submit(base_images.prepare, *(base for base, *_ in APPS.values()))
             super().__init__(world)
             self.ca, self.repositories = Pebble(self), serve_repository(self.plane)
             self.store = Store(world.folder / "store")
             self.store.serve(world, self.lab)
-            self.apps = [App(self, "node", bare_apps.NODE, bare_apps.NODE_V2), App(self, "django", bare_apps.DJANGO, bare_apps.DJANGO_V2)]
+            self.apps = [App(self, name, *files) for name, (_, _, *files) in APPS.items()]
             database_images.load(self.lab, "postgres:18")
             self.host.run("docker", "tag", "lab/postgres:18", "postgres:18")
             layers.result()
@@ -76,7 +80,7 @@ def one_command_takes_each_repository_to_its_url(site):
         app.until_deployed()
         app.visitor().until("v1")
         equal(sorted(site.plane.services(app.name)), ["postgres", "web", "worker"], f"the services of {app.name}")
-    check(any(".tgz" in it for it in site.store.requests) and any(".whl" in it for it in site.store.requests), "a build installed nothing")
+        check(any(APPS[app.name][1] in it for it in site.store.requests), f"the build of {app.name} installed nothing")
 
 
 def the_migration_has_run_and_the_worker_finishes_a_note(site):

@@ -190,6 +190,7 @@ def upgrade_mysql(cluster, old, new):
     return deployment, client
 
 
+@full_only
 def test_a_mysql_image_that_locks_its_user_out_is_rolled_back(world):
     cluster = one_host(world, "mysql:8.4")
     dockerfile = "FROM lab/mysql:8.4\nRUN echo mysql-native-password=ON >>/etc/my.cnf"

@@ -51,6 +51,7 @@ def names_and_walls(ground, seconds=60):
     wait_for("names and walls", probe, seconds, pause=0.5)
 
 
+@full_only
 @on_each_engine
 def test_state_4_r42_a_reboot_without_the_control_plane_brings_everything_back(world, engine):
     ground = running(world, engine)

@@ -103,12 +103,14 @@ def the_recovery_file_opens_the_records(site):
     says(site.plane.deployed("shop", SHOP, BESIDE), "up to date")
 
 
+@full_only
 def without_it_the_project_is_rebuilt(site):
     says(GUIDE, "muster hosts add --take-over\n")
     site.replace_plane(binary())
     says(take_over(site, "--take-over"), "project/shop rebuilt from its containers", "lost: its Compose files")
 
 
+@full_only
 def its_files_deploy_onto_its_data_which_can_be_restored(site):
     volume = volume_in_use(site)
     site.plane.deployed("shop", SHOP, BESIDE)

@@ -31,6 +31,7 @@ def behind_nginx_an_app_that_moves_to_another_port_is_rolled_back(cluster):
     never_gets_a_visitor(Site(cluster, "port", behind_nginx=True), NEXT.but(port=8000), "does not open port 80")
 
 
+@full_only
 def behind_nginx_an_app_that_answers_400_is_rolled_back(cluster):
     never_gets_a_visitor(Site(cluster, "hosts", behind_nginx=True), NEXT.but(every_status="400"), "answers with 400, against 200 before")
 

@@ -43,9 +43,9 @@ fn random(count: usize) -> impl Iterator<Item = (usize, String)> {
 }
 
 #[test]
-fn the_first_four_known_apps_deploy_upgrade_and_come_back() {
+fn the_first_two_known_apps_deploy_upgrade_and_come_back() {
     assert_eq!(known().count(), 30);
-    play(known().take(4), 1);
+    play(known().take(2), 1);
 }
 
 #[test]

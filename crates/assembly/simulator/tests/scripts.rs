@@ -39,22 +39,6 @@ fn a_seed_reproduces_its_run() {
 }
 
 #[test]
-fn scrambled_sentences_change_no_decision() {
-    for text in
-        [include_str!("../scripts/held-stage-overtaken.sim"), include_str!("../scripts/approved-commits.sim")]
-    {
-        let script = text.parse().unwrap();
-        let scrambled = play_scrambled(Path::new(BINARY), &script);
-        assert!(scrambled.scrambled > 0, "no sentence was scrambled in {text}");
-        assert_eq!(
-            Outcome { scrambled: 0, ..scrambled },
-            play_in_process(Path::new(BINARY), &script),
-            "{text}"
-        );
-    }
-}
-
-#[test]
 fn every_write_route_has_an_operation_or_a_reason() {
     let called: Vec<_> = operation::all().flat_map(|operation| operation.routes).collect();
     let is_exempt =
@@ -77,5 +61,23 @@ mod full {
     fn regression_scripts_keep_every_invariant() {
         let summary = play_all(Path::new(BINARY), 1, regression_scripts());
         assert!(summary.failures.is_empty() && summary.runs > 0, "{summary}");
+    }
+
+    #[test]
+    #[ignore = "runs in make test-full"]
+    fn scrambled_sentences_change_no_decision() {
+        for text in [
+            include_str!("../scripts/held-stage-overtaken.sim"),
+            include_str!("../scripts/approved-commits.sim"),
+        ] {
+            let script = text.parse().unwrap();
+            let scrambled = play_scrambled(Path::new(BINARY), &script);
+            assert!(scrambled.scrambled > 0, "no sentence was scrambled in {text}");
+            assert_eq!(
+                Outcome { scrambled: 0, ..scrambled },
+                play_in_process(Path::new(BINARY), &script),
+                "{text}"
+            );
+        }
     }
 }

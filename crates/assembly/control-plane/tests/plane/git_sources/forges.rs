@@ -202,86 +202,6 @@ async fn a_token_is_tried_and_a_fine_grained_one_reads_the_jobs_of_workflows() {
 }
 
 #[tokio::test]
-async fn a_commit_without_results_waits_cheaply_until_a_person_lets_it_through() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let commit = push(&forge, 1);
-    wait_for_ci(&api, &forge).await;
-    let requests_in_an_hour = async || {
-        let before = forge.state().requests;
-        sleep(Duration::from_hours(1)).await;
-        forge.state().requests - before
-    };
-    sleep(Duration::from_mins(30)).await;
-    until_status(&api, &["change_held"]).await;
-    let not_modified = forge.state().not_modified;
-    let requests = requests_in_an_hour().await;
-    assert_eq!(forge.state().not_modified - not_modified, requests, "each repeats an ETag");
-    assert!((1..=250).contains(&requests), "{requests} of GitHub's 5,000");
-    assert_eq!(deployments(&api).await.len(), 0);
-    assert_eq!(
-        api.call("POST", "/sources/shop/approve", Some(json!({ "commit": commit }))).await.0,
-        StatusCode::OK
-    );
-    until_posted(&forge, &commit, "Deployed").await;
-    assert_eq!(requests_in_an_hour().await, 0);
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn a_forge_that_is_down_or_limited_only_delays_statuses() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let first = push(&forge, 0);
-    assert_eq!(set(&api, &forge, json!({})).await.0, StatusCode::OK);
-    until_posted(&forge, &first, "Deployed").await;
-    api.call("POST", "/projects/shop/additions", Some(json!({ "volumes": ["/data"] }))).await;
-    until_phase(&api, &first, "waiting for approval").await;
-    sleep(Duration::from_secs(30)).await;
-    assert_eq!(forge.posted(&first).pop().unwrap()["description"], "Deployed");
-    api.call(
-        "PUT",
-        "/sources/shop",
-        Some(json!({ "settings": { "url": forge.repository.url }, "volumes": [] })),
-    )
-    .await;
-    until_phase(&api, &first, "synced").await;
-    let limit = |status| (status, vec![("retry-after", "300".to_owned())], Vec::new());
-    let redirect = (307, vec![("location", "/api/v3/repos/acme/shop/moved".to_owned())], Vec::new());
-    for (tag, (outage, most_requests)) in
-        (1..).zip([(limit(429), 1), (limit(403), 1), (refuse(502), 20), (redirect, 20)])
-    {
-        forge.state().outage = Some(outage);
-        let before = forge.state().requests;
-        let commit = push(&forge, tag);
-        until_phase(&api, &commit, "synced").await;
-        sleep(Duration::from_mins(2)).await;
-        let requests = forge.state().requests - before;
-        assert!((1..=most_requests).contains(&requests), "{tag}: {requests}");
-        let (_, source) = api.call("GET", "/sources/shop", None).await;
-        assert!(source["warnings"].to_string().contains("status was not posted"), "{source}");
-        until_status(&api, &[]).await;
-        forge.state().outage = None;
-        until_posted(&forge, &commit, "Deployed").await;
-    }
-
-    forge.state().outage = Some(refuse(502));
-    let commit = push(&forge, 9);
-    until_phase(&api, &commit, "synced").await;
-    server.stop().await;
-    forge.state().outage = None;
-    let server = TestServer::start(dir.path()).await;
-    until_posted(&forge, &commit, "Deployed").await;
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn on_gitlab_a_status_joins_the_pipeline_once_that_has_ended() {
     simulate();
     let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::gitlab().await);
@@ -494,4 +414,90 @@ async fn a_forge_has_a_plain_home_page_and_a_moved_repository_is_named() {
     forge.state().outage = Some(refuse(301));
     assert!(set(&api, &forge, json!({})).await.1.to_string().contains("the repository has moved"));
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_commit_without_results_waits_cheaply_until_a_person_lets_it_through() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let commit = push(&forge, 1);
+        wait_for_ci(&api, &forge).await;
+        let requests_in_an_hour = async || {
+            let before = forge.state().requests;
+            sleep(Duration::from_hours(1)).await;
+            forge.state().requests - before
+        };
+        sleep(Duration::from_mins(30)).await;
+        until_status(&api, &["change_held"]).await;
+        let not_modified = forge.state().not_modified;
+        let requests = requests_in_an_hour().await;
+        assert_eq!(forge.state().not_modified - not_modified, requests, "each repeats an ETag");
+        assert!((1..=250).contains(&requests), "{requests} of GitHub's 5,000");
+        assert_eq!(deployments(&api).await.len(), 0);
+        assert_eq!(
+            api.call("POST", "/sources/shop/approve", Some(json!({ "commit": commit }))).await.0,
+            StatusCode::OK
+        );
+        until_posted(&forge, &commit, "Deployed").await;
+        assert_eq!(requests_in_an_hour().await, 0);
+        server.stop().await;
+
+        #[tokio::test]
+        #[ignore = "runs in make test-full"]
+        async fn a_forge_that_is_down_or_limited_only_delays_statuses() {
+            simulate();
+            let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+            let server = TestServer::start(dir.path()).await;
+            let api = Api::admin(&server).await;
+            let _host = api.live_host("h1").await;
+            let first = push(&forge, 0);
+            assert_eq!(set(&api, &forge, json!({})).await.0, StatusCode::OK);
+            until_posted(&forge, &first, "Deployed").await;
+            api.call("POST", "/projects/shop/additions", Some(json!({ "volumes": ["/data"] }))).await;
+            until_phase(&api, &first, "waiting for approval").await;
+            sleep(Duration::from_secs(30)).await;
+            assert_eq!(forge.posted(&first).pop().unwrap()["description"], "Deployed");
+            api.call(
+                "PUT",
+                "/sources/shop",
+                Some(json!({ "settings": { "url": forge.repository.url }, "volumes": [] })),
+            )
+            .await;
+            until_phase(&api, &first, "synced").await;
+            let limit = |status| (status, vec![("retry-after", "300".to_owned())], Vec::new());
+            let redirect = (307, vec![("location", "/api/v3/repos/acme/shop/moved".to_owned())], Vec::new());
+            for (tag, (outage, most_requests)) in
+                (1..).zip([(limit(429), 1), (limit(403), 1), (refuse(502), 20), (redirect, 20)])
+            {
+                forge.state().outage = Some(outage);
+                let before = forge.state().requests;
+                let commit = push(&forge, tag);
+                until_phase(&api, &commit, "synced").await;
+                sleep(Duration::from_mins(2)).await;
+                let requests = forge.state().requests - before;
+                assert!((1..=most_requests).contains(&requests), "{tag}: {requests}");
+                let (_, source) = api.call("GET", "/sources/shop", None).await;
+                assert!(source["warnings"].to_string().contains("status was not posted"), "{source}");
+                until_status(&api, &[]).await;
+                forge.state().outage = None;
+                until_posted(&forge, &commit, "Deployed").await;
+            }
+
+            forge.state().outage = Some(refuse(502));
+            let commit = push(&forge, 9);
+            until_phase(&api, &commit, "synced").await;
+            server.stop().await;
+            forge.state().outage = None;
+            let server = TestServer::start(dir.path()).await;
+            until_posted(&forge, &commit, "Deployed").await;
+            server.stop().await;
+        }
+    }
 }

@@ -156,12 +156,6 @@ async fn on_github_a_preview_gets_nothing_of_production_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn on_gitlab_a_preview_gets_nothing_of_production_and_leaves_nothing() {
-    simulate();
-    life_of_a_request(Forge::gitlab().await).await;
-}
-
-#[tokio::test]
 async fn a_preview_says_what_it_lacks_and_all_previews_share_what_is_set_once() {
     const APP: &str = "services: {web: {image: 'web:1', secrets: [token], environment: {STRIPE_KEY: '${STRIPE_KEY:?}'}, \
         x-muster: {project_variables: true, domains: [{name: shop.test, port: 80}]}}}\n\
@@ -451,4 +445,15 @@ async fn a_preview_and_a_staging_ask_for_productions_login_and_wait_before_they_
         async || state().replicas.iter().any(|it| it.image.reference.ends_with("web:3")).then_some(());
     testkit::within(Duration::from_mins(5), "the next commit", poll_slowly(has_next)).await;
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn on_gitlab_a_preview_gets_nothing_of_production_and_leaves_nothing() {
+        simulate();
+        life_of_a_request(Forge::gitlab().await).await;
+    }
 }

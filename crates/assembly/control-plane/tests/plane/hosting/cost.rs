@@ -77,23 +77,6 @@ async fn an_update_among_ten_times_the_projects_with_domains_runs_no_more_statem
 }
 
 #[tokio::test]
-async fn an_update_after_ten_times_the_deployments_reads_no_more() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let host = ingress_host(&server, &api).await;
-    let mut work = Vec::new();
-    for version in 1..=30 {
-        work.push(update(&server, &api, &host, version).await);
-    }
-    let (early, late) = (work[2], work[29]);
-    eprintln!("the 3rd and 30th deployment: {early:?}, {late:?}");
-    assert!(late.statements * 4 <= early.statements * 5 && late.rows * 4 <= early.rows * 5, "{work:?}");
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn lists_of_ten_times_the_hosts_and_projects_run_no_more_statements() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
@@ -122,4 +105,26 @@ async fn lists_of_ten_times_the_hosts_and_projects_run_no_more_statements() {
     }
     assert_eq!(statements[..3], statements[3..]);
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn an_update_after_ten_times_the_deployments_reads_no_more() {
+        simulate();
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let host = ingress_host(&server, &api).await;
+        let mut work = Vec::new();
+        for version in 1..=30 {
+            work.push(update(&server, &api, &host, version).await);
+        }
+        let (early, late) = (work[2], work[29]);
+        eprintln!("the 3rd and 30th deployment: {early:?}, {late:?}");
+        assert!(late.statements * 4 <= early.statements * 5 && late.rows * 4 <= early.rows * 5, "{work:?}");
+        server.stop().await;
+    }
 }

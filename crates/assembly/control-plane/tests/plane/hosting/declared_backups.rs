@@ -327,43 +327,6 @@ async fn rotate(api: &Api<'_>) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_restored_schedule_spares_earlier_backups_until_it_changes_whatever_the_clock_showed() {
-    simulate();
-    if server_base::simulation::Simulation::current().is_none() {
-        // It would take 24 real minutes.
-        return;
-    }
-    let keeping = |count| stack("db", "data", &format!("{{schedule: '* * * * *', retention: {count}}}"));
-    for clock_error_hours in [-1, 1] {
-        let dir = tempfile::tempdir().unwrap();
-        let server = TestServer::start(dir.path()).await;
-        let api = Api::admin(&server).await;
-        let token = api.join(&Machine::named("h1")).await.host_token;
-        connect(&server, &api, token.clone()).await;
-        deploy_ok(&api, &keeping(2)).await;
-        let (earlier, password) = (rotate(&api).await, server.first_start.admin_password.clone());
-        assert_eq!(earlier.len(), 2);
-        server.stop().await;
-
-        let at = server_base::clock::now().0 + clock_error_hours * 3_600_000;
-        let loss = json!({ "at": at, "evidence": "a restore", "is_released": true });
-        write_store(
-            dir.path(),
-            &format!("INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')"),
-        )
-        .await;
-        let mut server = TestServer::start(dir.path()).await;
-        server.first_start.admin_password = password;
-        let api = Api::admin(&server).await;
-        connect(&server, &api, token).await;
-        assert_eq!(rotate(&api).await[2..], earlier, "{clock_error_hours}");
-        deploy_ok(&api, &keeping(3)).await;
-        assert_eq!(rotate(&api).await.len(), 3, "{clock_error_hours}");
-        server.stop().await;
-    }
-}
-
-#[tokio::test]
 async fn a_plan_warns_of_exactly_the_backups_that_stop_a_service() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
@@ -393,4 +356,46 @@ async fn a_plan_warns_of_exactly_the_backups_that_stop_a_service() {
         assert!(warning.zip(expected).is_none_or(|(found, part)| found.contains(part)), "{file}: {planned}");
     }
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_restored_schedule_spares_earlier_backups_until_it_changes_whatever_the_clock_showed() {
+        simulate();
+        if server_base::simulation::Simulation::current().is_none() {
+            // It would take 24 real minutes.
+            return;
+        }
+        let keeping = |count| stack("db", "data", &format!("{{schedule: '* * * * *', retention: {count}}}"));
+        for clock_error_hours in [-1, 1] {
+            let dir = tempfile::tempdir().unwrap();
+            let server = TestServer::start(dir.path()).await;
+            let api = Api::admin(&server).await;
+            let token = api.join(&Machine::named("h1")).await.host_token;
+            connect(&server, &api, token.clone()).await;
+            deploy_ok(&api, &keeping(2)).await;
+            let (earlier, password) = (rotate(&api).await, server.first_start.admin_password.clone());
+            assert_eq!(earlier.len(), 2);
+            server.stop().await;
+
+            let at = server_base::clock::now().0 + clock_error_hours * 3_600_000;
+            let loss = json!({ "at": at, "evidence": "a restore", "is_released": true });
+            write_store(
+                dir.path(),
+                &format!("INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')"),
+            )
+            .await;
+            let mut server = TestServer::start(dir.path()).await;
+            server.first_start.admin_password = password;
+            let api = Api::admin(&server).await;
+            connect(&server, &api, token).await;
+            assert_eq!(rotate(&api).await[2..], earlier, "{clock_error_hours}");
+            deploy_ok(&api, &keeping(3)).await;
+            assert_eq!(rotate(&api).await.len(), 3, "{clock_error_hours}");
+            server.stop().await;
+        }
+    }
 }

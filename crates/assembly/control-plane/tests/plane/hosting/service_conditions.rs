@@ -310,17 +310,6 @@ async fn stop_mode_backups_of_a_service_that_starts_slowly_page_nobody() {
 }
 
 #[tokio::test]
-async fn a_backup_suppresses_only_the_services_that_it_stops_and_not_for_ever() {
-    let mut shop = Shop::deploy(STORE).await;
-    shop.stop_for_backup().await;
-    shop.host.set("web", Exited, 0);
-    shop.until_firing(&["service_down shop/web"]).await;
-    sleep(Duration::from_mins(30)).await;
-    shop.until_firing(&["service_down shop/db", "service_down shop/web"]).await;
-    shop.server.stop().await;
-}
-
-#[tokio::test]
 async fn a_service_that_does_not_come_back_after_its_backup_alerts() {
     let mut shop = Shop::deploy(STORE).await;
     let result = shop.stop_for_backup().await;
@@ -428,4 +417,20 @@ async fn a_tag_that_has_moved_or_cannot_be_checked_is_a_condition_of_its_service
     shop.agree(Rule::ImageOutdated, "shop/web", WEB_PAGES).await;
     shop.recover(Rule::ImageCheckFailed, "shop/web", WEB_PAGES).await;
     shop.server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_backup_suppresses_only_the_services_that_it_stops_and_not_for_ever() {
+        let mut shop = Shop::deploy(STORE).await;
+        shop.stop_for_backup().await;
+        shop.host.set("web", Exited, 0);
+        shop.until_firing(&["service_down shop/web"]).await;
+        sleep(Duration::from_mins(30)).await;
+        shop.until_firing(&["service_down shop/db", "service_down shop/web"]).await;
+        shop.server.stop().await;
+    }
 }

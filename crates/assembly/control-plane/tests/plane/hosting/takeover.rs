@@ -297,20 +297,6 @@ async fn without_the_file_a_project_is_rebuilt_and_its_files_deploy_onto_the_sam
 }
 
 #[tokio::test]
-async fn a_record_that_is_older_than_the_containers_gives_only_its_files_and_variables() {
-    let site = Site::start().await;
-    let stale = site.hosts[0].running.observed.lock().unwrap().records.clone();
-    site.deploy(files(&SHOP.replace("db:1", "db:2"))).await;
-    let mut site = site.lose_server().await;
-    site.hosts.iter().for_each(|host| host.running.observed.lock().unwrap().records = stale.clone());
-    site.import_file().await;
-    assert_eq!(site.take_over_both().await.projects[0].outcome, ProjectOutcome::Rebuilt);
-    assert_eq!(site.get("/services/shop/db").await["image"], "db:2");
-    site.deploy(files(&SHOP.replace("db:1", "db:2").replace("image: web", "image: 'web:2'"))).await;
-    assert_eq!(site.states()[1].replicas[0].env["V"].expose(), "hunter2");
-}
-
-#[tokio::test]
 async fn removing_a_host_that_never_comes_ends_the_wait() {
     let mut site = Site::start().await.lose_server().await;
     let before = site.states().remove(0);
@@ -342,31 +328,51 @@ async fn neither_a_project_of_the_same_name_nor_another_machines_host_is_taken_o
     assert_eq!(site.post(PATH, "unknown", b"{}".to_vec()).await.status, 401);
 }
 
-#[tokio::test]
-async fn a_service_whose_upload_is_lost_is_not_restarted_but_stops_and_starts_once_it_is_sent_again() {
-    let site = Site::start().await;
-    let mut request = files(&SHOP.replace("image: web", "image: web\n    volumes: ['./a:/a:ro']"));
-    let hash = site.put_blob(b"files").await;
-    request["uploads"] = json!({ "./a": { "chunks": [hash], "files": 1, "size_bytes": 5 } });
-    site.deploy(request).await;
-    let mut site = site.lose_server().await;
-    site.import_file().await;
-    site.take_over(0).await;
-    site.take_over(1).await;
-    site.until_released("h1").await;
-    site.until_released("h2").await;
+mod full {
+    use super::*;
 
-    let api = Api::admin(&site.server).await;
-    let act = async |verb: &str| api.call("POST", &format!("/services/shop/web/{verb}"), None).await;
-    let (status, problem) = act("restart").await;
-    let text = problem.to_string();
-    assert!(status == 409 && text.contains("./a of web") && text.contains("muster deploy"), "{text}");
-    let (status, stop) = act("stop").await;
-    assert_eq!(status, 201, "{stop}");
-    assert_eq!(api.outcome(&stop["id"]).await.state, "done");
-    assert_eq!(act("start").await.0, 409);
-    site.put_blob(b"files").await;
-    let (status, start) = act("start").await;
-    assert_eq!(status, 201, "{start}");
-    assert_eq!(api.outcome(&start["id"]).await.state, "done");
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_service_whose_upload_is_lost_is_not_restarted_but_stops_and_starts_once_it_is_sent_again() {
+        let site = Site::start().await;
+        let mut request = files(&SHOP.replace("image: web", "image: web\n    volumes: ['./a:/a:ro']"));
+        let hash = site.put_blob(b"files").await;
+        request["uploads"] = json!({ "./a": { "chunks": [hash], "files": 1, "size_bytes": 5 } });
+        site.deploy(request).await;
+        let mut site = site.lose_server().await;
+        site.import_file().await;
+        site.take_over(0).await;
+        site.take_over(1).await;
+        site.until_released("h1").await;
+        site.until_released("h2").await;
+
+        let api = Api::admin(&site.server).await;
+        let act = async |verb: &str| api.call("POST", &format!("/services/shop/web/{verb}"), None).await;
+        let (status, problem) = act("restart").await;
+        let text = problem.to_string();
+        assert!(status == 409 && text.contains("./a of web") && text.contains("muster deploy"), "{text}");
+        let (status, stop) = act("stop").await;
+        assert_eq!(status, 201, "{stop}");
+        assert_eq!(api.outcome(&stop["id"]).await.state, "done");
+        assert_eq!(act("start").await.0, 409);
+        site.put_blob(b"files").await;
+        let (status, start) = act("start").await;
+        assert_eq!(status, 201, "{start}");
+        assert_eq!(api.outcome(&start["id"]).await.state, "done");
+
+        #[tokio::test]
+        #[ignore = "runs in make test-full"]
+        async fn a_record_that_is_older_than_the_containers_gives_only_its_files_and_variables() {
+            let site = Site::start().await;
+            let stale = site.hosts[0].running.observed.lock().unwrap().records.clone();
+            site.deploy(files(&SHOP.replace("db:1", "db:2"))).await;
+            let mut site = site.lose_server().await;
+            site.hosts.iter().for_each(|host| host.running.observed.lock().unwrap().records = stale.clone());
+            site.import_file().await;
+            assert_eq!(site.take_over_both().await.projects[0].outcome, ProjectOutcome::Rebuilt);
+            assert_eq!(site.get("/services/shop/db").await["image"], "db:2");
+            site.deploy(files(&SHOP.replace("db:1", "db:2").replace("image: web", "image: 'web:2'"))).await;
+            assert_eq!(site.states()[1].replicas[0].env["V"].expose(), "hunter2");
+        }
+    }
 }

@@ -43,25 +43,6 @@ async fn scheduled_data_is_backed_up_before_a_new_image_without_a_stop() {
 }
 
 #[tokio::test]
-async fn a_plan_names_the_backup_for_an_undo_if_a_new_one_would_stop_the_service() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let (api, operator) = (Api::admin(&server).await, operator(&server).await);
-    host(&server, &api).await;
-    deploy_ok(&api, &app(1, "{mode: stop, schedule: hourly}")).await;
-    // The first backup of a schedule that stops a service waits for its hour.
-    tokio::time::sleep(std::time::Duration::from_hours(2)).await;
-    let volume = until_volume(&operator, "a backup", |it| it["last_backup"]["restorable"] == true).await;
-    let latest = volume["last_backup"]["id"].as_str().unwrap();
-    let warnings =
-        plan(&api, request(&app(2, "{mode: stop, schedule: hourly}"))).await["warnings"].to_string();
-    assert!(warnings.contains(&format!("an undo would use {latest}")), "{warnings}");
-    assert_eq!(deploy_with_backup(&api, &app(2, "{mode: stop, schedule: hourly}")).await, latest);
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_rollback_with_data_is_refused_if_a_new_image_has_no_backup() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
@@ -151,4 +132,28 @@ async fn the_chart_of_a_proxys_domain_marks_the_deployments_of_the_app_behind_it
         chart["marks"].as_array().unwrap().iter().map(|mark| &mark["deployment"]).collect();
     assert_eq!(marked, ["1", "2"], "{chart}");
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_plan_names_the_backup_for_an_undo_if_a_new_one_would_stop_the_service() {
+        simulate();
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let (api, operator) = (Api::admin(&server).await, operator(&server).await);
+        host(&server, &api).await;
+        deploy_ok(&api, &app(1, "{mode: stop, schedule: hourly}")).await;
+        // The first backup of a schedule that stops a service waits for its hour.
+        tokio::time::sleep(std::time::Duration::from_hours(2)).await;
+        let volume = until_volume(&operator, "a backup", |it| it["last_backup"]["restorable"] == true).await;
+        let latest = volume["last_backup"]["id"].as_str().unwrap();
+        let warnings =
+            plan(&api, request(&app(2, "{mode: stop, schedule: hourly}"))).await["warnings"].to_string();
+        assert!(warnings.contains(&format!("an undo would use {latest}")), "{warnings}");
+        assert_eq!(deploy_with_backup(&api, &app(2, "{mode: stop, schedule: hourly}")).await, latest);
+        server.stop().await;
+    }
 }

@@ -61,37 +61,42 @@ async fn a_kill_at_each_step_of_a_backup_harms_no_listed_backup() {
     assert_eq!(snapshots, listed.len(), "those of failed backups are gone");
 }
 
-#[tokio::test]
-async fn a_kill_at_each_step_of_a_prune_harms_no_listed_backup() {
-    const TEMPORARY: usize = 200_000;
-    let mut site = Site::start(BUCKET).await;
-    site.write("first", 1_000);
-    let first = site.back_up().await;
-    let mut listed = vec![first.clone()];
-    let mut steps = 0;
-    loop {
-        // One pack gets both files, so the prune must copy the one that stays.
-        let temporary = format!("temporary-{steps}");
-        site.write(&temporary, TEMPORARY);
-        site.write(&format!("kept-{steps}"), 1_000);
-        let expired = site.back_up().await;
-        site.remove(&temporary);
-        listed.truncate(2);
-        listed.push(site.back_up().await);
-        site.tripwire.arm(steps);
-        site.purge(&expired).await;
-        let was_killed = survives(&mut site, &listed).await;
-        let stored: usize = site.objects(&first).values().map(bytes::Bytes::len).sum();
-        assert!(stored < TEMPORARY, "the prune is finished after a restart: {stored} bytes");
-        if !was_killed {
-            break;
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_kill_at_each_step_of_a_prune_harms_no_listed_backup() {
+        const TEMPORARY: usize = 200_000;
+        let mut site = Site::start(BUCKET).await;
+        site.write("first", 1_000);
+        let first = site.back_up().await;
+        let mut listed = vec![first.clone()];
+        let mut steps = 0;
+        loop {
+            // One pack gets both files, so the prune must copy the one that stays.
+            let temporary = format!("temporary-{steps}");
+            site.write(&temporary, TEMPORARY);
+            site.write(&format!("kept-{steps}"), 1_000);
+            let expired = site.back_up().await;
+            site.remove(&temporary);
+            listed.truncate(2);
+            listed.push(site.back_up().await);
+            site.tripwire.arm(steps);
+            site.purge(&expired).await;
+            let was_killed = survives(&mut site, &listed).await;
+            let stored: usize = site.objects(&first).values().map(bytes::Bytes::len).sum();
+            assert!(stored < TEMPORARY, "the prune is finished after a restart: {stored} bytes");
+            if !was_killed {
+                break;
+            }
+            steps += 1;
         }
-        steps += 1;
-    }
-    // The backup's file and its snapshot go, a pack and an index come, and an index and two packs go.
-    assert!(steps >= 7, "{steps}");
-    assert_eq!(site.back_up().await["repository"], first["repository"], "a kill is no damage");
-    for backup in site.list().await {
-        site.assert_restores(&backup).await;
+        // The backup's file and its snapshot go, a pack and an index come, and an index and two packs go.
+        assert!(steps >= 7, "{steps}");
+        assert_eq!(site.back_up().await["repository"], first["repository"], "a kill is no damage");
+        for backup in site.list().await {
+            site.assert_restores(&backup).await;
+        }
     }
 }
