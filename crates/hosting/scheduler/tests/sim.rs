@@ -537,8 +537,6 @@ fn late_port_conflict_still_fails_the_deployment() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(if std::env::var_os("MUSTER_TEST_FULL").is_some() { 256 } else { 64 }))]
-
     /// Any sequence of deployments and failures terminates, with each service serving one release at its desired
     /// replica count.
     #[test]

@@ -448,56 +448,56 @@ mod full {
         until_posted(&forge, &commit, "Deployed").await;
         assert_eq!(requests_in_an_hour().await, 0);
         server.stop().await;
+    }
 
-        #[tokio::test]
-        #[ignore = "runs in make test-full"]
-        async fn a_forge_that_is_down_or_limited_only_delays_statuses() {
-            simulate();
-            let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-            let server = TestServer::start(dir.path()).await;
-            let api = Api::admin(&server).await;
-            let _host = api.live_host("h1").await;
-            let first = push(&forge, 0);
-            assert_eq!(set(&api, &forge, json!({})).await.0, StatusCode::OK);
-            until_posted(&forge, &first, "Deployed").await;
-            api.call("POST", "/projects/shop/additions", Some(json!({ "volumes": ["/data"] }))).await;
-            until_phase(&api, &first, "waiting for approval").await;
-            sleep(Duration::from_secs(30)).await;
-            assert_eq!(forge.posted(&first).pop().unwrap()["description"], "Deployed");
-            api.call(
-                "PUT",
-                "/sources/shop",
-                Some(json!({ "settings": { "url": forge.repository.url }, "volumes": [] })),
-            )
-            .await;
-            until_phase(&api, &first, "synced").await;
-            let limit = |status| (status, vec![("retry-after", "300".to_owned())], Vec::new());
-            let redirect = (307, vec![("location", "/api/v3/repos/acme/shop/moved".to_owned())], Vec::new());
-            for (tag, (outage, most_requests)) in
-                (1..).zip([(limit(429), 1), (limit(403), 1), (refuse(502), 20), (redirect, 20)])
-            {
-                forge.state().outage = Some(outage);
-                let before = forge.state().requests;
-                let commit = push(&forge, tag);
-                until_phase(&api, &commit, "synced").await;
-                sleep(Duration::from_mins(2)).await;
-                let requests = forge.state().requests - before;
-                assert!((1..=most_requests).contains(&requests), "{tag}: {requests}");
-                let (_, source) = api.call("GET", "/sources/shop", None).await;
-                assert!(source["warnings"].to_string().contains("status was not posted"), "{source}");
-                until_status(&api, &[]).await;
-                forge.state().outage = None;
-                until_posted(&forge, &commit, "Deployed").await;
-            }
-
-            forge.state().outage = Some(refuse(502));
-            let commit = push(&forge, 9);
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_forge_that_is_down_or_limited_only_delays_statuses() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let first = push(&forge, 0);
+        assert_eq!(set(&api, &forge, json!({})).await.0, StatusCode::OK);
+        until_posted(&forge, &first, "Deployed").await;
+        api.call("POST", "/projects/shop/additions", Some(json!({ "volumes": ["/data"] }))).await;
+        until_phase(&api, &first, "waiting for approval").await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(forge.posted(&first).pop().unwrap()["description"], "Deployed");
+        api.call(
+            "PUT",
+            "/sources/shop",
+            Some(json!({ "settings": { "url": forge.repository.url }, "volumes": [] })),
+        )
+        .await;
+        until_phase(&api, &first, "synced").await;
+        let limit = |status| (status, vec![("retry-after", "300".to_owned())], Vec::new());
+        let redirect = (307, vec![("location", "/api/v3/repos/acme/shop/moved".to_owned())], Vec::new());
+        for (tag, (outage, most_requests)) in
+            (1..).zip([(limit(429), 1), (limit(403), 1), (refuse(502), 20), (redirect, 20)])
+        {
+            forge.state().outage = Some(outage);
+            let before = forge.state().requests;
+            let commit = push(&forge, tag);
             until_phase(&api, &commit, "synced").await;
-            server.stop().await;
+            sleep(Duration::from_mins(2)).await;
+            let requests = forge.state().requests - before;
+            assert!((1..=most_requests).contains(&requests), "{tag}: {requests}");
+            let (_, source) = api.call("GET", "/sources/shop", None).await;
+            assert!(source["warnings"].to_string().contains("status was not posted"), "{source}");
+            until_status(&api, &[]).await;
             forge.state().outage = None;
-            let server = TestServer::start(dir.path()).await;
             until_posted(&forge, &commit, "Deployed").await;
-            server.stop().await;
         }
+
+        forge.state().outage = Some(refuse(502));
+        let commit = push(&forge, 9);
+        until_phase(&api, &commit, "synced").await;
+        server.stop().await;
+        forge.state().outage = None;
+        let server = TestServer::start(dir.path()).await;
+        until_posted(&forge, &commit, "Deployed").await;
+        server.stop().await;
     }
 }

@@ -359,20 +359,20 @@ mod full {
         let (status, start) = act("start").await;
         assert_eq!(status, 201, "{start}");
         assert_eq!(api.outcome(&start["id"]).await.state, "done");
+    }
 
-        #[tokio::test]
-        #[ignore = "runs in make test-full"]
-        async fn a_record_that_is_older_than_the_containers_gives_only_its_files_and_variables() {
-            let site = Site::start().await;
-            let stale = site.hosts[0].running.observed.lock().unwrap().records.clone();
-            site.deploy(files(&SHOP.replace("db:1", "db:2"))).await;
-            let mut site = site.lose_server().await;
-            site.hosts.iter().for_each(|host| host.running.observed.lock().unwrap().records = stale.clone());
-            site.import_file().await;
-            assert_eq!(site.take_over_both().await.projects[0].outcome, ProjectOutcome::Rebuilt);
-            assert_eq!(site.get("/services/shop/db").await["image"], "db:2");
-            site.deploy(files(&SHOP.replace("db:1", "db:2").replace("image: web", "image: 'web:2'"))).await;
-            assert_eq!(site.states()[1].replicas[0].env["V"].expose(), "hunter2");
-        }
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_record_that_is_older_than_the_containers_gives_only_its_files_and_variables() {
+        let site = Site::start().await;
+        let stale = site.hosts[0].running.observed.lock().unwrap().records.clone();
+        site.deploy(files(&SHOP.replace("db:1", "db:2"))).await;
+        let mut site = site.lose_server().await;
+        site.hosts.iter().for_each(|host| host.running.observed.lock().unwrap().records = stale.clone());
+        site.import_file().await;
+        assert_eq!(site.take_over_both().await.projects[0].outcome, ProjectOutcome::Rebuilt);
+        assert_eq!(site.get("/services/shop/db").await["image"], "db:2");
+        site.deploy(files(&SHOP.replace("db:1", "db:2").replace("image: web", "image: 'web:2'"))).await;
+        assert_eq!(site.states()[1].replicas[0].env["V"].expose(), "hunter2");
     }
 }
