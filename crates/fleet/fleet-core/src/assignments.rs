@@ -137,6 +137,9 @@ impl Configs {
         for (uid, grant) in retained() {
             // It now gets another revision with its build than the one that was compared.
             let is_outdated = paired_at.is_some_and(|at| at > grant.at);
+            if is_outdated {
+                updated.forget_findings();
+            }
             if is_outdated || retried_uids.contains(&uid) || grant.has_open_failure() {
                 let baseline =
                     grant.baseline.map(|it| if is_outdated { it.without_comparison() } else { it });

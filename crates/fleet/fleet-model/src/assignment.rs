@@ -256,9 +256,14 @@ impl Assignment {
 
     /// A retry that starts from the first stage measures again. Otherwise the open findings stand.
     pub fn restart_review(&mut self) {
-        if self.batches == 0
-            && let Some(review) = &mut self.rollout_strategy.review
-        {
+        if self.batches == 0 {
+            self.forget_findings();
+        }
+    }
+
+    /// Keeps only those that were accepted.
+    pub fn forget_findings(&mut self) {
+        if let Some(review) = &mut self.rollout_strategy.review {
             review.findings.retain(|finding| finding.is_accepted);
             review.remarks = crate::finding::Remarks::default();
             review.share = crate::finding::Share::default();

@@ -252,17 +252,24 @@ fn a_failover_that_loses_a_revocation_is_reported_and_the_token_is_revoked_again
     let until =
         |query: &str| wait_until_some(|| server.log(), || (postgres.psql(query) == "t").then_some(()));
     let is_revoked = "SELECT bool_and(revoked_at IS NOT NULL) FROM credential WHERE id > 0";
-    // Revoke the token the way another server would.
-    postgres.psql(
-        "BEGIN; UPDATE credential SET revoked_at = 1 WHERE id > 0; INSERT INTO notice VALUES (100, 0, '?'); COMMIT",
-    );
-    let bearer = format!("Bearer {}", server.ready.enrolment_token.as_ref().unwrap());
+    let token = format!("{}2", server.ready.enrolment_token.as_ref().unwrap());
+    let bearer = format!("Bearer {token}");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let status = || {
         runtime.block_on(async {
             Connection::to(server.opamp()).await.post(&[("authorization", &bearer)], b"").await.status
         })
     };
+    // Add the token and revoke it the way another server would. A reload can show one change before its notice is
+    // read, but not both.
+    postgres.psql(&format!(
+        "BEGIN; INSERT INTO credential (label, sha256, created_at) VALUES ('second', sha256('{token}'), 1);
+         INSERT INTO notice VALUES (99, 0, '?'); COMMIT"
+    ));
+    wait_until_some(|| server.log(), || (status() != 401).then_some(()));
+    postgres.psql(
+        "BEGIN; UPDATE credential SET revoked_at = 1 WHERE id > 0; INSERT INTO notice VALUES (100, 0, '?'); COMMIT",
+    );
     wait_until_some(|| server.log(), || (status() == 401).then_some(()));
 
     postgres.psql("BEGIN; UPDATE credential SET revoked_at = NULL WHERE id > 0; DELETE FROM notice; COMMIT");
