@@ -372,13 +372,15 @@ impl Ledger {
     fn cut_at_neighbours(&self, mark: &Mark, mut comparison: Comparison) -> Comparison {
         let tier = comparison.tier;
         let others = self.marks().filter(|other| *other != mark && !other.groups.is_disjoint(&mark.groups));
-        for Mark { rollout: Rollout { started_at, ended_at, .. }, last_change, .. } in others {
+        for Mark { rollout: Rollout { assignment, started_at, ended_at, .. }, last_change, .. } in others {
             if Some(*started_at) >= mark.rollout.ended_at && started_at.before(MARGIN) < comparison.after.end
             {
                 comparison.after.end = tier.step_start(started_at.before(MARGIN));
                 comparison.is_final = true;
             }
-            if let Some(end) = ended_at.filter(|end| *end <= mark.rollout.started_at) {
+            // The end of one that this rollout has replaced is noticed a moment later.
+            let is_replaced = *assignment == mark.rollout.assignment && *started_at < mark.rollout.started_at;
+            if let Some(end) = ended_at.filter(|end| is_replaced || *end <= mark.rollout.started_at) {
                 // Its last minute is better than none, unless its agents were still restarting.
                 let first = tier.step_start(end).min(comparison.before.end.before(tier.step));
                 let calm = last_change.map_or(first, |at| tier.step_start(at).after(tier.step));
