@@ -125,7 +125,7 @@ HARMFUL_ON_METRICS: dict[str, Edit] = {
     # castai/kvisor, 4e9e3144. The series of a service's replicas collide.
     "instance-id-deleted": transform_metrics('delete_key(resource.attributes, "service.instance.id")'),
     # castai/kvisor, 4e9e3144. The applications' own metrics are not on the list.
-    "only-request-durations": process("metrics", "filter", {"metrics": {"include": {"match_type": "regexp", "metric_names": [r"(http|rpc)\..*\.duration"]}}}),
+    "only-request-durations": process("metrics", "filter", {"metric_conditions": ['not IsMatch(metric.name, "(http|rpc)[.].*[.]duration")']}),
     # signalfx/splunk-otel-collector-chart, 0ec7c96d, which was reverted.
     "namespace-label-deleted": process("metrics", "attributes", {"actions": [{"key": "namespace", "action": "delete"}]}),
     # signalfx/splunk-otel-collector-chart, the fault that b65adcc5 fixed: one application's list applies to every target.
@@ -159,7 +159,7 @@ HARMLESS_ON_METRICS: dict[str, Edit] = {
     # GoogleCloudPlatform/otlp-k8s-ingest, config/collector.yaml.
     "batches-of-200-points": put("processors.batch", {"send_batch_size": 200, "send_batch_max_size": 200, "timeout": "5s"}),
     # castai/kvisor, 4e9e3144. No source has such metrics.
-    "cluster-metrics-excluded": process("metrics", "filter", {"metrics": {"exclude": {"match_type": "regexp", "metric_names": [r"k8s\..*", "kube_.*"]}}}),
+    "cluster-metrics-excluded": process("metrics", "filter", {"metric_conditions": ['IsMatch(metric.name, "^(k8s[.]|kube_)")']}),
     # Azure/prometheus-collector, pull request 260. No series comes near these limits.
     "label-limits": scrape(label_limit=63, label_name_length_limit=511, label_value_length_limit=1023),
 }
