@@ -7,6 +7,7 @@ mod compose_files;
 mod copy;
 mod intent;
 mod kind;
+mod listing;
 mod review;
 mod rolled_back;
 

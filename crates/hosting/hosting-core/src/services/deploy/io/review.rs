@@ -1,7 +1,6 @@
 //! Loads the hosts that a draft is placed on, and then what its review needs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,6 +11,7 @@ use server_base::blobs::chunks;
 use server_base::clock;
 use store::StoreError;
 
+use super::listing::Lister;
 use crate::domains::conflicts::host_conflicts;
 use crate::domains::snapshot::Snapshot;
 use crate::services::Services;
@@ -203,23 +203,14 @@ impl Services {
 
     /// The files, links and exclusion markers of an archive; `None` if it cannot be read.
     async fn archived_files(&self, archive: &Archive) -> Result<Option<BTreeSet<PathBuf>>, StoreError> {
-        let mut stream: Box<dyn Read + Send> = Box::new(io::empty());
+        let mut lister = Lister::default();
         for chunk in &archive.chunks {
             let Some(sealed) = self.store.content(chunk.clone()).await? else { return Ok(None) };
             let Ok(bytes) = chunks::open(&self.sealer, chunk, &sealed) else { return Ok(None) };
-            stream = Box::new(stream.chain(io::Cursor::new(bytes)));
+            if lister.push(&bytes).is_none() {
+                return Ok(None);
+            }
         }
-        Ok(server_base::tasks::blocking(move || list_tar(stream)).await.ok().flatten())
+        Ok(server_base::tasks::blocking(move || lister.finish()).await.ok().flatten())
     }
-}
-
-fn list_tar(stream: Box<dyn Read + Send>) -> Option<BTreeSet<PathBuf>> {
-    let mut files = BTreeSet::new();
-    for entry in tar::Archive::new(stream).entries().ok()? {
-        let entry = entry.ok()?;
-        if !entry.header().entry_type().is_dir() {
-            files.insert(entry.path().ok()?.strip_prefix("root").ok()?.to_owned());
-        }
-    }
-    Some(files)
 }
