@@ -16,7 +16,8 @@ struct Unsupported {
 
 const PHP_FIX: &str = "start one from the official php:apache image, as https://hub.docker.com/_/php shows";
 const RUBY_FIX: &str = "start one from the official ruby image, as https://hub.docker.com/_/ruby shows";
-const DOTNET_FIX: &str = "run `docker init`, which writes one for ASP.NET Core";
+const DOTNET_FIX: &str =
+    "start one from the official mcr.microsoft.com/dotnet/sdk and mcr.microsoft.com/dotnet/aspnet images";
 
 /// Frameworks come before their languages.
 const STACKS: &[Unsupported] = &[

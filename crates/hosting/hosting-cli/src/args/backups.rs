@@ -51,7 +51,7 @@ pub(crate) enum BackupsVerb {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Restore a project or backups into new volumes and switch their services to them; the old volumes are kept
+    /// Restore a project or backups into new volumes and switch their services to them; the old volumes are kept, or go to the trash after a continuous backup
     Restore(BackupsRestore),
     /// Cancel a restore that is in progress
     Cancel(RestoreChange),
