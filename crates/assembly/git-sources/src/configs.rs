@@ -131,10 +131,10 @@ impl AppliedConfigs {
 
 pub(super) async fn apply(work: &mut Work<'_>) -> Result<(), SyncError> {
     let api = &work.api.clone();
-    let checkout = work.checkout.clone();
-    let path = work.source.settings.path.clone();
-    let loaded = server_base::tasks::blocking(move || manifest::load(&checkout, &path));
-    let mut configs = loaded.await.map_err(temporary)?.map_err(SyncError::Permanent)?;
+    let directory = work.checkout.root.join(&work.source.settings.path);
+    let git = work.task.git().map_err(temporary)?;
+    let loaded = work.checkout.clone().read(git, move |origin| manifest::load(origin, &directory)).await?;
+    let mut configs = loaded.map_err(SyncError::Permanent)?;
     let mut exists = Vec::new();
     for (name, config) in &mut configs {
         exists.push(check(api, name, &mut config.contents).await?);

@@ -19,7 +19,8 @@ use super::attempts::{Attempts, Stage, Watched};
 use super::calls::{LocalApi, Server};
 use super::commit_statuses::{self, Report};
 use super::forge::Forge;
-use super::git::{Checkout, Git};
+use super::git::cache::{Purpose, Slot};
+use super::git::{Checkout, Git, directory_of};
 use super::settings::Credentials;
 use super::{Key, Sources, StoredSource, configs, previews, project};
 
@@ -84,6 +85,33 @@ pub(super) async fn run(sources: Sources, api: Server, key: Key) {
 impl SourceTask {
     pub(super) fn git(&self) -> Result<Git<'_>, String> {
         Git::new(&self.sources.shared.directory, &self.source.settings, &self.credentials)
+    }
+
+    /// Where its commits are kept. The previews of a source share a place, as they share most of their files.
+    pub(super) fn cache(&self) -> Slot {
+        let purpose = if self.source.is_preview() { Purpose::Previews } else { Purpose::Source };
+        // At the root every file is fetched, and without a filter a changed one comes as a delta.
+        self.slot(purpose, !directory_of(&self.source.settings).as_os_str().is_empty())
+    }
+
+    /// Where a preview keeps the histories that it merges.
+    pub(super) fn merge_cache(&self) -> Slot {
+        self.slot(Purpose::Merges, false)
+    }
+
+    fn slot(&self, purpose: Purpose, is_filtered: bool) -> Slot {
+        let (settings, credentials) = (&self.source.settings, &self.credentials);
+        let access = json!({
+            "server": [settings.url, settings.ca, settings.known_hosts],
+            "credentials": [settings.username, credentials.token, credentials.ssh_key],
+        });
+        let owner = self.source.preview.as_ref().map_or(&self.source.name, |preview| &preview.parent);
+        self.sources.shared.cache.slot(
+            owner,
+            purpose,
+            &self.sources.keyed_hash("git-cache", &access),
+            is_filtered,
+        )
     }
 
     async fn follow(mut self) {

@@ -1,10 +1,14 @@
-//! Runs the `git` program in a new, empty repository, without hooks, submodules, foreign redirects, local transports or any
-//! configuration of this machine. Credentials reach it through its environment or a private file, never as arguments.
+//! Runs the `git` program without hooks, submodules, foreign redirects, local transports or any configuration of this
+//! machine. Credentials reach it through its environment or a private file, never as arguments. Queries run in a new,
+//! empty repository, and a [`Checkout`] comes from the source's [`cache`].
+
+pub(super) mod cache;
+mod checkout;
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io::{self, Seek as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -18,12 +22,13 @@ use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 
+pub(super) use self::checkout::Checkout;
 use super::SyncError;
 use super::calls::temporary;
 use super::redirect::{self, Redirect};
 use super::settings::Credentials;
 
-/// Maximum size of a commit in bytes, both as fetched and as checked out.
+/// Maximum size in bytes of one fetch, and of the files that are checked out.
 const MAX_BYTES: u64 = 512 << 20;
 /// Maximum output of a command in bytes, which bounds the number of files.
 const MAX_OUTPUT_BYTES: u64 = 32 << 20;
@@ -44,6 +49,9 @@ const BASE: &str = "refs/fetched/base";
 const MAX_REDIRECTS: usize = 3;
 /// Receives the HTTP headers. Git masks the credentials in it.
 const TRACE_FILE: &str = "http-trace";
+/// The working tree and its index.
+const FILES: &str = "files";
+const INDEX: &str = "index";
 
 const INHERITED_ENV: [&str; 5] = ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
 const CONFIG: [(&str, &str); 9] = [
@@ -66,17 +74,10 @@ const SSH_COMMAND: &str = "ssh -F /dev/null -i key -o IdentitiesOnly=yes -o Iden
 /// A temporary directory with the files that `git` needs to access one repository.
 pub(super) struct Git<'a> {
     directory: TempDir,
+    /// In that directory, or in the cache.
+    repository: PathBuf,
     settings: &'a SourceSettings,
     credentials: &'a Credentials,
-}
-
-/// The files of a commit. They are deleted when it is dropped.
-pub(super) struct Checkout {
-    _directory: TempDir,
-    /// Canonical path of the working tree.
-    pub(super) root: PathBuf,
-    pub(super) commit: String,
-    pub(super) subject: String,
 }
 
 /// Kills `git` and its helper processes on drop.
@@ -99,17 +100,10 @@ pub(super) struct LogEntry {
     pub(super) skips_ci: bool,
 }
 
-impl Checkout {
-    /// What its deployment and its revisions are described with.
-    pub(super) fn message(&self) -> String {
-        format!("commit {}: {}", super::short_commit(&self.commit), self.subject)
-    }
-}
-
 impl Tip {
     /// Fetches its branch as `TIP`.
     fn refspec(&self) -> String {
-        format!("{}:{TIP}", reference_of(&self.branch))
+        format!("+{}:{TIP}", reference_of(&self.branch))
     }
 }
 
@@ -142,8 +136,9 @@ impl<'a> Git<'a> {
                 let path = directory.path().join(name);
                 writeln!(fs::File::options().write(true).create_new(true).mode(0o600).open(path)?, "{text}")?;
             }
-            fs::create_dir(directory.path().join("files"))?;
-            io::Result::Ok(Self { directory, settings, credentials })
+            fs::create_dir(directory.path().join(FILES))?;
+            let repository = directory.path().join("git");
+            io::Result::Ok(Self { directory, repository, settings, credentials })
         };
         prepare().map_err(|error| format!("cannot write to {}: {error}", parent.display()))
     }
@@ -173,11 +168,11 @@ impl<'a> Git<'a> {
     async fn list(&self, url: &mut String, reference: &str) -> Result<String, String> {
         let trace_file = self.directory.path().join(TRACE_FILE);
         for _ in 0..=MAX_REDIRECTS {
-            let listed = self
-                .run(&["ls-remote", "--symref", "--", url.as_str(), reference, "HEAD"], QUERY_TIMEOUT)
-                .await;
+            let mut list = self.command(&["ls-remote", "--symref", "--", url.as_str(), reference, "HEAD"]);
+            allow_network(&mut list);
+            let listed = self.execute(list, QUERY_TIMEOUT).await;
             let error = match listed {
-                Ok(listed) => return Ok(listed),
+                Ok(listed) => return Ok(String::from_utf8_lossy(&listed).into_owned()),
                 Err(error) => error.to_string(),
             };
             let trace = fs::read(&trace_file).unwrap_or_default();
@@ -193,31 +188,6 @@ impl<'a> Git<'a> {
             }
         }
         Err(format!("the repository redirects more than {MAX_REDIRECTS} times; set its clone URL"))
-    }
-
-    /// Fetches the tip of a branch.
-    pub(super) async fn check_out(self, tip: &Tip) -> Result<Checkout, SyncError> {
-        self.fetch(tip, 1, &[]).await?;
-        self.read_tree().await
-    }
-
-    /// Fetches a commit that need not be the tip of its branch.
-    pub(super) async fn check_out_exactly(self, wanted: &Tip) -> Result<Checkout, SyncError> {
-        match self.download(wanted, &["--depth=1"], &[&format!("{}:{TIP}", wanted.commit)]).await {
-            // A server with the first version of Git's protocol gives only what a reference names.
-            Err(SyncError::Temporary(_)) => {
-                self.download(wanted, &[&format!("--depth={MAX_DEPTH}")], &[&wanted.refspec()]).await?;
-                if self.run(&["update-ref", TIP, &wanted.commit], QUERY_TIMEOUT).await.is_err() {
-                    let (commit, branch) = (super::short_commit(&wanted.commit), &wanted.branch);
-                    let text =
-                        format!("commit {commit} is not among the last {MAX_DEPTH} of the branch {branch}");
-                    return Err(SyncError::Permanent(text));
-                }
-            }
-            fetched => fetched?,
-        }
-        self.check_size().await?;
-        self.read_tree().await
     }
 
     /// The last commits that a branch has had, newest first. Those of merged branches are left out.
@@ -252,101 +222,58 @@ impl<'a> Git<'a> {
         Ok(names.split_terminator('\0').map(str::to_owned).collect())
     }
 
-    async fn read_tree(self) -> Result<Checkout, SyncError> {
-        self.run(&["--work-tree=files", "read-tree", "--reset", "-u", TIP], FETCH_TIMEOUT).await?;
-        self.into_checkout().await
-    }
-
-    /// The files of the branch `base` with `tip` merged into it. `None` if Git cannot merge them by itself.
-    pub(super) async fn check_out_merged(self, tip: &Tip, base: &str) -> Result<Option<Checkout>, SyncError> {
-        self.fetch(tip, MERGE_DEPTH, &[&format!("refs/heads/{base}:{BASE}")]).await?;
-        if self.merge().await? { self.into_checkout().await.map(Some) } else { Ok(None) }
-    }
-
-    /// Merges `TIP` into `BASE`. Returns false if the commits themselves prevent that.
-    async fn merge(&self) -> Result<bool, SyncError> {
-        self.run(&["--work-tree=files", "checkout", "--quiet", "--detach", BASE], FETCH_TIMEOUT).await?;
-        let merge = ["--work-tree=files", "merge", "--quiet", "--no-commit", "--no-ff", TIP];
-        let Err(error) = self.run(&merge, FETCH_TIMEOUT).await else { return Ok(true) };
-        // A merge also fails for reasons that pass, such as a full disk.
-        let has_conflicts = !self.run(&["ls-files", "--unmerged"], QUERY_TIMEOUT).await?.is_empty();
-        if has_conflicts || !self.has_common_ancestor().await? { Ok(false) } else { Err(error) }
-    }
-
-    /// Whether the fetched histories of `BASE` and `TIP` meet.
-    async fn has_common_ancestor(&self) -> Result<bool, SyncError> {
-        let all = self.run(&["rev-list", "--count", TIP], QUERY_TIMEOUT).await?;
-        let own = self.run(&["rev-list", "--count", TIP, "--not", BASE], QUERY_TIMEOUT).await?;
-        Ok(all != own)
-    }
-
-    /// Fetches a tip as `TIP`.
-    async fn fetch(&self, tip: &Tip, depth: u32, other_references: &[&str]) -> Result<(), SyncError> {
-        let own = tip.refspec();
-        let refspecs = [&[own.as_str()][..], other_references].concat();
-        self.download(tip, &[&format!("--depth={depth}")], &refspecs).await?;
-        self.check_size().await
-    }
-
     /// Runs `git fetch` on a tip's repository. The length of its hash determines the hash function.
     async fn download(&self, tip: &Tip, options: &[&str], refspecs: &[&str]) -> Result<(), SyncError> {
-        let format = if tip.commit.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
-        self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT).await?;
-        let mut fetch = vec!["fetch", "--quiet", "--no-tags"];
-        fetch.extend_from_slice(options);
-        fetch.extend(["--", tip.url.as_str()]);
-        fetch.extend_from_slice(refspecs);
-        tokio::select! {
-            fetched = self.run(&fetch, FETCH_TIMEOUT) => fetched.map(drop),
-            () = self.until_too_large() => Err(too_large()),
+        if !self.repository.exists() {
+            let format =
+                if tip.commit.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
+            self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT).await?;
         }
+        let mut fetch = self.command(&["fetch", "--quiet", "--no-tags"]);
+        fetch.args(options).args(["--", tip.url.as_str()]).args(refspecs);
+        self.transfer(fetch).await
     }
 
-    async fn check_size(&self) -> Result<(), SyncError> {
-        let sizes = self.run(&["ls-tree", "-r", "-t", "-l", TIP], QUERY_TIMEOUT).await?;
-        let sizes = sizes.lines().filter_map(|line| line.split_whitespace().nth(3)?.parse().ok());
-        if sizes.fold(0, u64::saturating_add) > MAX_BYTES {
-            return Err(too_large());
-        }
-        Ok(())
-    }
-
-    async fn into_checkout(self) -> Result<Checkout, SyncError> {
-        let line = self.run(&["log", "-1", "--format=%H %s", TIP], QUERY_TIMEOUT).await?;
-        let (commit, subject) = line.split_once(' ').unwrap_or((&line, ""));
-        // The checkout can be kept for retries, which need neither the objects nor the key.
-        let _ = tokio::fs::remove_dir_all(self.directory.path().join("git")).await;
-        let _ = tokio::fs::remove_file(self.directory.path().join("key")).await;
-        let visible = subject.chars().filter(|character| !model::name::is_invisible(*character));
-        Ok(Checkout {
-            root: self.directory.path().join("files"),
-            commit: commit.to_owned(),
-            subject: visible.take(100).collect(),
-            _directory: self.directory,
-        })
-    }
-
-    async fn until_too_large(&self) {
-        let packs = self.directory.path().join("git/objects/pack");
-        let size = || {
-            let files = fs::read_dir(&packs).into_iter().flatten().flatten();
-            files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()
+    /// Runs a command that fetches, and stops it if it brings too much.
+    async fn transfer(&self, mut command: Command) -> Result<(), SyncError> {
+        allow_network(&mut command);
+        let packs = self.repository.join("objects/pack");
+        let limit = cache::bytes_in(&packs) + MAX_BYTES;
+        let until_too_large = async {
+            while cache::bytes_in(&packs) <= limit {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
         };
-        while size() <= MAX_BYTES {
-            tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::select! {
+            fetched = self.execute(command, FETCH_TIMEOUT) => fetched.map(drop),
+            () = until_too_large => Err(too_large()),
         }
     }
 
-    fn command(&self) -> Command {
+    /// Lines or records for a command's standard input.
+    fn input(&self, bytes: &[u8]) -> Result<fs::File, SyncError> {
+        let write = || {
+            let mut file = tempfile::tempfile_in(self.directory.path())?;
+            file.write_all(bytes)?;
+            file.rewind()?;
+            io::Result::Ok(file)
+        };
+        write().map_err(|error| temporary(format!("cannot write to the data directory: {error}")))
+    }
+
+    /// It cannot use the network. Git would otherwise fetch missing objects by itself, without a limit, and from the
+    /// working tree, whose files the paths in `SSH_COMMAND` would then name.
+    fn command(&self, arguments: &[&str]) -> Command {
         let (mut command, directory) = (Command::new("git"), self.directory.path());
-        command.env_clear().current_dir(directory);
+        command.args(arguments).env_clear().current_dir(directory);
         command.envs(INHERITED_ENV.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
-        command.env("HOME", directory).env("GIT_DIR", directory.join("git")).envs([
+        command.env("HOME", directory).env("GIT_DIR", &self.repository);
+        command.env("GIT_INDEX_FILE", directory.join(INDEX)).envs([
             ("LC_ALL", "C"),
             ("GIT_CONFIG_NOSYSTEM", "1"),
             ("GIT_ATTR_NOSYSTEM", "1"),
             ("GIT_TERMINAL_PROMPT", "0"),
-            ("GIT_ALLOW_PROTOCOL", "https:http:ssh"),
+            ("GIT_ALLOW_PROTOCOL", ""),
             ("GIT_SSH_COMMAND", SSH_COMMAND),
         ]);
         command.env("GIT_TRACE_CURL", directory.join(TRACE_FILE)).env("GIT_TRACE_CURL_NO_DATA", "1");
@@ -371,10 +298,16 @@ impl<'a> Git<'a> {
         Some(STANDARD.encode(format!("{user}:{}", self.credentials.token.as_ref()?)))
     }
 
-    /// Runs `git` and returns its standard output. Only too much output is a fault of the commit.
     async fn run(&self, arguments: &[&str], limit: Duration) -> Result<String, SyncError> {
+        let command = self.command(arguments);
+        let output = self.execute(command, limit).await?;
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+
+    /// Runs `git` and returns its standard output. Only too much output is a fault of the commit.
+    async fn execute(&self, mut command: Command, limit: Duration) -> Result<Vec<u8>, SyncError> {
         let _hold = server_base::simulation::hold_clock();
-        let mut child = self.command().args(arguments).spawn().map_err(|error| {
+        let mut child = command.spawn().map_err(|error| {
             temporary(format!(
                 "cannot run git: {error}; the server needs Git 2.31 or newer, and ssh for SSH URLs"
             ))
@@ -394,7 +327,10 @@ impl<'a> Git<'a> {
         })?;
         // The process has exited, so its ID may be reused.
         group.0 = None;
-        if status.success() { Ok(out) } else { Err(SyncError::Temporary(self.describe_failure(err))) }
+        if status.success() {
+            return Ok(out);
+        }
+        Err(SyncError::Temporary(self.describe_failure(String::from_utf8_lossy(&err).into_owned())))
     }
 
     fn describe_failure(&self, mut text: String) -> String {
@@ -415,6 +351,15 @@ impl<'a> Git<'a> {
     }
 }
 
+fn allow_network(command: &mut Command) {
+    command.env("GIT_ALLOW_PROTOCOL", "https:http:ssh");
+}
+
+/// A source's path as Git writes it. Empty for the root.
+pub(super) fn directory_of(settings: &SourceSettings) -> PathBuf {
+    Path::new(&settings.path).components().filter(|part| *part != Component::CurDir).collect()
+}
+
 fn too_large() -> SyncError {
     SyncError::Permanent(format!("the commit is larger than {} MiB", MAX_BYTES >> 20))
 }
@@ -425,14 +370,14 @@ fn reference_of(branch: &str) -> String {
     if is_request { branch.to_owned() } else { format!("refs/heads/{branch}") }
 }
 
-async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
+async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe
         && pipe.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await? as u64 == MAX_OUTPUT_BYTES
     {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(bytes)
 }
 
 #[cfg(test)]

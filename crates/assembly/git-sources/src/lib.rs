@@ -57,7 +57,7 @@ use store::{AuditEntry, SealedSecret, StoreError};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 
-/// Maximum number of concurrent checkouts. Their uploads and build contexts are held in memory.
+/// Maximum number of concurrent checkouts. Their files, uploads and build contexts take disk space.
 const MAX_CHECKOUTS: usize = 2;
 const FROZEN: &str = "new commits wait, because the database has lost changes; see muster approve";
 
@@ -77,6 +77,7 @@ pub struct Sources {
 struct SourcesState {
     /// Parent of the temporary checkout directories.
     directory: PathBuf,
+    cache: Arc<git::cache::Cache>,
     /// Notified when a source is set or removed.
     changed: Notify,
     controls: Mutex<BTreeMap<Key, Arc<SyncControl>>>,
@@ -189,6 +190,7 @@ impl Sources {
     pub fn new(base: server_base::Context, fleet_store: fleet_store::Store, data_dir: &Path) -> Self {
         let shared = SourcesState {
             directory: data_dir.join("git-checkouts"),
+            cache: Arc::new(git::cache::Cache::new(data_dir.join("git-cache"))),
             changed: Notify::new(),
             controls: Mutex::default(),
             checkouts: Semaphore::new(MAX_CHECKOUTS),
@@ -226,6 +228,7 @@ impl Sources {
                 task.abort();
                 lock(&self.shared.controls).remove(&key);
             }
+            self.remove_unused_caches(&all);
             for source in all {
                 running.entry(source.key()).or_insert_with(|| {
                     let sources = self.clone();
@@ -237,6 +240,13 @@ impl Sources {
             }
             while tasks.try_join_next().is_some() {}
             self.shared.changed.notified().await;
+        }
+    }
+
+    fn remove_unused_caches(&self, all: &[StoredSource]) {
+        let names: BTreeSet<&str> = all.iter().map(|source| source.name.as_str()).collect();
+        for orphan in self.shared.cache.orphans(&names) {
+            self.spawn(self.shared.cache.clone().remove(orphan));
         }
     }
 

@@ -10,8 +10,6 @@ use fleet_api::configs::NewFile;
 use model::document::typed;
 use serde::Deserialize;
 
-use super::git::Checkout;
-
 pub(super) const MANIFEST: &str = "muster.yaml";
 /// Maximum size of one file, and of all files together, in bytes.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -45,9 +43,7 @@ pub(super) struct ManifestAssignment {
     pub(super) strategy: RolloutStrategy,
 }
 
-pub(super) fn load(checkout: &Checkout, path: &str) -> Result<BTreeMap<String, Config>, String> {
-    let origin = Origin::Checkout(checkout.root.clone());
-    let directory = checkout.root.join(path);
+pub(super) fn load(origin: &Origin, directory: &Path) -> Result<BTreeMap<String, Config>, String> {
     let mut total = 0;
     let mut read = |name: &str| {
         let mut bytes = Vec::new();

@@ -98,6 +98,7 @@ async fn choices(
 }
 
 async fn read(
+    task: &SourceTask,
     api: &LocalApi,
     source: &StoredSource,
     checkout: Arc<Checkout>,
@@ -106,7 +107,7 @@ async fn read(
     let choices = choices(api, source.project(), production).await?;
     let (base, settings) = (format!("/projects/{}", source.project()), source.settings.clone());
     let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
-    let variables =
+    let variables: BTreeMap<String, String> =
         variables.items.into_iter().filter_map(|variable| Some((variable.name, variable.value?))).collect();
     let adoption: Adoption = api.get(&format!("{base}/adoption")).await?.unwrap_or_default();
     let mut app = source.extensions.app_settings().map_err(SyncError::Permanent)?;
@@ -119,22 +120,23 @@ async fn read(
         app,
         ..Options::default()
     };
-    let packed = server_base::tasks::blocking(move || {
-        let root = format!("{}/", checkout.root.display());
-        pack(&checkout, &settings.path, &options, variables, choices, &adoption.paths)
-            .map_err(|error| Unreadable::new(&error, &root))
+    let (git, files, path) = (task.git().map_err(temporary)?, checkout.clone(), settings.path);
+    let packed = checkout.read(git, move |origin| {
+        pack(&files, origin, &path, &options, variables.clone(), choices.clone(), &adoption.paths)
+            .map_err(|error| Unreadable::new(&error, &format!("{}/", files.root.display())))
     });
-    packed.await.map_err(temporary)?
+    Box::pin(packed).await?
 }
 
 /// The plan of a commit for another source's project. It changes nothing.
 pub(super) async fn plan_for(
-    api: &LocalApi,
+    task: &SourceTask,
     source: &StoredSource,
     checkout: Arc<Checkout>,
 ) -> Result<Vec<String>, SyncError> {
-    let api = api.with_rights(source.scope.clone(), &[])?;
-    let mut request = Deploy { keep_host_access: true, ..read(&api, source, checkout, None).await?.request };
+    let api = task.api.with_rights(source.scope.clone(), &[])?;
+    let mut request =
+        Deploy { keep_host_access: true, ..read(task, &api, source, checkout, None).await?.request };
     let (plan, host_access) =
         api.hosting.plan_unattended(&api.caller, source.project(), &mut request).await?;
     let plan = plan.to_api();
@@ -147,8 +149,9 @@ pub(super) async fn plan_for(
 pub(super) async fn describe_applied(task: &SourceTask, git: Git<'_>, tip: &Tip) -> Option<AppliedServices> {
     let SourceTask { sources, api, source, .. } = task;
     let _permit = sources.shared.checkouts.acquire().await.ok()?;
-    let checkout = git.check_out(tip).await.ok().filter(|checkout| checkout.commit == tip.commit)?;
-    let request = read(api, source, Arc::new(checkout), None).await.ok()?.effective();
+    let checkout =
+        git.check_out(task.cache(), tip).await.ok().filter(|checkout| checkout.commit == tip.commit)?;
+    let request = read(task, api, source, Arc::new(checkout), None).await.ok()?.effective();
     let deployment = source.attempts.current.deployment.clone();
     AppliedServices::new(&sources.sealer, source.project(), &request, deployment).ok()
 }
@@ -169,7 +172,8 @@ async fn read_with_passwords(work: &mut Work<'_>) -> Result<Packed, SyncError> {
         Some(parent) => sources.find(parent).await?.and_then(|parent| parent.settings.project),
         None => None,
     };
-    let packed = match read(&work.api, source, work.checkout.clone(), production.as_deref()).await {
+    let packed = match read(work.task, &work.api, source, work.checkout.clone(), production.as_deref()).await
+    {
         Err(Unreadable { error, unset }) if source.is_preview() => {
             previews::require_variables(work, unset).await?;
             return Err(error);
@@ -191,7 +195,7 @@ async fn read_with_passwords(work: &mut Work<'_>) -> Result<Packed, SyncError> {
     .map_err(|error| temporary(error.detail()))?;
     // Its own passwords must not outdate the attempt. Reading again takes in whatever else has changed meanwhile.
     work.attempts.current.variables = sources.variables_hash(&source.settings).await?;
-    Ok(read(&work.api, source, work.checkout.clone(), production.as_deref()).await?)
+    Ok(read(work.task, &work.api, source, work.checkout.clone(), production.as_deref()).await?)
 }
 
 /// Packs and plans the project, and stores its blobs if it may be deployed. `None` if there is nothing to deploy.
@@ -206,10 +210,11 @@ pub(super) async fn prepare(work: &mut Work<'_>) -> Result<Option<Packed>, SyncE
     review(work, &mut packed).await?;
 
     let (api, mut blobs) = (&work.api, std::mem::take(&mut packed.blobs));
-    for hashes in blobs.keys().cloned().collect::<Vec<_>>().chunks(500) {
+    for hashes in blobs.hashes().chunks(500) {
         let missing: BlobList = api.post("/blobs/missing", &BlobList { items: hashes.to_vec() }).await?;
         for sha256 in missing.items {
-            let content = blobs.remove(&sha256).unwrap_or_default();
+            let content =
+                blobs.take(&sha256).map_err(|error| temporary(format!("cannot store its files: {error}")))?;
             api.call::<()>(Method::PUT, &format!("/blobs/{sha256}"), content).await?;
         }
     }
@@ -384,20 +389,21 @@ impl From<DeployError> for SyncError {
 
 fn pack(
     checkout: &Checkout,
+    origin: &Origin,
     path: &str,
     options: &Options,
     variables: BTreeMap<String, String>,
     choices: StoredChoices,
     adopted: &[String],
 ) -> Result<Packed, bundle::Error> {
-    let (origin, start) = (Origin::Checkout(checkout.root.clone()), checkout.root.join(path));
+    let start = checkout.root.join(path);
     let mut available = variables.clone();
     available.entry(COMMIT_VARIABLE.to_owned()).or_insert_with(|| checkout.commit.clone());
-    let sources = bundle::Project::open(&origin, &start, options)?.with_choices(choices).read(available)?;
+    let sources = bundle::Project::open(origin, &start, options)?.with_choices(choices).read(available)?;
     let proposal = sources.proposal.as_ref().map(|proposal| proposal.text.clone()).unwrap_or_default();
     let in_place = sources.in_place(adopted);
     let warnings = sources.warnings.clone();
-    let (mut request, blobs) = sources.pack(&origin, options, &in_place)?;
+    let (mut request, blobs) = sources.pack(origin, options, &in_place)?;
     if mentions_commit(&request) {
         request.variables.insert(COMMIT_VARIABLE.to_owned(), checkout.commit.clone());
     }

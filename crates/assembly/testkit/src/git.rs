@@ -15,8 +15,14 @@ pub const TOKEN: &str = "token-of-the-repository";
 
 pub struct Repository {
     dir: tempfile::TempDir,
-    fetches: Arc<AtomicUsize>,
+    traffic: Arc<Traffic>,
     pub url: String,
+}
+
+#[derive(Default)]
+struct Traffic {
+    packs: AtomicUsize,
+    bytes: AtomicUsize,
 }
 
 impl Repository {
@@ -32,12 +38,12 @@ impl Repository {
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().to_owned();
-        let fetches = Arc::<AtomicUsize>::default();
-        let counter = fetches.clone();
+        let traffic = Arc::<Traffic>::default();
+        let counter = traffic.clone();
         let address =
             serve(move |request| other(request).unwrap_or_else(|| backend(&root, path, &counter, request)))
                 .await;
-        let this = Self { dir, fetches, url: format!("http://{address}/{path}.git") };
+        let this = Self { dir, traffic, url: format!("http://{address}/{path}.git") };
         this.git(&["init", "-q", "-b", "main"]);
         this
     }
@@ -53,7 +59,12 @@ impl Repository {
 
     /// The number of packs that have been sent.
     pub fn fetches(&self) -> usize {
-        self.fetches.load(Ordering::Relaxed)
+        self.traffic.packs.load(Ordering::Relaxed)
+    }
+
+    /// The bytes that have been sent since the last call.
+    pub fn take_sent_bytes(&self) -> usize {
+        self.traffic.bytes.swap(0, Ordering::Relaxed)
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -79,7 +90,7 @@ fn git(directory: &Path) -> Command {
     command
 }
 
-fn backend(root: &Path, prefix: &str, fetches: &AtomicUsize, request: &Request) -> Reply {
+fn backend(root: &Path, prefix: &str, traffic: &Traffic, request: &Request) -> Reply {
     let expected = base64::engine::general_purpose::STANDARD.encode(format!("git:{TOKEN}"));
     if request.header("authorization") != Some(&format!("Basic {expected}")) {
         return (401, vec![("www-authenticate", "Basic".to_owned())], Vec::new());
@@ -100,9 +111,11 @@ fn backend(root: &Path, prefix: &str, fetches: &AtomicUsize, request: &Request) 
         ("PATH_INFO", &path.replacen(prefix, "", 1)),
         ("QUERY_STRING", query),
         ("CONTENT_TYPE", request.header("content-type").unwrap_or_default()),
+        ("HTTP_CONTENT_ENCODING", request.header("content-encoding").unwrap_or_default()),
     ];
     let output = git(root).arg("http-backend").envs(variables).stdin(input).output().unwrap().stdout;
-    fetches.fetch_add(usize::from(output.windows(4).any(|it| it == b"PACK")), Ordering::Relaxed);
+    traffic.bytes.fetch_add(output.len(), Ordering::Relaxed);
+    traffic.packs.fetch_add(usize::from(output.windows(4).any(|it| it == b"PACK")), Ordering::Relaxed);
     let end = output.windows(4).position(|it| it == b"\r\n\r\n").unwrap();
     let kind =
         str::from_utf8(&output[..end]).unwrap().lines().find_map(|it| it.strip_prefix("Content-Type: "));

@@ -3,18 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read as _, Write};
+use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use compose::dockerfile::Dockerfile;
 use compose::dockerignore::Ignore;
-use host_proto::limits::MAX_BLOB;
 use host_proto::task::is_remote;
 use hosting_api::builds::BuildFiles;
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
+use crate::blobs::Chunks;
 use crate::{Blobs, Error, Kind, Origin};
 
 /// Maximum context size, in bytes.
@@ -29,7 +29,6 @@ const MIN_BLOB_BYTES: usize = 128 << 10;
 /// Reads the local files of builds.
 #[derive(Default)]
 pub(crate) struct Packer {
-    pub(crate) blobs: Blobs,
     /// Services often share a context.
     packed: BTreeMap<(PathBuf, String), Vec<String>>,
 }
@@ -78,6 +77,7 @@ impl Packer {
         project: &Path,
         build: &compose::Build,
         generated: Option<&detect::Proposal>,
+        blobs: &mut Blobs,
     ) -> io::Result<BuildFiles> {
         let mut files = BuildFiles::default();
         let dockerfile = dockerfile(origin, project, build).filter(|_| generated.is_none());
@@ -103,13 +103,9 @@ impl Packer {
             if !self.packed.contains_key(&key) {
                 let ignore = Ignore::parse(&key.1)
                     .map_err(|error| io::Error::other(format!(".dockerignore: {error}")))?;
-                let chunks =
-                    Chunks { blobs: &mut self.blobs, hashes: Vec::new(), pending: Vec::new(), total: 0 };
-                let mut archive = Builder::new(chunks);
+                let mut archive = Builder::new(Chunks::new(blobs));
                 pack(origin, &mut archive, &root, Path::new(""), &ignore)?;
-                let mut chunks = archive.into_inner()?;
-                chunks.finish_blob();
-                self.packed.insert(key.clone(), chunks.hashes);
+                self.packed.insert(key.clone(), archive.into_inner()?.finish());
             }
             files.contexts.insert(context.clone(), self.packed[&key].clone());
         }
@@ -173,13 +169,13 @@ fn pack(
             archive.append_link(&mut header, &name, fs::read_link(&path).map_err(with_path(&path))?)?;
         } else if meta.is_file() && !excluded {
             let (chunks, is_large) = (archive.get_mut(), meta.len() >= LARGE_FILE_BYTES);
-            if chunks.total + meta.len() > MAX_CONTEXT_BYTES {
+            if chunks.total_bytes() + meta.len() > MAX_CONTEXT_BYTES {
                 return Err(with_path(&path)(io::Error::other(
                     "the context exceeds 1 GiB here; list large directories in .dockerignore",
                 )));
             }
             if is_large
-                || (chunks.pending.len() >= MIN_BLOB_BYTES
+                || (chunks.pending_bytes() >= MIN_BLOB_BYTES
                     && Sha256::digest(name.as_os_str().as_bytes())[0] < 16)
             {
                 chunks.finish_blob();
@@ -197,55 +193,22 @@ fn pack(
     Ok(())
 }
 
-/// Collects an archive as blobs.
-struct Chunks<'a> {
-    blobs: &'a mut Blobs,
-    hashes: Vec<String>,
-    pending: Vec<u8>,
-    total: u64,
-}
-
-impl Chunks<'_> {
-    fn finish_blob(&mut self) {
-        if !self.pending.is_empty() {
-            let sha256 = hex::encode(Sha256::digest(&self.pending));
-            self.blobs.insert(sha256.clone(), std::mem::take(&mut self.pending));
-            self.hashes.push(sha256);
-        }
-    }
-}
-
-impl Write for Chunks<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let length = bytes.len().min(MAX_BLOB - self.pending.len());
-        self.pending.extend_from_slice(&bytes[..length]);
-        self.total += length as u64;
-        if self.pending.len() == MAX_BLOB {
-            self.finish_blob();
-        }
-        Ok(length)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn packed(root: &Path) -> (Vec<String>, Blobs) {
-        let mut packer = Packer::default();
+        let (mut packer, mut blobs) = (Packer::default(), Blobs::default());
         let files = packer
             .add(
                 &Origin::Local(|_| {}),
                 root,
                 &compose::Build { context: ".".to_owned(), ..Default::default() },
                 None,
+                &mut blobs,
             )
             .unwrap();
-        (files.contexts["."].clone(), packer.blobs)
+        (files.contexts["."].clone(), blobs)
     }
 
     #[test]
@@ -258,8 +221,8 @@ mod tests {
         for number in 0..600 {
             fs::write(root.join(format!("file-{number:03}")), format!("{number:05}").repeat(2000)).unwrap();
         }
-        let (before, blobs) = packed(root);
-        let bytes: Vec<u8> = before.iter().flat_map(|it| blobs[it].clone()).collect();
+        let (before, mut blobs) = packed(root);
+        let bytes: Vec<u8> = before.iter().flat_map(|it| blobs.take(it).unwrap()).collect();
         let mut archive = tar::Archive::new(bytes.as_slice());
         let names: Vec<_> =
             archive.entries().unwrap().map(|it| it.unwrap().path().unwrap().into_owned()).collect();

@@ -224,7 +224,7 @@ fn find_default_files(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Err
             let override_file = OVERRIDE_FILE_NAMES.iter().find(existing);
             return Ok([name].into_iter().chain(override_file).map(|name| prefix.join(name)).collect());
         }
-        if let Origin::Checkout(_) = origin {
+        if let Origin::Checkout(..) = origin {
             break;
         }
         prefix.push("..");
@@ -475,7 +475,7 @@ impl ProjectReader<'_> {
                 && !origin.exists(&self.texts.path(&reference.path))
         });
         let only = missing.next().filter(|_| missing.next().is_none())?;
-        (matches!(origin, Origin::Checkout(_)) && has_variables).then_some(&only.path)
+        (matches!(origin, Origin::Checkout(..)) && has_variables).then_some(&only.path)
     }
 
     /// The services to build. One that names an image is pulled if its source is not on this machine.
@@ -485,7 +485,7 @@ impl ProjectReader<'_> {
             build_context::dockerfile(origin, self.texts.directory, it)
                 .is_none_or(|path| origin.exists(&path))
         };
-        let is_checkout = matches!(self.texts.origin, Origin::Checkout(_));
+        let is_checkout = matches!(self.texts.origin, Origin::Checkout(..));
         let should_build = |build: &compose::Build| {
             // A registry's image is not the commit's code, so pulling it would make every push a no-op.
             let is_in_commit = is_checkout && !build.is_always_pulled && !is_remote(&build.context);
@@ -546,7 +546,7 @@ impl ProjectReader<'_> {
             return Ok(());
         }
         let bytes = read_file(self.texts.origin, &path, &label, limit).map_err(|mut error| {
-            if error.kind == Kind::NotFound && matches!(self.texts.origin, Origin::Checkout(_)) {
+            if error.kind == Kind::NotFound && matches!(self.texts.origin, Origin::Checkout(..)) {
                 error.message = format!("{}; {}", error.message, advice_for_uncommitted(reference));
             }
             error.at(&reference.location)

@@ -3,6 +3,7 @@
 //! mounts and build contexts. A directory without a Compose file gets one from a [`Proposer`]. Every path passes through an
 //! [`Origin`].
 
+mod blobs;
 mod build_context;
 mod files;
 mod origin;
@@ -10,22 +11,19 @@ mod proposal;
 mod tree;
 mod uploads;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+pub use blobs::Blobs;
 pub use compose::app::{COMMIT_VARIABLE, Settings as AppSettings};
 pub use files::{DEFAULT_FILE_NAMES, Project, Sources};
 use hosting_api::services::Deploy;
 use hosting_model::service::bind;
-pub use origin::Origin;
+pub use origin::{EmptyFiles, Origin};
 pub use proposal::{Proposal, Proposer};
 
 // Hosts download the blobs that the API accepted.
 const _: () = assert!(api_base::blobs::MAX_BLOB == host_proto::limits::MAX_BLOB);
-
-/// Blobs by their SHA-256.
-pub type Blobs = BTreeMap<String, Vec<u8>>;
 
 /// What to read. The fields are the flags of `muster deploy`.
 #[derive(Debug, Clone, Default)]
@@ -130,24 +128,25 @@ impl Sources {
         in_place: &[String],
     ) -> Result<(Deploy, Blobs), Error> {
         let excluded = [options.no_upload.as_slice(), in_place].concat();
-        let uploads::Packed { uploads, files, mut blobs } =
-            uploads::pack(origin, &self.directory, &self.binds, &excluded, &self.owners)?;
+        let mut blobs = Blobs::of(origin);
+        let uploads::Packed { uploads, files } =
+            uploads::pack(origin, &self.directory, &self.binds, &excluded, &self.owners, &mut blobs)?;
         let mut request = self.deploy;
         request.uploads = uploads;
         request.upload_files = files;
         let generated = self.proposal.as_ref().and_then(Proposal::generated);
         let mut packer = build_context::Packer::default();
         for (service, build) in self.builds {
-            let files = packer.add(origin, &self.directory, &build, generated).map_err(|error| {
-                Error::new(Kind::Content, format!("cannot read the build context of {service}: {error}"))
-            })?;
+            let files =
+                packer.add(origin, &self.directory, &build, generated, &mut blobs).map_err(|error| {
+                    Error::new(Kind::Content, format!("cannot read the build context of {service}: {error}"))
+                })?;
             let inputs = request.build.get_or_insert_default();
             inputs.services.insert(service, files);
             inputs.always = options.build;
             inputs.never = options.no_build;
-            inputs.declared_arguments = matches!(origin, Origin::Checkout(_));
+            inputs.declared_arguments = matches!(origin, Origin::Checkout(..));
         }
-        blobs.append(&mut packer.blobs);
         Ok((request, blobs))
     }
 }

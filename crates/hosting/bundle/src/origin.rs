@@ -1,10 +1,12 @@
 //! File access for the user's machine, or confined to a Git checkout. Both refuse what Git has not fetched: the pointer
 //! of a Git LFS file, and the empty directory of a submodule.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Maximum number of symbolic links per path, as in Linux.
 const MAX_LINKS: usize = 40;
@@ -19,10 +21,26 @@ pub enum Origin {
     /// Any file and environment variable of this process, with a function that shows warnings.
     Local(fn(&str)),
     /// Only the files below this canonical path, and no environment variables.
-    Checkout(PathBuf),
+    Checkout(PathBuf, EmptyFiles),
 }
 
+/// The empty files that were opened in a checkout. They may be placeholders for files that Git has yet to fetch.
+#[derive(Debug, Clone, Default)]
+pub struct EmptyFiles(Arc<Mutex<BTreeSet<PathBuf>>>);
+
 impl Origin {
+    pub fn checkout(root: PathBuf) -> Self {
+        Self::Checkout(root, EmptyFiles::default())
+    }
+
+    /// The empty files that were opened in a checkout, as paths from its root without links.
+    pub fn opened_empty_files(&self) -> BTreeSet<PathBuf> {
+        match self {
+            Self::Checkout(_, empty) => empty.0.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            Self::Local(_) => BTreeSet::new(),
+        }
+    }
+
     /// Rejects a path that escapes a checkout through `..` or a link. Accesses no file outside the checkout.
     pub fn check(&self, path: &Path) -> io::Result<()> {
         self.resolve(path).map(drop)
@@ -30,7 +48,7 @@ impl Origin {
 
     /// Follows the links of a path in a checkout.
     fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
-        let Self::Checkout(root) = self else { return Ok(path.to_owned()) };
+        let Self::Checkout(root, _) = self else { return Ok(path.to_owned()) };
         let outside = || io::Error::other("the path leads out of the repository");
         let mut rest = path.strip_prefix(root).map_err(|_| outside())?.to_owned();
         let (mut current, mut links) = (root.clone(), 0);
@@ -63,7 +81,7 @@ impl Origin {
         }
         let cause = match self {
             // Git has no empty directories.
-            Self::Checkout(root) if directory != root => {
+            Self::Checkout(root, _) if directory != root => {
                 "that a source does not fetch; commit its files instead"
             }
             Self::Local(_) if is_listed_submodule(directory) => {
@@ -79,14 +97,23 @@ impl Origin {
         self.open_listed(path)
     }
 
-    /// Opens a file that was found by listing a checked directory.
+    /// Opens a file that was found by listing a checked directory. Every file is opened here.
     pub(crate) fn open_listed(&self, path: &Path) -> io::Result<fs::File> {
         let file = fs::File::open(path)?;
+        if let Self::Checkout(root, empty) = self
+            && file.metadata()?.len() == 0
+        {
+            let real = path.canonicalize()?;
+            let relative = real.strip_prefix(root).unwrap_or(&real).to_owned();
+            empty.0.lock().unwrap_or_else(PoisonError::into_inner).insert(relative);
+        }
         if !is_lfs_pointer(&file) {
             return Ok(file);
         }
         Err(io::Error::other(match self {
-            Self::Checkout(_) => "it is a Git LFS file, which a source does not fetch; commit it without LFS",
+            Self::Checkout(..) => {
+                "it is a Git LFS file, which a source does not fetch; commit it without LFS"
+            }
             Self::Local(_) => "it is only a Git LFS pointer; run git lfs pull",
         }))
     }
@@ -97,7 +124,7 @@ impl Origin {
     }
 
     fn is_rejected(&self, path: &Path) -> bool {
-        matches!(self, Self::Checkout(_)) && self.check_fetched(path).is_err()
+        matches!(self, Self::Checkout(..)) && self.check_fetched(path).is_err()
     }
 
     /// Like `exists`, but false for a directory.
@@ -122,7 +149,7 @@ impl Origin {
     /// Formats a path for messages and requests.
     pub(crate) fn display_path(&self, path: &Path) -> String {
         match self {
-            Self::Checkout(root) => path.strip_prefix(root).unwrap_or(path).display().to_string(),
+            Self::Checkout(root, _) => path.strip_prefix(root).unwrap_or(path).display().to_string(),
             Self::Local(_) => path.display().to_string(),
         }
     }
@@ -131,7 +158,7 @@ impl Origin {
     pub(crate) fn permissions(&self, meta: &Metadata) -> (u32, u32, u32) {
         match self {
             Self::Local(_) => (meta.mode(), meta.uid(), meta.gid()),
-            Self::Checkout(_) => (if meta.mode() & 0o100 == 0 { 0o644 } else { 0o755 }, 0, 0),
+            Self::Checkout(..) => (if meta.mode() & 0o100 == 0 { 0o644 } else { 0o755 }, 0, 0),
         }
     }
 

@@ -88,7 +88,7 @@ impl Proposer<'_> {
         let settings = match self.origin {
             Origin::Local(_) => self.settings.build.over(&earlier.settings),
             // A source stores its own settings.
-            Origin::Checkout(_) => self.settings.build.over(&BuildSettings::default()),
+            Origin::Checkout(..) => self.settings.build.over(&BuildSettings::default()),
         };
         let mut warnings = Vec::new();
         let mut record = self.find(settings, earlier, &mut warnings)?;
@@ -171,7 +171,7 @@ impl Proposer<'_> {
     /// A source's path can be a package of a workspace, whose root the build needs.
     fn place(&self) -> Result<Place<'_>, Error> {
         let (root, base) = match self.origin {
-            Origin::Checkout(root) => {
+            Origin::Checkout(root, _) => {
                 (root.as_path(), names_of(self.start.strip_prefix(root).unwrap_or(self.start))?)
             }
             Origin::Local(_) => (self.start, Vec::new()),
@@ -253,7 +253,7 @@ impl Proposer<'_> {
     fn stopped(&self, stop: &Stop) -> Error {
         let flag = match stop {
             Stop::NothingRecognised => return self.nothing_to_deploy(),
-            Stop::NoDirectory { .. } if matches!(self.origin, Origin::Checkout(_)) => {
+            Stop::NoDirectory { .. } if matches!(self.origin, Origin::Checkout(..)) => {
                 return self.nothing_to_deploy();
             }
             Stop::NoDirectory { .. } | Stop::SeveralApps { .. } => "--path DIRECTORY",
@@ -265,7 +265,7 @@ impl Proposer<'_> {
             Origin::Local(_) => {
                 Error::new(Kind::Content, stop.to_string()).hint(format!("The flag is {flag}."))
             }
-            Origin::Checkout(_) => Error::new(Kind::Content, format!("{stop} (muster sources set {flag})")),
+            Origin::Checkout(..) => Error::new(Kind::Content, format!("{stop} (muster sources set {flag})")),
         }
     }
 
@@ -276,7 +276,7 @@ impl Proposer<'_> {
                 DEFAULT_FILE_NAMES[0]
             )
         };
-        if let Origin::Checkout(_) = self.origin {
+        if let Origin::Checkout(..) = self.origin {
             let missing = missing(&format!("/{}", self.origin.display_path(self.start)));
             return Error::new(
                 Kind::NotFound,

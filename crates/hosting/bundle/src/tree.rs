@@ -50,7 +50,7 @@ impl<'a> DirectoryTree<'a> {
     /// Follows links, unless they leave the root.
     fn resolve(&self, path: &Path) -> Option<PathBuf> {
         let path = self.root.join(path);
-        if let Origin::Checkout(_) = self.origin {
+        if let Origin::Checkout(..) = self.origin {
             self.origin.check(&path).ok()?;
         }
         path.canonicalize().ok().filter(|target| target.starts_with(&self.root))

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::path::Path;
 
-use host_proto::limits::{MAX_BLOB, MAX_UPLOAD};
+use host_proto::limits::MAX_UPLOAD;
 use hosting_api::uploads::Upload;
 use hosting_model::service::bind;
-use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
+use crate::blobs::Chunks;
 use crate::{Blobs, Error, Kind, Origin};
 
 /// Maximum number of files per mount source.
@@ -26,7 +26,6 @@ pub(crate) struct Packed {
     pub(crate) uploads: BTreeMap<String, Upload>,
     /// The files, links and excluded paths of each source, as far as they fit in a request.
     pub(crate) files: BTreeMap<String, Vec<String>>,
-    pub(crate) blobs: Blobs,
 }
 
 /// The user of a service that writes to a mount. On its developer's machine it owned the files, but Git keeps no owner.
@@ -73,6 +72,7 @@ pub(crate) fn pack(
     sources: &BTreeSet<String>,
     excluded: &[String],
     owners: &BTreeMap<String, Owner>,
+    blobs: &mut Blobs,
 ) -> Result<Packed, Error> {
     let excluded: Vec<String> = excluded.iter().map(|it| bind::subpath(it)).collect();
     let related = |path: &String| {
@@ -101,7 +101,7 @@ pub(crate) fn pack(
             excluded: &excluded,
             sources,
             owners,
-            archive: Builder::new(Vec::new()),
+            archive: Builder::new(Chunks::new(blobs)),
             upload: Upload::default(),
             files: Vec::new(),
         };
@@ -113,11 +113,7 @@ pub(crate) fn pack(
             continue;
         }
         packer.add(source, "root").map_err(failed)?;
-        for chunk in packer.archive.into_inner().map_err(failed)?.chunks(MAX_BLOB) {
-            let sha256 = hex::encode(Sha256::digest(chunk));
-            packer.upload.chunks.push(sha256.clone());
-            packed.blobs.insert(sha256, chunk.to_vec());
-        }
+        packer.upload.chunks = packer.archive.into_inner().map_err(failed)?.finish();
         packed.uploads.insert(source.clone(), packer.upload);
         listed += packer.files.iter().map(|it| it.len() + 3).sum::<usize>();
         packed.files.extend((listed <= MAX_LISTED_BYTES).then(|| (source.clone(), packer.files)));
@@ -131,7 +127,7 @@ struct Packer<'a> {
     excluded: &'a [String],
     sources: &'a BTreeSet<String>,
     owners: &'a BTreeMap<String, Owner>,
-    archive: Builder<Vec<u8>>,
+    archive: Builder<Chunks<'a>>,
     upload: Upload,
     files: Vec<String>,
 }
@@ -142,7 +138,7 @@ impl Packer<'_> {
     }
 
     /// Mounts can overlap, so a path has the same owner in every archive.
-    fn header(&self, relative: &str, meta: &Metadata, kind: EntryType, size: usize) -> Header {
+    fn header(&self, relative: &str, meta: &Metadata, kind: EntryType, size: u64) -> Header {
         let mut header = header(self.origin, meta, kind, size);
         let mut owners = self.owners.iter().rev();
         if let Some((_, owner)) = owners.find(|(source, _)| Path::new(relative).starts_with(source)) {
@@ -174,7 +170,7 @@ impl Packer<'_> {
         };
         let meta = meta.map_err(with_path)?;
         // Leaves room for this entry's headers and the end of the archive.
-        if self.archive.get_ref().len() as u64 + meta.len() + (16 << 10) > MAX_UPLOAD as u64
+        if self.archive.get_ref().total_bytes() + meta.len() + (16 << 10) > MAX_UPLOAD as u64
             || self.upload.files >= MAX_FILE_COUNT
         {
             return Err(io::Error::other(format!(
@@ -209,18 +205,12 @@ impl Packer<'_> {
                 fs::read_link(&path).map_err(with_path)?,
             )?;
         } else if meta.is_file() {
-            let mut content = Vec::new();
-            self.origin
-                .open_listed(&path)
-                .and_then(|mut it| it.read_to_end(&mut content))
-                .map_err(with_path)?;
-            self.upload.text_file = name == "root" && !content.is_empty() && !content.contains(&0);
-            self.upload.size_bytes += content.len() as u64;
-            self.archive.append_data(
-                &mut self.header(relative, &meta, EntryType::Regular, content.len()),
-                name,
-                content.as_slice(),
-            )?;
+            let file = self.origin.open_listed(&path).map_err(with_path)?;
+            let mut content = Content { rest: file.take(meta.len()), has_nul: false };
+            let mut header = self.header(relative, &meta, EntryType::Regular, meta.len());
+            self.archive.append_data(&mut header, name, &mut content).map_err(with_path)?;
+            self.upload.text_file = name == "root" && meta.len() > 0 && !content.has_nul;
+            self.upload.size_bytes += meta.len();
         } else {
             self.origin.warn(&format!("{relative} is a socket, FIFO or device and is not uploaded"));
             return Ok(());
@@ -228,6 +218,23 @@ impl Packer<'_> {
         self.record_file(name);
         self.upload.files += 1;
         Ok(())
+    }
+}
+
+/// The bytes of a file whose size is in the archive already.
+struct Content {
+    rest: io::Take<fs::File>,
+    has_nul: bool,
+}
+
+impl Read for Content {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.rest.read(buffer)?;
+        if length == 0 && !buffer.is_empty() && self.rest.limit() > 0 {
+            return Err(io::Error::other("it changed while it was read"));
+        }
+        self.has_nul = self.has_nul || buffer[..length].contains(&0);
+        Ok(length)
     }
 }
 
@@ -242,10 +249,10 @@ fn children(directory: &Path) -> io::Result<BTreeSet<String>> {
 }
 
 /// Owner and mode are kept, as a bind mount would show them. Times are not, so that equal content gives equal blobs.
-fn header(origin: &Origin, meta: &Metadata, kind: EntryType, size: usize) -> Header {
+fn header(origin: &Origin, meta: &Metadata, kind: EntryType, size: u64) -> Header {
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
-    header.set_size(size as u64);
+    header.set_size(size);
     let (mode, user, group) = origin.permissions(meta);
     header.set_mode(mode & 0o1777);
     header.set_uid(user.into());
@@ -268,6 +275,7 @@ mod tests {
             &sources.iter().map(|it| (*it).to_owned()).collect(),
             excluded,
             &BTreeMap::new(),
+            &mut Blobs::default(),
         )
         .map(|packed| packed.uploads)
     }

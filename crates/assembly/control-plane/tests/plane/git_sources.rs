@@ -2,6 +2,7 @@
 
 mod additions;
 mod control;
+mod fetches;
 mod forges;
 mod newest_commit;
 mod preview_isolation;
@@ -196,7 +197,7 @@ async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() 
     }
     assert_eq!(repository.fetches(), 1);
     sync(&api, &commit, "failed", "no eligible host").await;
-    assert_eq!(repository.fetches(), 2);
+    assert_eq!(repository.fetches(), 1);
     let commit = repository.commit(&[]);
     poll().await;
     assert_outcome(&api, &commit, "failed", "no eligible host").await;
@@ -205,7 +206,7 @@ async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() 
     poll().await;
     let synced = poll_until_some(async || (source().await["synced_commit"] == commit).then_some(()));
     within(TIMEOUT, "the deployment", synced).await;
-    assert_eq!(repository.fetches(), 3);
+    assert_eq!(repository.fetches(), 2);
     assert_eq!(std::fs::read_dir(dir.path().join("git-checkouts")).unwrap().count(), 0);
     server.stop().await;
 }

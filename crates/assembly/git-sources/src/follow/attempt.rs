@@ -131,12 +131,13 @@ impl SourceTask {
             Some(kept) => kept,
             None => {
                 let _permit = sources.shared.checkouts.acquire().await.map_err(temporary)?;
+                let cache = self.cache();
                 let checkout = match attempts.pin() {
                     Some(pin) => {
-                        git.check_out_exactly(&Tip { branch: pin.branch.clone(), ..tip.clone() }).await
+                        git.check_out_exactly(cache, &Tip { branch: pin.branch.clone(), ..tip.clone() }).await
                     }
-                    None if attempts.other_tip().is_some() => git.check_out_exactly(tip).await,
-                    None => git.check_out(tip).await,
+                    None if attempts.other_tip().is_some() => git.check_out_exactly(cache, tip).await,
+                    None => git.check_out(cache, tip).await,
                 };
                 Arc::new(checkout?)
             }

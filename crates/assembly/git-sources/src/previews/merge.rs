@@ -59,10 +59,10 @@ async fn plan(task: &SourceTask, commit: &str, parent: &StoredSource) -> Result<
     let git = task.git().map_err(temporary)?;
     let tip = git.head().await.map_err(temporary)?;
     let base = parent.branch();
-    match git.check_out_merged(&tip, base).await? {
+    match git.check_out_merged(task.merge_cache(), &tip, base).await? {
         Some(checkout) if checkout.commit != commit => Err(SyncError::Outdated),
         Some(checkout) => {
-            let planned = project::plan_for(&task.api, parent, Arc::new(checkout)).await;
+            let planned = project::plan_for(task, parent, Arc::new(checkout)).await;
             planned.map_err(|error| SyncError::Permanent(error.to_string()))
         }
         None => Ok(vec![format!(

@@ -21,7 +21,7 @@ impl ProjectReader<'_> {
         let read = mounts().filter_map(|mount| mount.bind_subpath()).filter(|path| !is_written(path));
         let mut missing: BTreeSet<_> = read.map(bind::relative_path).collect();
         missing
-            .retain(|path| matches!(origin, Origin::Checkout(_)) && !origin.exists(&self.texts.path(path)));
+            .retain(|path| matches!(origin, Origin::Checkout(..)) && !origin.exists(&self.texts.path(path)));
         let describe = |path| {
             format!(
                 "{path} is not in the repository, so it is mounted as an empty directory unless the host has it; commit \
@@ -34,7 +34,7 @@ impl ProjectReader<'_> {
     pub(super) fn owners(&self, services: &[compose::Service]) -> BTreeMap<String, Owner> {
         let mut owners = BTreeMap::new();
         let origin = self.texts.origin;
-        for service in services.iter().filter(|_| matches!(origin, Origin::Checkout(_))) {
+        for service in services.iter().filter(|_| matches!(origin, Origin::Checkout(..))) {
             let container = &service.spec.container;
             let user = container.user.clone();
             let user =

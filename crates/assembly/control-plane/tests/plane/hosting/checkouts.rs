@@ -25,7 +25,7 @@ fn paths_and_links_cannot_escape_checkout_and_modes_ignore_umask() {
     symlink("../../outside", app.join("relative")).unwrap();
     symlink("../shared", app.join("inside")).unwrap();
     symlink("../relative/file", app.join("ignoring/.dockerignore")).unwrap();
-    let (origin, options) = (Origin::Checkout(root.clone()), Options::default());
+    let (origin, options) = (Origin::checkout(root.clone()), Options::default());
     let pack = |service: &str, top: &str| {
         fs::write(app.join("compose.yaml"), format!("name: app\nservices: {{web: {{{service}}}}}\n{top}"))
             .unwrap();
@@ -59,7 +59,7 @@ fn paths_and_links_cannot_escape_checkout_and_modes_ignore_umask() {
     let (request, blobs) = inside();
     assert_eq!(request.uploads["./inside"].files, 1);
     fs::set_permissions(root.join("shared/file"), fs::Permissions::from_mode(0o600)).unwrap();
-    assert_eq!(inside().1, blobs);
+    assert_eq!(inside().1.hashes(), blobs.hashes());
     symlink("relative/file", app.join(".env")).unwrap();
     assert_rejected("image: a", "");
 }
@@ -83,7 +83,7 @@ fn lfs_pointers_and_submodules_are_refused_where_they_are_used_and_nowhere_else(
     }
     symlink("vendor/theme", root.join("link")).unwrap();
     let options = Options::default();
-    for origin in [Origin::Checkout(root.clone()), Origin::Local(|_| {})] {
+    for origin in [Origin::checkout(root.clone()), Origin::Local(|_| {})] {
         let error = |service: &str, top: &str, ignored: &str| {
             fs::write(
                 root.join("compose.yaml"),
@@ -132,7 +132,7 @@ fn a_project_variable_enables_the_profiles_of_a_checkout() {
     let root = dir.path().canonicalize().unwrap();
     fs::write(root.join("compose.yaml"), "name: app\nservices: {web: {image: web, profiles: [web]}}")
         .unwrap();
-    let (origin, options) = (Origin::Checkout(root.clone()), Options::default());
+    let (origin, options) = (Origin::checkout(root.clone()), Options::default());
     let stored = [("COMPOSE_PROFILES".to_owned(), "web".to_owned())].into();
     let sources = Project::open(&origin, &root, &options).unwrap().read(stored).unwrap();
     assert_eq!(sources.pack(&origin, &options, &[]).unwrap().0.profiles, ["web"]);
@@ -145,7 +145,7 @@ fn a_directory_from_git_belongs_to_the_user_who_writes_to_it() {
     fs::create_dir(root.join("storage")).unwrap();
     fs::write(root.join("storage/.gitkeep"), "").unwrap();
     fs::write(root.join("Dockerfile"), "FROM node\nUSER node").unwrap();
-    let (origin, options) = (Origin::Checkout(root.clone()), Options::default());
+    let (origin, options) = (Origin::checkout(root.clone()), Options::default());
     for (service, expected) in [
         ("image: a, user: '33:44', volumes: ['./storage:/a']", (33, 44, 0o755)),
         ("build: ., volumes: ['./storage:/a']", (1000, 1000, 0o777)),
@@ -154,8 +154,9 @@ fn a_directory_from_git_belongs_to_the_user_who_writes_to_it() {
     ] {
         fs::write(root.join("compose.yaml"), format!("name: app\nservices: {{web: {{{service}}}}}")).unwrap();
         let sources = Project::open(&origin, &root, &options).unwrap().read(BTreeMap::new()).unwrap();
-        let (request, blobs) = sources.pack(&origin, &options, &[]).unwrap();
-        let mut archive = tar::Archive::new(&blobs[&request.uploads["./storage"].chunks[0]][..]);
+        let (request, mut blobs) = sources.pack(&origin, &options, &[]).unwrap();
+        let content = blobs.take(&request.uploads["./storage"].chunks[0]).unwrap();
+        let mut archive = tar::Archive::new(content.as_slice());
         let header = archive.entries().unwrap().next().unwrap().unwrap().header().clone();
         assert_eq!(
             (header.uid().unwrap(), header.gid().unwrap(), header.mode().unwrap()),
@@ -173,7 +174,7 @@ fn an_added_volume_needs_no_chown_because_its_host_gives_it_to_the_apps_user() {
     let options = Options { app, project: Some("app".to_owned()), ..Options::default() };
     for lines in ["USER node", "COPY --chown=node . .\nUSER node", ""] {
         fs::write(root.join("Dockerfile"), format!("FROM node\nEXPOSE 3000\n{lines}")).unwrap();
-        let origin = Origin::Checkout(root.clone());
+        let origin = Origin::checkout(root.clone());
         let sources = Project::open(&origin, &root, &options).unwrap().read(BTreeMap::new()).unwrap();
         assert!(!sources.warnings.concat().contains("chown"), "{lines}");
     }

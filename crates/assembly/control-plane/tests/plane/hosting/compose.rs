@@ -70,7 +70,9 @@ async fn changing_one_file_of_a_large_bind_mount_stores_little_more_than_that_fi
     let push = async |copy: &str| {
         let (origin, options) = (bundle::Origin::Local(|_| {}), bundle::Options::default());
         let sources = bundle::Project::open(&origin, project.path(), &options).unwrap().read(BTreeMap::new());
-        let (request, blobs) = sources.unwrap().pack(&origin, &options, &[]).unwrap();
+        let (request, mut packed) = sources.unwrap().pack(&origin, &options, &[]).unwrap();
+        let blobs: BTreeMap<String, Vec<u8>> =
+            packed.hashes().into_iter().map(|hash| (hash.clone(), packed.take(&hash).unwrap())).collect();
         for (hash, content) in &blobs {
             admin.put_blob(hash, content.clone()).await.unwrap();
         }

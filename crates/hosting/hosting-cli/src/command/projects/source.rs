@@ -8,6 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bundle::Blobs;
 use cli_base::args::{ConfirmFlags, Global};
 use cli_base::failure::{Failure, Kind};
 use cli_base::input;
@@ -152,7 +153,7 @@ pub(crate) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<
 
     request.force = args.force;
     request.allow_host_access = args.allow_host_access;
-    let (client, request) = (client(&args.connection, global)?, (request, BTreeMap::new()));
+    let (client, request) = (client(&args.connection, global)?, (request, Blobs::default()));
     if args.rehearse {
         return rehearse(&client, project, request, &args.wait_args, args.output.format).await;
     }
@@ -187,7 +188,7 @@ pub(super) async fn add(args: ProjectsAdd, global: &Global) -> Result<(), Failur
     plan_and_deploy(
         &client,
         project,
-        (request, BTreeMap::new()),
+        (request, Blobs::default()),
         confirmation,
         &args.wait_args,
         args.output.format,
