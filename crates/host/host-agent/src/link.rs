@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 pub(crate) use hello::Machine;
 use host_drivers::docker::Engine;
+use host_drivers::docker::logs::LogArchive;
 use host_proto::agent::{self, Event, Input, OfflineCause, Output, TokenChoice};
 use host_proto::id::ReplicaId;
+use host_proto::log_stream::LogsOpen;
 use host_proto::message::{HelloAck, HostLogLevel, HostLogSource, Intervals, ToAgent};
 use host_proto::stream::{Mux, Reset, Side, Stream};
 use host_proto::{Frame, Secret};
@@ -179,6 +181,7 @@ impl Link {
                     let (id, target) = (open.stream_id, self.target(&open.replica_id));
                     self.serve_stream(id, |stream| streams::tunnel(stream, target, open));
                 }
+                ToAgent::LogsOpen(open) => self.serve_logs(open),
                 ToAgent::Upgrade(upgrade) if self.deps.edge.is_some() => {
                     tokio::spawn(follow_upgrade(
                         self.deps.upgrader.clone(),
@@ -330,6 +333,15 @@ impl Link {
             desired,
             self.deps.snapshot.borrow().replicas.as_deref().unwrap_or_default(),
         )
+    }
+
+    fn serve_logs(&self, open: LogsOpen) {
+        let engine = self.deps.engine.borrow().clone();
+        let snapshot = self.deps.snapshot.borrow();
+        let archive = LogArchive::new(self.deps.options.log_archive());
+        self.serve_stream(open.stream_id, |stream| {
+            crate::logs::stream::serve(stream, engine, &snapshot, archive, open)
+        });
     }
 
     fn serve_stream<F: Future<Output = ()> + Send + 'static>(

@@ -1,6 +1,7 @@
 //! Serves the server's requests for replica logs (REQ-3). A query is answered once; a subscription lasts until it is
 //! cancelled, its replicas are removed or the connection ends. Reading logs never blocks a container (R81).
 
+pub(crate) mod stream;
 mod subscription;
 
 use std::collections::HashMap;
@@ -26,6 +27,8 @@ use subscription::Subscription;
 
 /// Maximum batch size in bytes, small enough not to delay pings.
 const MAX_BATCH_BYTES: usize = 64 * 1024;
+
+const NO_ENGINE: &str = "the container engine is not responding";
 
 const PRUNE_INTERVAL: Duration = Duration::from_hours(1);
 
@@ -188,31 +191,37 @@ pub(crate) fn container_of(snapshot: &Snapshot, replica: &ReplicaId) -> Option<S
     replicas.iter().find(|report| report.replica_id == *replica)?.container_id.clone()
 }
 
+/// The containers of those replicas that have one, or `None` before the engine has listed them.
+fn containers_of(snapshot: &Snapshot, replicas: &[ReplicaId]) -> Option<Vec<(ReplicaId, String)>> {
+    snapshot.replicas.as_ref()?;
+    Some(replicas.iter().filter_map(|id| Some((id.clone(), container_of(snapshot, id)?))).collect())
+}
+
 async fn run_query(deps: LogsDeps, archive: LogArchive, reply_to: Option<String>, mut query: LogsQuery) {
     query.limit = query.limit.clamp(1, MAX_LOG_QUERY_LINES);
     let mut lines = Vec::new();
     let (mut reasons, mut containers) = (Vec::new(), Vec::new());
-    let (engine, mut missing) = (deps.engine.borrow().clone(), Vec::new());
-    for replica in &query.replica_ids {
-        let container = container_of(&deps.snapshot.borrow(), replica);
-        let (Some(engine), Some(container)) = (&engine, container) else {
-            missing.push(replica);
-            continue;
-        };
-        match engine.read_logs(replica, &container, &query).await {
-            Ok(read) => {
-                lines.extend(read.lines);
-                reasons.extend(read.truncated);
-                containers.push(container);
+    let engine = deps.engine.borrow().clone();
+    let existing = containers_of(&deps.snapshot.borrow(), &query.replica_ids);
+    if let Some((engine, existing)) = engine.zip(existing) {
+        for (replica, container) in existing {
+            match engine.read_logs(&replica, &container, &query).await {
+                // A container that was just removed has its lines in the archive.
+                Ok(read) if read.lines.is_empty() => {}
+                Ok(read) => {
+                    lines.extend(read.lines);
+                    reasons.extend(read.truncated);
+                    containers.push(container);
+                }
+                Err(error) => reasons.push(error.text),
             }
-            Err(error) => reasons.push(error.text),
         }
+    } else {
+        reasons.push(NO_ENGINE.to_owned());
     }
     let archive_query = query.clone();
     let archived = tokio::task::spawn_blocking(move || archive.read(&archive_query, &containers)).await;
     lines.extend(archived.unwrap_or_default());
-    missing.retain(|replica| lines.iter().all(|it| it.replica_id != **replica));
-    reasons.extend(missing.first().map(|replica| format!("{replica} has no container on this host")));
     limit(&mut lines, &query);
     let reason = (!reasons.is_empty()).then(|| reasons.join("; "));
     let batches = batches(lines);

@@ -22,6 +22,7 @@ pub mod inventory;
 pub mod join;
 pub mod limits;
 mod liveness;
+pub mod log_stream;
 pub mod maintenance;
 pub mod mesh;
 pub mod message;

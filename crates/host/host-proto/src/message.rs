@@ -32,6 +32,7 @@ use crate::delta::StateDelta;
 use crate::desired::DesiredState;
 use crate::frame::{Body, FieldError};
 use crate::image_check::{ImageCheck, ImageChecked};
+use crate::log_stream::LogsOpen;
 use crate::maintenance::{Maintenance, MaintenanceStatus};
 use crate::records::{RecordsRequest, RecordsResult};
 use crate::stream::{ExecOpen, TcpOpen};
@@ -165,6 +166,8 @@ messages! {
         LogsQuery(LogsQuery) = "logs_query",
         /// Cancel a log query.
         LogsCancel(LogsCancel) = "logs_cancel",
+        /// Read replica logs on a stream.
+        LogsOpen(LogsOpen) = "logs_open",
         /// Follow replica logs (REQ-3).
         LogsSubscribe(LogsSubscribe) = "logs_subscribe",
         /// Acknowledge log batches.

@@ -276,9 +276,10 @@ impl Edge for ServerEdge {
             ToAgent::Upgrade(it) => self.upgrade(it),
             // The close reason says what these would.
             ToAgent::Goodbye(_) | ToAgent::Error(_) | ToAgent::HostRemoved(_) => {}
-            // The format has no flow control for logs, and the host announces no feature that needs the last three.
+            // The format has no flow control for logs, and the host announces no feature that needs the last five.
             ToAgent::Pong(_) | ToAgent::LogsAck(_) | ToAgent::LogsCancel(_) => {}
             ToAgent::ImageCheck(_)
+            | ToAgent::LogsOpen(_)
             | ToAgent::VolumeCheck(_)
             | ToAgent::RecordsRequest(_)
             | ToAgent::StateDelta(_) => {}

@@ -296,6 +296,18 @@ pub struct LogLine {
 pub struct Logs {
     /// In chronological order.
     pub items: Vec<LogLine>,
-    /// Hosts that could not be queried, with the reason.
+    /// Why lines are missing, or why there are none.
     pub missing: Vec<String>,
+    /// Whether lines that may exist could not be read.
+    #[serde(default)]
+    pub incomplete: bool,
+}
+
+/// The last object of `GET /projects/{project}/logs`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LogsEnd {
+    /// Why lines are missing, or why there are none.
+    pub missing: Vec<String>,
+    /// Whether lines that may exist could not be read.
+    pub incomplete: bool,
 }

@@ -116,7 +116,7 @@ impl LastSeen {
 pub enum LinkCommand {
     /// Sends a request. Responses go to the sender until its receiver is dropped.
     Request(Box<Frame<ToAgent>>, Option<mpsc::Sender<ToServer>>),
-    /// Sends an `exec_open` or `tcp_open` message with the ID of a new stream.
+    /// Sends an `exec_open`, `tcp_open` or `logs_open` message with the ID of a new stream.
     OpenStream(Box<ToAgent>, oneshot::Sender<Result<Stream, Reset>>),
     /// Checks whether the connection is alive.
     Ping(oneshot::Sender<bool>),

@@ -52,6 +52,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(project_source::parse_variables))
         .routes(routes!(project_source::variables, project_source::change_variables))
         .routes(routes!(service_logs::show))
+        .routes(routes!(service_logs::read))
         .routes(routes!(project_files::list))
         .routes(routes!(project_files::set, project_files::remove))
         .routes(routes!(project_files::registries, project_files::set_registry))

@@ -288,6 +288,7 @@ fn hosting() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("POST", "/services/{project}/{service}/stop", Operator, none.clone()),
         ("POST", "/services/{project}/{service}/start", Operator, none.clone()),
         ("GET", "/services/{project}/{service}/logs", Viewer, none.clone()),
+        ("GET", "/projects/{project}/logs", Viewer, none.clone()),
         ("GET", "/projects/{project}/secrets", Viewer, none.clone()),
         ("PUT", "/projects/{project}/secrets/{name}", Operator, json!({ "content": "YQ==" })),
         ("DELETE", "/projects/{project}/secrets/{name}", Operator, none.clone()),

@@ -31,6 +31,7 @@ const FEATURES: &[&str] = &[
     host_proto::desired::SERVICE_ADDRESSES,
     host_proto::probe::FEATURE,
     host_proto::task::EXEC_JOBS,
+    host_proto::log_stream::FEATURE,
     host_proto::message::LOG_ARCHIVE,
     host_proto::message::LOG_IGNORE_CASE,
     host_proto::mesh::MESH_INGRESS,

@@ -4,6 +4,7 @@
 mod archive;
 mod follow;
 mod frame;
+mod scan;
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -22,9 +23,10 @@ use host_proto::id::ReplicaId;
 use host_proto::limits::MAX_LOG_QUERY_LINES;
 use host_proto::message::{Direction, LogLine, LogStream, LogsQuery};
 use reconcile::StepError;
+pub use scan::LogScan;
 
 use super::Engine;
-use super::errors::{classify, retryable};
+use super::errors::{classify, retryable, status_of};
 
 /// Timeout for a query. A filter may have to read the whole log.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -106,8 +108,14 @@ impl Engine {
         let tail = if use_tail { buffer.limit.to_string() } else { "all".to_owned() };
         let mut frames = self.frames(container, &filter, false, query.since_us, &tail);
         while let Some(frame) = frames.next().await {
+            if frame.as_ref().is_err_and(has_no_log) {
+                break;
+            }
             for line in frame::lines(id, frame.map_err(|error| classify("logs", error))?) {
-                if is_in_period(query, &line) && filter.matches(&line) && !buffer.push(line) {
+                if is_in_period(query.since_us, query.until_us, &line)
+                    && filter.matches(&line)
+                    && !buffer.push(line)
+                {
                     return Ok(buffer.into_result());
                 }
             }
@@ -155,9 +163,13 @@ impl Engine {
     }
 }
 
-fn is_in_period(query: &LogsQuery, line: &LogLine) -> bool {
-    query.since_us.is_none_or(|since| line.ts_us >= since)
-        && query.until_us.is_none_or(|until| line.ts_us <= until)
+/// Whether the container is removed or being removed, or has a logging driver that keeps nothing.
+fn has_no_log(error: &Error) -> bool {
+    matches!(status_of(error), Some(404 | 409 | 501))
+}
+
+fn is_in_period(since_us: Option<u64>, until_us: Option<u64>, line: &LogLine) -> bool {
+    since_us.is_none_or(|since| line.ts_us >= since) && until_us.is_none_or(|until| line.ts_us <= until)
 }
 
 /// Collects the lines of a query within its limits.

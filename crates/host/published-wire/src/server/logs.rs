@@ -82,9 +82,10 @@ impl ServerEdge {
         let Some(query) = position.and_then(|it| queries.remove(it)) else { return };
         let mut all = select(result.lines, &query.replica_ids, query.contains.as_deref());
         all.drain(..all.len().saturating_sub(query.limit as usize));
+        let is_short = result.truncated && all.len() < query.limit as usize;
         for seq in 0.. {
-            let (query_id, lines, eof, truncated_reason) =
-                (query.query_id.clone(), batch(&mut all), all.is_empty(), None);
+            let (query_id, lines, eof) = (query.query_id.clone(), batch(&mut all), all.is_empty());
+            let truncated_reason = (eof && is_short).then(|| "its result was truncated".to_owned());
             self.channel.notify(ToServer::LogsResult(LogsResult {
                 query_id,
                 seq,

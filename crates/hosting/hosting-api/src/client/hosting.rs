@@ -19,8 +19,8 @@ use crate::services::image_updates::ImageUpdateList;
 use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList, StoredChoices};
 use crate::services::telemetry::{AppTelemetry, SetAppTelemetry};
 use crate::services::{
-    Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
-    SecretList, Service, ServiceList, SetRegistry,
+    Deploy, Deployment, DeploymentList, LogLine, Logs, LogsEnd, Plan, Project, ProjectList, RegistryList,
+    ReleaseList, SecretList, Service, ServiceList, SetRegistry,
 };
 
 /// Idle timeout for log streams: more than three of the server's 15-second keep-alive intervals.
@@ -60,38 +60,77 @@ pub enum LogEvent {
     },
 }
 
+/// A response body of JSON lines.
+#[derive(Debug)]
+struct JsonLines {
+    response: reqwest::Response,
+    buffer: Vec<u8>,
+}
+
+impl JsonLines {
+    /// Waits for complete lines. Empty ones are keep-alives. Returns `None` if the body ends, breaks or times out.
+    async fn next(&mut self) -> Option<String> {
+        while self.buffer.len() <= MAX_LINE_BYTES {
+            let chunk = tokio::time::timeout(IDLE_TIMEOUT, self.response.chunk()).await.ok()?.ok()??;
+            self.buffer.extend_from_slice(&chunk);
+            if let Some(end) = self.buffer.iter().rposition(|byte| *byte == b'\n') {
+                let rest = self.buffer.split_off(end + 1);
+                return String::from_utf8(std::mem::replace(&mut self.buffer, rest)).ok();
+            }
+        }
+        None
+    }
+}
+
 /// A live stream of log lines.
 #[derive(Debug)]
 pub struct LogStream {
-    response: reqwest::Response,
-    buffer: Vec<u8>,
+    body: JsonLines,
     ready: VecDeque<LogEvent>,
 }
 
 impl LogStream {
     /// Waits for the next event. Returns `None` if the stream ends or times out.
     pub async fn next(&mut self) -> Option<LogEvent> {
-        loop {
-            if let Some(event) = self.ready.pop_front() {
-                return Some(event);
-            }
-            let chunk = tokio::time::timeout(IDLE_TIMEOUT, self.response.chunk()).await.ok()?.ok()??;
-            self.push_chunk(&chunk);
-            if self.buffer.len() > MAX_LINE_BYTES {
-                return None;
+        while self.ready.is_empty() {
+            let text = self.body.next().await?;
+            self.ready.extend(text.lines().filter_map(|line| serde_json::from_str::<LogEvent>(line).ok()));
+        }
+        self.ready.pop_front()
+    }
+}
+
+/// A stream of past log lines.
+#[derive(Debug)]
+pub struct PastLogs {
+    body: JsonLines,
+    end: Option<LogsEnd>,
+}
+
+impl PastLogs {
+    /// Waits for the next lines. Returns `None` at the end, where [`Self::into_end`] tells whether they were all.
+    pub async fn next_batch(&mut self) -> Option<Vec<LogLine>> {
+        let mut lines = Vec::new();
+        while lines.is_empty() && self.end.is_none() {
+            let text = self.body.next().await?;
+            for object in text.lines().filter(|line| !line.is_empty()) {
+                let Ok(line) = serde_json::from_str::<LogLine>(object) else {
+                    self.end = Some(serde_json::from_str(object).unwrap_or_else(|_| cut_off()));
+                    break;
+                };
+                lines.push(line);
             }
         }
+        (!lines.is_empty()).then_some(lines)
     }
 
-    /// Parses the complete lines received so far. Empty lines are keep-alives.
-    fn push_chunk(&mut self, chunk: &[u8]) {
-        self.buffer.extend_from_slice(chunk);
-        let Some(end) = self.buffer.iter().rposition(|byte| *byte == b'\n') else { return };
-        let rest = self.buffer.split_off(end + 1);
-        let complete = std::mem::replace(&mut self.buffer, rest);
-        let lines = complete.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        self.ready.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
+    pub fn into_end(self) -> LogsEnd {
+        self.end.unwrap_or_else(cut_off)
     }
+}
+
+fn cut_off() -> LogsEnd {
+    LogsEnd { missing: vec!["the server's response was cut off".to_owned()], incomplete: true }
 }
 
 pub(super) fn host_path(host: &str) -> String {
@@ -300,6 +339,22 @@ impl Client {
         self.get(&log_path(project, service, query, None)).await
     }
 
+    /// `GET /projects/{project}/logs`: streams all past lines, or with `tail` at least that many last ones of each
+    /// service. The query's `limit` does not apply.
+    pub async fn read_logs(
+        &self,
+        project: &str,
+        service: Option<&str>,
+        tail: Option<u32>,
+        query: &LogQuery,
+    ) -> Result<PastLogs, ClientError> {
+        let mut parameters = log_filters(query);
+        parameters.push(("service", service.map(str::to_owned)));
+        parameters.push(("tail", tail.map(|count| count.to_string())));
+        let body = self.json_lines(&with_query(&(project_path(project) + "/logs"), &parameters)).await?;
+        Ok(PastLogs { body, end: None })
+    }
+
     /// `GET /services/{project}/{service}/logs` with `follow`: returns the most recent lines, then streams new ones.
     pub async fn follow_logs(
         &self,
@@ -307,13 +362,17 @@ impl Client {
         service: &str,
         query: &LogQuery,
     ) -> Result<LogStream, ClientError> {
-        let path = log_path(project, service, query, Some("true".to_owned()));
-        let request = self.request(Method::GET, &path).header("accept", "application/x-ndjson");
+        let body = self.json_lines(&log_path(project, service, query, Some("true".to_owned()))).await?;
+        Ok(LogStream { body, ready: VecDeque::new() })
+    }
+
+    async fn json_lines(&self, path: &str) -> Result<JsonLines, ClientError> {
+        let request = self.request(Method::GET, path).header("accept", "application/x-ndjson");
         // Only the response headers have a deadline; the body may stream indefinitely.
-        let result = tokio::time::timeout(IDLE_TIMEOUT, self.execute(&path, request)).await;
-        let timed_out = || self.unexpected(&path, "timed out".to_owned());
+        let result = tokio::time::timeout(IDLE_TIMEOUT, self.execute(path, request)).await;
+        let timed_out = || self.unexpected(path, "timed out".to_owned());
         let response = result.map_err(|_| timed_out())??;
-        Ok(LogStream { response, buffer: Vec::new(), ready: VecDeque::new() })
+        Ok(JsonLines { response, buffer: Vec::new() })
     }
 
     /// `GET /projects/{project}/secrets`.
@@ -351,18 +410,22 @@ impl Client {
     }
 }
 
-fn log_path(project: &str, service: &str, query: &LogQuery, follow: Option<String>) -> String {
-    let LogQuery { replica, limit, since, until, contains, release, deployment } = query.clone();
+fn log_filters(query: &LogQuery) -> Vec<(&'static str, Option<String>)> {
+    let LogQuery { replica, limit: _, since, until, contains, release, deployment } = query.clone();
     let number = |number: Option<u32>| number.map(|number| number.to_string());
-    let parameters = [
+    vec![
         ("replica", number(replica)),
-        ("limit", number(limit)),
         ("since", since),
         ("until", until),
         ("contains", contains),
         ("release", number(release)),
         ("deployment", deployment),
-        ("follow", follow),
-    ];
+    ]
+}
+
+fn log_path(project: &str, service: &str, query: &LogQuery, follow: Option<String>) -> String {
+    let mut parameters = log_filters(query);
+    parameters.push(("limit", query.limit.map(|limit| limit.to_string())));
+    parameters.push(("follow", follow));
     with_query(&(service_path(project, service) + "/logs"), &parameters)
 }

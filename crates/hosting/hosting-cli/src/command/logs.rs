@@ -2,6 +2,7 @@
 
 mod follow;
 mod line;
+mod past;
 
 use std::collections::BTreeSet;
 
@@ -14,17 +15,15 @@ use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
 use hosting_api::Client;
 use hosting_api::client::hosting::LogQuery;
-use hosting_api::services::{Logs, Service};
+use hosting_api::services::Service;
 
 use self::line::Printer;
 use super::target::{self, Target};
 use crate::args::services::LogsArgs;
 use crate::client;
 
-/// The most lines that one request returns.
-const PAGE: u32 = 500;
-/// The most lines of one service that are shown.
-const MAX_LINES: u32 = 1_000_000;
+/// The highest `limit` of a request for a service's last lines.
+const MAX_QUERY_LINES: u32 = 500;
 
 /// The requested logs: a project, and optionally one of its services.
 struct LogTarget<'a> {
@@ -48,18 +47,22 @@ pub fn logs(args: &LogsArgs, global: &Global) -> Result<(), Failure> {
         let client = client(&args.connection, global)?;
         let target = parse_target(args, target::resolve(&client, args.what.as_deref()).await?)?;
         let mut printer = Printer::new(args.output.format, args.timestamps);
-        if args.follow && args.tail > Some(PAGE) {
-            output::warning(&format!("--follow starts with at most {PAGE} lines of each replica"));
+        if args.follow && args.tail > Some(MAX_QUERY_LINES) {
+            output::warning(&format!("--follow starts with at most {MAX_QUERY_LINES} lines of each replica"));
         }
-        match args.follow {
-            true => follow::follow(&client, target, line_count(args), &mut printer).await,
-            false => print_tail(&client, &target, line_count(args), &mut printer).await,
+        match line_count(args) {
+            count if args.follow => {
+                follow::follow(&client, target, count.unwrap_or(MAX_QUERY_LINES), &mut printer).await
+            }
+            Some(count) => past::print_tail(&client, &target, count, &mut printer).await,
+            None => past::print_all(&client, &target, &mut printer).await,
         }
     })
 }
 
-fn line_count(args: &LogsArgs) -> u32 {
-    args.tail.unwrap_or(if args.since.is_some() { MAX_LINES } else { 100 })
+/// The number of last lines to show of each service, or `None` for all.
+fn line_count(args: &LogsArgs) -> Option<u32> {
+    args.tail.or(args.since.is_none().then_some(100))
 }
 
 fn parse_target<'a>(
@@ -68,7 +71,7 @@ fn parse_target<'a>(
 ) -> Result<LogTarget<'a>, Failure> {
     let now = std::time::SystemTime::now();
     let since = args.since.as_deref().map(|text| parse_time("since", text, now)).transpose()?;
-    let limit = Some(line_count(args).clamp(1, PAGE));
+    let limit = Some(line_count(args).unwrap_or(MAX_QUERY_LINES).clamp(1, MAX_QUERY_LINES));
     Ok(LogTarget {
         project,
         service,
@@ -81,76 +84,6 @@ fn parse_target<'a>(
             release: args.release,
             deployment: args.deployment.map(|it| it.to_string()),
         },
-    })
-}
-
-/// Prints the most recent lines of all services, in time order.
-async fn print_tail(
-    client: &Client,
-    target: &LogTarget<'_>,
-    tail: u32,
-    printer: &mut Printer,
-) -> Result<(), Failure> {
-    let mut all = Logs { items: Vec::new(), missing: Vec::new() };
-    // Hosts keep the logs of services that no longer exist.
-    let names = match (target.service, &target.query.deployment) {
-        (Some(name), _) => vec![name.to_owned()],
-        (None, Some(id)) => client.deployment(id).await?.services.into_iter().map(|it| it.name).collect(),
-        (None, None) => target.services(client).await?.into_iter().map(|it| it.name).collect(),
-    };
-    for name in names {
-        let found = read_back(client, target, &name, tail).await?;
-        let missing =
-            found.missing.into_iter().filter(|text| !all.missing.contains(text)).collect::<Vec<_>>();
-        all.missing.extend(missing);
-        all.items.extend(found.items);
-    }
-    if all.items.is_empty() && target.query.replica.is_some() {
-        ensure_replica_exists(target, &target.services(client).await?)?;
-    }
-    all.items.sort_by(|one, other| one.at.cmp(&other.at));
-    all.missing.iter().for_each(|text| output::warning(&sanitize(text)));
-    printer.print_all(&all)
-}
-
-/// Reads a service's last lines, a page at a time. Pages overlap by the lines of one instant.
-async fn read_back(
-    client: &Client,
-    target: &LogTarget<'_>,
-    service: &str,
-    count: u32,
-) -> Result<Logs, ClientError> {
-    let mut query = target.query.clone();
-    let Logs { items: mut page, mut missing } = client.logs(target.project, service, &query).await?;
-    let mut newest_first = Vec::new();
-    while page.len() >= PAGE as usize && newest_first.len() + page.len() < count as usize {
-        let oldest = page[0].at.clone();
-        if query.until.replace(oldest.clone()).as_ref() == Some(&oldest) {
-            missing.push(format!(
-                "{service} has more than {PAGE} lines at {oldest}, so earlier ones are missing"
-            ));
-            break;
-        }
-        let earlier = match client.logs(target.project, service, &query).await {
-            Ok(earlier) => earlier,
-            Err(error) => {
-                missing.push(format!("the lines of {service} before {oldest} are missing: {error}"));
-                break;
-            }
-        };
-        newest_first.extend(page.into_iter().rev().take_while(|it| it.at != oldest));
-        missing.extend(earlier.missing);
-        page = earlier.items;
-    }
-    newest_first.extend(page.into_iter().rev());
-    newest_first.truncate(count as usize);
-    missing.extend(
-        (newest_first.len() == MAX_LINES as usize)
-            .then(|| format!("only the last {MAX_LINES} lines of {service} are shown")),
-    );
-    Ok(Logs {
-        items: newest_first.into_iter().rev().collect(),
-        missing: BTreeSet::from_iter(missing).into_iter().collect(),
     })
 }
 

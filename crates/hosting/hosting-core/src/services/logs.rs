@@ -1,28 +1,26 @@
 //! Streams replica logs from hosts to API clients (REQ-3). The server stores nothing; logs stay on the hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod read;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use host_proto::id::{HostId, QueryId, ReplicaId, SubscriptionId};
-use host_proto::message::{
-    Direction, LogLine, LogStream, LogsAck, LogsQuery, LogsSubscribe, LogsUnsubscribe, ToAgent,
-};
+use host_proto::id::{HostId, ReplicaId, SubscriptionId};
+use host_proto::message::{LogLine, LogStream, LogsAck, LogsSubscribe, LogsUnsubscribe, ToAgent};
 use host_proto::{Frame, ToServer};
 use hosting_model::states::OutputStream;
+pub use read::{Gap, LogQueryResult, LogReader};
 use server_base::clock;
 use store::StoreError;
 use tokio::sync::mpsc;
 
 use crate::live::{LinkCommand, LiveHosts};
-use crate::services::Services;
 use crate::services::allocate::{random, unsigned_millis};
 use crate::services::secret_values::SecretValues;
 
-/// Timeout for a host to answer a query.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of messages buffered per host. Beyond that, lines are dropped and counted.
 const QUEUE_CAPACITY: usize = 64;
 
@@ -48,85 +46,9 @@ pub struct ReplicaNames {
     pub replica: String,
     pub host: String,
     pub release: Option<u32>,
-}
-
-/// The result of a log query.
-#[derive(Debug, Default)]
-pub struct LogQueryResult {
-    pub lines: Vec<LogLine>,
-    /// Hosts that did not respond.
-    pub unresponsive: BTreeSet<HostId>,
-    /// Set if a search has stopped before it reached the lines up to this time.
-    pub unsearched_until_us: Option<u64>,
-}
-
-impl Services {
-    /// Queries the hosts for log lines.
-    pub async fn query_logs(&self, selection: &LogSelection) -> Result<LogQueryResult, StoreError> {
-        if selection.contains != selection.search_on_host() {
-            return self.search_masked(selection).await;
-        }
-        let mut output = self.query_hosts(selection).await?;
-        selection.mask(&mut output.lines);
-        Ok(output)
-    }
-
-    pub(super) async fn query_hosts(&self, selection: &LogSelection) -> Result<LogQueryResult, StoreError> {
-        let mut pending = Vec::new();
-        let mut output = LogQueryResult::default();
-        for (host, replicas) in &selection.replicas {
-            let query_id = QueryId::generate(unsigned_millis(clock::now()), random()?);
-            let query = LogsQuery {
-                query_id: query_id.clone(),
-                replica_ids: replicas.clone(),
-                since_us: selection.since_us,
-                until_us: selection.until_us,
-                direction: Direction::Backward,
-                limit: selection.limit,
-                contains: selection.search_on_host(),
-                streams: Vec::new(),
-            };
-            let (responses, queue) = mpsc::channel(QUEUE_CAPACITY);
-            let frame = Frame::request(query_id.to_string(), ToAgent::LogsQuery(query));
-            if self.live.send_command(host, LinkCommand::Request(Box::new(frame), Some(responses))) {
-                pending.push((host.clone(), query_id, queue));
-            } else {
-                output.unresponsive.insert(host.clone());
-            }
-        }
-        let deadline = tokio::time::Instant::now() + QUERY_TIMEOUT;
-        for (host, query_id, mut queue) in pending {
-            match tokio::time::timeout_at(deadline, collect(&query_id, selection.limit, &mut queue)).await {
-                Ok(Some(lines)) => output.lines.extend(lines),
-                Ok(None) | Err(_) => drop(output.unresponsive.insert(host)),
-            }
-        }
-        output.lines.sort_by_key(|line| line.ts_us);
-        keep_last(&mut output.lines, selection.limit);
-        Ok(output)
-    }
-}
-
-/// Collects the response to a query, keeping only the last `limit` lines.
-async fn collect(query: &QueryId, limit: u32, queue: &mut mpsc::Receiver<ToServer>) -> Option<Vec<LogLine>> {
-    let mut lines = Vec::new();
-    while let Some(message) = queue.recv().await {
-        if let ToServer::LogsResult(result) = message
-            && result.query_id == *query
-        {
-            lines.extend(result.lines);
-            keep_last(&mut lines, limit);
-            if result.eof {
-                return Some(lines);
-            }
-        }
-    }
-    None
-}
-
-pub(super) fn keep_last(lines: &mut Vec<LogLine>, limit: u32) {
-    let surplus = lines.len().saturating_sub(usize::try_from(limit).unwrap_or(usize::MAX));
-    lines.drain(..surplus);
+    pub service: String,
+    /// Whether its host has reported a container for it.
+    pub has_container: bool,
 }
 
 /// A subscription to replica logs on one host. Unsubscribes on drop.
@@ -205,7 +127,7 @@ impl Drop for LogSubscription {
 
 /// Converts a log line to its API representation.
 pub fn line_json(line: &LogLine, names: &BTreeMap<String, ReplicaNames>) -> hosting_api::services::LogLine {
-    let ReplicaNames { replica, host, release } =
+    let ReplicaNames { replica, host, release, .. } =
         names.get(line.replica_id.as_str()).cloned().unwrap_or_default();
     hosting_api::services::LogLine {
         at: clock::rfc3339_micros(line.ts_us),
@@ -214,6 +136,42 @@ pub fn line_json(line: &LogLine, names: &BTreeMap<String, ReplicaNames>) -> host
         stream: if line.stream == LogStream::Err { OutputStream::Err } else { OutputStream::Out }.into(),
         text: line_text(line),
         release,
+    }
+}
+
+/// Writes lines as JSON lines. A replica's lines mostly differ only in their text and microseconds, so it reuses the
+/// rest of the previous one.
+pub struct LineEncoder {
+    names: BTreeMap<String, ReplicaNames>,
+    /// Each replica's previous line, with its second and stream.
+    previous: BTreeMap<ReplicaId, ((u64, LogStream), hosting_api::services::LogLine)>,
+}
+
+impl LineEncoder {
+    pub const fn new(names: BTreeMap<String, ReplicaNames>) -> Self {
+        Self { names, previous: BTreeMap::new() }
+    }
+
+    pub fn encode(&mut self, lines: Vec<LogLine>) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for mut line in lines {
+            let key = (line.ts_us / 1_000_000, line.stream);
+            // Neither a `String` nor a `Vec` fails to be written to.
+            if let Some((previous_key, json)) = self.previous.get_mut(&line.replica_id)
+                && *previous_key == key
+            {
+                json.at.truncate(json.at.len().saturating_sub("123456Z".len()));
+                let _ = write!(json.at, "{:06}Z", line.ts_us % 1_000_000);
+                json.text = line.text.take().unwrap_or_else(|| line_text(&line));
+                let _ = serde_json::to_writer(&mut bytes, &*json);
+            } else {
+                let json = line_json(&line, &self.names);
+                let _ = serde_json::to_writer(&mut bytes, &json);
+                self.previous.insert(line.replica_id, (key, json));
+            }
+            bytes.push(b'\n');
+        }
+        bytes
     }
 }
 

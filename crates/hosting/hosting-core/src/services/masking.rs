@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use host_proto::ansi::without_colours;
 use host_proto::id::{HostId, ReleaseId};
-use host_proto::limits::MAX_LOG_QUERY_LINES;
 use host_proto::message::LogLine;
 use host_proto::report::ReplicaReport;
 use hosting_model::hosting::FileKind;
@@ -13,16 +12,17 @@ use store::StoreError;
 
 use super::Services;
 use super::files::sealed_as;
-use super::logs::{LogQueryResult, LogSelection, keep_last, line_text};
+use super::logs::{LogSelection, line_text};
 use super::secret_values::SecretValues;
-
-/// How many queries a masked search makes.
-const MAX_PAGES: u32 = 4;
 
 impl LogSelection {
     /// The search that a host may run. On lines that are yet to be masked, it would confirm a guess at a secret.
     pub(super) fn search_on_host(&self) -> Option<String> {
         self.contains.clone().filter(|_| self.masked.is_empty())
+    }
+
+    pub(super) fn searches_on_server(&self) -> bool {
+        self.contains.is_some() && !self.masked.is_empty()
     }
 
     /// Masks lines, and then searches them in the host's place.
@@ -96,25 +96,5 @@ impl Services {
             }
         }
         Ok(())
-    }
-
-    /// Reads the newest lines page by page, until enough of them match.
-    pub(super) async fn search_masked(&self, selection: &LogSelection) -> Result<LogQueryResult, StoreError> {
-        let mut found = LogQueryResult::default();
-        let mut page = LogSelection { limit: MAX_LOG_QUERY_LINES, ..selection.clone() };
-        for _ in 0..MAX_PAGES {
-            let LogQueryResult { mut lines, unresponsive, .. } = self.query_hosts(&page).await?;
-            page.replicas.retain(|host, _| !unresponsive.contains(host));
-            found.unresponsive.extend(unresponsive);
-            let Some(oldest_us) = lines.first().map(|line| line.ts_us) else { return Ok(found) };
-            selection.mask(&mut lines);
-            found.lines.splice(0..0, lines);
-            if found.lines.len() >= selection.limit as usize {
-                keep_last(&mut found.lines, selection.limit);
-                return Ok(found);
-            }
-            page.until_us = Some(oldest_us.saturating_sub(1));
-        }
-        Ok(LogQueryResult { unsearched_until_us: page.until_us, ..found })
     }
 }

@@ -242,6 +242,7 @@ impl Connection {
                 match (&stream, message.as_mut()) {
                     (Ok(stream), ToAgent::ExecOpen(open)) => open.stream_id = stream.id(),
                     (Ok(stream), ToAgent::TcpOpen(open)) => open.stream_id = stream.id(),
+                    (Ok(stream), ToAgent::LogsOpen(open)) => open.stream_id = stream.id(),
                     _ => return drop(reply.send(stream)),
                 }
                 if reply.send(stream).is_ok() {

@@ -1,4 +1,5 @@
-//! Service logs: the most recent lines, or a live stream. [`selection`] finds the containers to read.
+//! Service logs: the most recent lines, a stream of all past lines, or a live stream.
+//! [`selection`] finds the containers to read.
 
 mod selection;
 
@@ -12,12 +13,12 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use host_proto::id::{HostId, ReplicaId};
+use host_proto::id::ReplicaId;
 use host_proto::limits::MAX_LOG_TAIL_LINES;
 use host_proto::message::LogLine;
-use hosting_api::services::Logs;
+use hosting_api::services::{Logs, LogsEnd};
 use hosting_core::services::logs::{
-    LogQueryResult, LogSubscription, ReplicaNames, SubscriptionEvent, line_json,
+    LineEncoder, LogReader, LogSubscription, ReplicaNames, SubscriptionEvent, line_json,
 };
 use serde_json::json;
 use server_base::auth::Access;
@@ -27,7 +28,6 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathParams};
 
 use self::selection::{Selection, select};
-use super::service_json;
 use crate::context::Context;
 
 /// Interval between keep-alives on a log stream.
@@ -67,35 +67,73 @@ pub(super) async fn show(
     ])?;
     let follow: bool =
         parameters.parse("follow", "true or false", |text| text.parse().ok())?.unwrap_or(false);
-    let mut selection = select(&context, &caller, &project, &name, &parameters).await?;
+    let selection = select(&context, &caller, &project, Some(name.as_str()), &parameters).await?;
     if follow {
-        let backlog = backlog(&context, &selection).await?;
-        return stream_logs(context, caller, selection, backlog);
+        let backlog = backlog(&context, &selection).await;
+        return follow_logs(context, caller, selection, backlog);
     }
-    let output = context.services.query_logs(&selection.all).await?;
-    selection.missing.extend(describe_gaps(&context, &output).await?);
+    let output = context.services.query_logs(&selection.all).await;
     let items = output.lines.iter().map(|line| line_json(line, &selection.all.names)).collect();
-    Ok(Json(Logs { items, missing: selection.missing }).into_response())
+    let LogsEnd { missing, incomplete } = selection.end(&output.gaps);
+    Ok(Json(Logs { items, missing, incomplete }).into_response())
 }
 
-async fn describe_gaps(context: &Context, output: &LogQueryResult) -> Result<Vec<String>, ApiError> {
-    let hosts = service_json::hosts(context).await?;
-    let describe = |id: &HostId| {
-        let name = hosts.get(id).map_or_else(|| id.to_string(), |host| host.name.clone());
-        if context.services.live.status(id).connected_at.is_some() {
-            return format!("{name} did not answer in time; its logs are missing");
-        }
-        format!(
-            "{name} is not connected; its logs are missing, but muster hosts log {name} has the last errors"
-        )
+/// Streams all past lines of a project's services as JSON lines, in time order, including those of removed containers.
+/// For a viewer, the project's secrets are masked, and a search matches the masked text.
+#[utoipa::path(get, path = "/projects/{project}/logs", operation_id = "read_logs", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = Option<String>, Query, description = "Only this service."),
+        ("replica" = Option<u32>, Query, description = "Filter by replica number."),
+        ("release" = Option<u32>, Query, description = "Only the containers of the release with this number."),
+        ("deployment" = Option<String>, Query, description = "Only the containers of this deployment."),
+        ("tail" = Option<u32>, Query, description = "Lets hosts skip old lines. The stream has at least this many \
+            last lines of each service."),
+        ("since" = Option<String>, Query, description = "Only lines since this RFC 3339 timestamp."),
+        ("until" = Option<String>, Query, description = "Only lines up to and including this RFC 3339 timestamp."),
+        ("contains" = Option<String>, Query, description = "Only lines containing this text, in any case.")),
+    responses((status = OK, description = "One `LogLine` per line, and then this object. A stream without it was cut \
+         off. Empty lines are keep-alives.",
+        body = LogsEnd, content_type = "application/x-ndjson")))]
+pub(super) async fn read(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParams(project): PathParams<String>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let parameters = parameters.only(&[
+        "service",
+        "replica",
+        "release",
+        "deployment",
+        "tail",
+        "since",
+        "until",
+        "contains",
+    ])?;
+    let tail =
+        parameters.parse("tail", "a positive number", |text| text.parse::<u32>().ok().filter(|n| *n > 0))?;
+    let selection = select(&context, &caller, &project, parameters.get("service"), &parameters).await?;
+    let services = context.services.clone();
+    // Hosts are asked only once the response has begun, so that keep-alives cover the wait.
+    let open = async move {
+        let reader = services.read_logs(&selection.all, tail).await;
+        past_lines(reader, selection)
     };
-    let unsearched = output.unsearched_until_us.map(|until_us| {
-        format!(
-            "the search has not reached the lines until {}; search again until then",
-            clock::rfc3339_micros(until_us)
-        )
+    stream_response(context, caller, stream::once(open).flatten().boxed())
+}
+
+fn past_lines(reader: LogReader, selection: Selection) -> BoxStream<'static, Bytes> {
+    let encoder = LineEncoder::new(selection.all.names.clone());
+    let chunks = stream::unfold(Some((reader, encoder, selection)), |state| async move {
+        let (mut reader, mut encoder, selection) = state?;
+        let Some(lines) = reader.next_batch().await else {
+            let end = selection.end(&reader.into_gaps());
+            return Some((Bytes::from(format!("{}\n", json!(end))), None));
+        };
+        let chunk = Bytes::from(encoder.encode(lines));
+        Some((chunk, Some((reader, encoder, selection))))
     });
-    Ok(output.unresponsive.iter().map(describe).chain(unsearched).collect())
+    chunks.boxed()
 }
 
 /// The start of a stream: what a subscription does not replay.
@@ -131,35 +169,33 @@ impl Searched {
 }
 
 /// A subscription filters only the last lines, and cannot read removed containers, so both take a query.
-async fn backlog(context: &Context, selection: &Selection) -> Result<Backlog, ApiError> {
-    let mut notes = selection.missing.clone();
+async fn backlog(context: &Context, selection: &Selection) -> Backlog {
+    let mut notes = selection.end(&[]).missing;
     let mut lines = Vec::new();
     let mut searched = Searched::default();
     if selection.all.contains.is_some() {
-        let output = context.services.query_logs(&selection.all).await?;
-        notes.extend(describe_gaps(context, &output).await?);
+        let output = context.services.query_logs(&selection.all).await;
+        notes = selection.end(&output.gaps).missing;
         lines = output.lines;
         searched = Searched::new(&lines, selection.all.limit);
     } else if selection.all.replicas != selection.existing {
-        lines = context.services.query_logs(&selection.all).await?.lines;
+        lines = context.services.query_logs(&selection.all).await.lines;
         lines.retain(|line| selection.existing.values().flatten().all(|id| *id != line.replica_id));
     }
     let mut chunks: Vec<_> = notes.iter().map(|text| note(text)).collect();
     for line in &lines {
         chunks.push(Bytes::from(format!("{}\n", json!(line_json(line, &selection.all.names)))));
     }
-    Ok(Backlog { chunks, searched })
+    Backlog { chunks, searched }
 }
 
-/// Streams log lines as JSON objects. The stream ends when the caller's session ends or its scope changes.
-fn stream_logs(
+fn follow_logs(
     context: Context,
     caller: Caller,
     selection: Selection,
     backlog: Backlog,
 ) -> Result<Response, ApiError> {
     let Selection { all: selection, existing, .. } = selection;
-    let permit = context.streams.open(caller.user_name())?;
     let mut all: Vec<BoxStream<'static, Bytes>> = Vec::new();
     // After a search, the replay only has to bridge the time that the search took.
     let tail = if selection.contains.is_some() { MAX_LOG_TAIL_LINES } else { selection.limit };
@@ -173,7 +209,16 @@ fn stream_logs(
             None => all.push(stream::once(std::future::ready(note("a host is not connected"))).boxed()),
         }
     }
-    let lines = stream::iter(backlog.chunks).chain(stream::select_all(all));
+    stream_response(context, caller, stream::iter(backlog.chunks).chain(stream::select_all(all)).boxed())
+}
+
+/// Streams JSON lines. The stream ends early when the caller's session ends or its scope changes.
+fn stream_response(
+    context: Context,
+    caller: Caller,
+    lines: BoxStream<'static, Bytes>,
+) -> Result<Response, ApiError> {
+    let permit = context.streams.open(caller.user_name())?;
     // Use a fixed interval, so that a busy stream cannot postpone the credential check.
     let ticks = tokio::time::interval_at(tokio::time::Instant::now() + KEEP_ALIVE, KEEP_ALIVE);
     let watch = (caller, context.access_changed.subscribe(), ticks);

@@ -83,6 +83,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/projects/{project}/rehearsals/{id}", InScope(Project)),
     ("POST", "/projects/{project}/rehearsals/{id}/cancel", InScope(Project)),
     ("POST", "/projects/{project}/rollback", InScope(Project)),
+    ("GET", "/projects/{project}/logs", InScope(Project)),
     ("GET", "/projects/{project}/secrets", InScope(Project)),
     ("PUT DELETE", "/projects/{project}/secrets/{name}", InScope(Project)),
     ("POST", "/projects/{project}/services/{service}/runs", InScope(Project)),

@@ -1,6 +1,7 @@
 //! Logs of removed containers: which ones the server asks a host for.
 
 mod masking;
+mod streamed;
 
 use host_proto::id::ReplicaId;
 use host_proto::message::{EndReason, LOG_ARCHIVE, LogLine, LogLines, LogStream, LogsEnded, LogsResult};
@@ -73,7 +74,7 @@ async fn an_agent_that_keeps_no_logs_is_named() {
     assert_eq!(releases(&api, "").await, [2]);
     let logs: Value = api.call("GET", "/services/shop/web/logs?release=1", None).await.1;
     let missing = "the agent on h1 keeps no logs of removed containers; see muster hosts upgrade";
-    assert_eq!(logs, json!({ "items": [], "missing": [missing] }));
+    assert_eq!(logs, json!({ "items": [], "missing": [missing], "incomplete": true }));
     server.stop().await;
 }
 

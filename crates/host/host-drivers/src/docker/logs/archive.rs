@@ -2,7 +2,7 @@
 //! modification time, and the oldest ones make room when the archive is full.
 
 use std::collections::VecDeque;
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead, Seek, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -45,6 +45,49 @@ struct File {
 impl File {
     fn is_expired(&self) -> bool {
         self.modified.elapsed().is_ok_and(|age| age > LOG_ARCHIVE_PERIOD)
+    }
+}
+
+/// The log of a removed container, and a position in it. It keeps no file open.
+#[derive(Clone)]
+pub(super) struct ArchivedLog {
+    path: PathBuf,
+    replica: ReplicaId,
+    modified: SystemTime,
+    offset: u64,
+}
+
+impl ArchivedLog {
+    /// No line is newer than its file, give or take the resolution of file times.
+    pub(super) fn may_have_lines_since(&self, since_us: u64) -> bool {
+        let newest = self.modified.duration_since(UNIX_EPOCH).unwrap_or_default() + Duration::from_secs(1);
+        newest >= Duration::from_micros(since_us)
+    }
+
+    /// Moves to the start of the last `count` lines.
+    pub(super) fn skip_to_last(&mut self, count: usize) -> io::Result<()> {
+        let bytes = std::fs::read(&self.path)?;
+        self.offset = memchr::memrchr_iter(b'\n', &bytes).nth(count).map_or(0, |end| end as u64 + 1);
+        Ok(())
+    }
+
+    /// Passes the next lines to `take`, until it returns `false`.
+    pub(super) fn read(&mut self, mut take: impl FnMut(LogLine) -> bool) -> io::Result<()> {
+        let mut file = std::fs::File::open(&self.path)?;
+        file.seek(io::SeekFrom::Start(self.offset))?;
+        let mut reader = io::BufReader::new(file);
+        let mut record = Vec::new();
+        while reader.read_until(b'\n', &mut record)? > 0 {
+            self.offset += record.len() as u64;
+            // A file is not synced, so a power cut can leave it damaged.
+            if let Ok((ts_us, stream, text, b64, partial)) = serde_json::from_slice::<Record>(&record)
+                && !take(LogLine { ts_us, replica_id: self.replica.clone(), stream, text, b64, partial })
+            {
+                break;
+            }
+            record.clear();
+        }
+        Ok(())
     }
 }
 
@@ -97,38 +140,35 @@ impl LogArchive {
         Ok(())
     }
 
+    /// The logs of these replicas, newest first. `skipped` are containers that still exist and were read.
+    pub(super) fn logs(&self, replicas: &[ReplicaId], skipped: &[String]) -> Vec<ArchivedLog> {
+        let mut logs = Vec::new();
+        for file in self.files().into_iter().filter(|it| !it.is_expired()) {
+            let Some((replica, container)) = file.name.split_once('.') else { continue };
+            let Some(replica) = replicas.iter().find(|it| it.as_str() == replica).cloned() else { continue };
+            if !skipped.iter().any(|it| it == container) {
+                logs.push(ArchivedLog { path: file.path, replica, modified: file.modified, offset: 0 });
+            }
+        }
+        logs
+    }
+
     /// Answers a query, in chronological order. `skipped` are containers that still exist and were read.
     pub fn read(&self, query: &LogsQuery, skipped: &[String]) -> Vec<LogLine> {
         let filter = Filter { contains: query.contains.clone(), streams: query.streams.clone() };
         let mut found = LineBuffer::new(query);
-        for file in self.files().iter().filter(|it| !it.is_expired()) {
-            let Some((replica, container)) = file.name.split_once('.') else { continue };
-            let Some(replica) = query.replica_ids.iter().find(|it| it.as_str() == replica) else { continue };
-            // No line is newer than its file, give or take the resolution of file times.
-            let newest =
-                file.modified.duration_since(UNIX_EPOCH).unwrap_or_default() + Duration::from_secs(1);
+        for mut log in self.logs(&query.replica_ids, skipped) {
             let is_full = query.direction != Direction::Forward && found.lines.len() >= found.limit;
             let oldest_wanted = found.lines.front().filter(|_| is_full).map(|it| it.ts_us).or(query.since_us);
-            if oldest_wanted.is_some_and(|it| newest < Duration::from_micros(it)) {
+            if oldest_wanted.is_some_and(|since_us| !log.may_have_lines_since(since_us)) {
                 break;
             }
-            if skipped.iter().any(|it| it == container) {
-                continue;
-            }
-            let Ok(opened) = std::fs::File::open(&file.path) else { continue };
-            let records = io::BufReader::new(opened).lines().map_while(Result::ok);
-            let lines = records.filter_map(|it| serde_json::from_str::<Record>(&it).ok()).map(
-                |(ts_us, stream, text, b64, partial)| LogLine {
-                    ts_us,
-                    replica_id: replica.clone(),
-                    stream,
-                    text,
-                    b64,
-                    partial,
-                },
-            );
-            let own =
-                LineBuffer::collect(query, lines.filter(|it| is_in_period(query, it) && filter.matches(it)));
+            let mut own = LineBuffer::new(query);
+            // The file may have been pruned since it was listed.
+            let _ = log.read(|line| {
+                let is_wanted = is_in_period(query.since_us, query.until_us, &line) && filter.matches(&line);
+                !is_wanted || own.push(line)
+            });
             let mut all: Vec<_> = own.lines.into_iter().chain(found.lines).collect();
             all.sort_by_key(|it| it.ts_us);
             found = LineBuffer::collect(query, all);
@@ -254,6 +294,26 @@ mod tests {
         assert_eq!(read(&archive, 3, None, &[]), ["panic: old", "start", "panic: new"]);
         assert_eq!(read(&archive, 9, Some("panic"), &[]), ["panic: old", "panic: new"]);
         assert_eq!(read(&archive, 1, None, &["c-rep_2".to_owned()]), ["panic: old"]);
+    }
+
+    #[test]
+    fn a_kept_log_is_read_in_parts_from_its_last_lines() {
+        let directory = tempfile::tempdir().unwrap();
+        let archive = LogArchive::new(directory.path().join("logs"));
+        keep(&archive, "rep_1", Duration::ZERO, &["a", "b", "c"]);
+        for (count, expected) in [(0, ""), (2, "bc"), (3, "abc"), (9, "abc")] {
+            let mut log = archive.logs(&["rep_1".parse().unwrap()], &[]).remove(0);
+            log.skip_to_last(count).unwrap();
+            let mut texts = String::new();
+            for _ in 0..4 {
+                log.read(|line| {
+                    texts.push_str(&line.text.unwrap());
+                    false
+                })
+                .unwrap();
+            }
+            assert_eq!(texts, expected);
+        }
     }
 
     #[test]
