@@ -114,6 +114,12 @@ pub trait Handler: Sized + Send + Sync + 'static {
         None
     }
 
+    /// Returns `Some` to leave messages waiting for this long, while the application catches up. It is then asked
+    /// again. Agents notice only the delay, but their pongs wait too, so use [`Handler::overload`] after a few seconds.
+    fn backpressure(&self) -> Option<Duration> {
+        None
+    }
+
     /// Whether this principal is valid for several agents, as a gateway's is. Its WebSocket then survives
     /// [`Rejection::Unauthorized`] for its first agent, provided that another agent speaks within ten seconds.
     fn may_be_gateway(&self, principal: &Self::Principal) -> bool {

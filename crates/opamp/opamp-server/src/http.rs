@@ -42,6 +42,9 @@ where
     if let Some(response) = shared.handler.forward(&head, &peer, &message) {
         return response.await;
     }
+    while let Some(delay) = shared.handler.backpressure() {
+        tokio::time::sleep(delay).await;
+    }
     let mut channel = Channel::new(shared, principal, peer, None);
     let hint = header_uid(&head.headers);
     channel.counters().received(message.len());

@@ -283,6 +283,10 @@ impl Handler for Endpoint {
         clock::now().since(clock::resumed_at())
     }
 
+    fn backpressure(&self) -> Option<Duration> {
+        self.write_queue.backpressure(clock::now)
+    }
+
     fn overload(&self) -> Option<Overload> {
         self.write_queue.is_over_limit().then_some(Overload { retry_after: Some(STORE_RETRY_DELAY) })
     }

@@ -1,5 +1,6 @@
 //! Queue of agent reports that are not yet stored, with one merged write per agent. An agent that changes ten times in
-//! a second is written once. The queue is bounded in bytes. When it is full, agents are told to retry later.
+//! a second is written once. The queue is bounded in bytes. A burst is flushed early, and if it outruns the store, further
+//! messages wait unread. Only a store that fails or hangs lets the queue fill up, and agents are then told to retry later.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,8 +16,15 @@ use super::endpoint::LiveAgent;
 
 /// Number of changed agents that triggers an early flush.
 pub(crate) const FULL_BATCH: usize = 5_000;
+/// Size of the queued writes that triggers an early flush.
+const FULL_BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum size of the queued writes.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
+/// Beyond this size, messages wait for the store. The rest is room for those that are already being handled.
+const BACKPRESSURE_BYTES: usize = MAX_BYTES / 2;
+const BACKPRESSURE_DELAY: Duration = Duration::from_millis(100);
+/// Messages wait no longer for one flush, or their connections would time out.
+const MAX_BACKPRESSURE: Duration = Duration::from_secs(10);
 
 /// Agents with pending writes.
 #[derive(Debug, Default)]
@@ -47,9 +55,9 @@ impl WriteQueue {
         let before = if is_new { 0 } else { memory_size(write) };
         add(write);
         let after = memory_size(write);
-        drop(pending);
-        // Replacing a part with a shorter one reduces the total.
+        // Replacing a part with a shorter one reduces the total. The lock keeps a flush from releasing the bytes first.
         self.bytes.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        drop(pending);
         if is_new {
             let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
             changed.push(agent.clone());
@@ -68,6 +76,21 @@ impl WriteQueue {
                 self.full.notify_one();
             }
         }
+        self.flush_if_large();
+    }
+
+    fn flush_if_large(&self) {
+        if self.pending_bytes() >= FULL_BATCH_BYTES {
+            self.full.notify_one();
+        }
+    }
+
+    /// How long further messages should wait for the store to catch up. Every message asks, so `now` is called lazily.
+    pub(crate) fn backpressure(&self, now: impl FnOnce() -> RunningTime) -> Option<Duration> {
+        if self.pending_bytes() <= BACKPRESSURE_BYTES || self.is_failing() {
+            return None;
+        }
+        (self.oldest_pending_age(now()) < MAX_BACKPRESSURE).then_some(BACKPRESSURE_DELAY)
     }
 
     /// Takes all pending writes.
@@ -172,6 +195,8 @@ pub(crate) fn merge(earlier: &mut AgentWrite, later: AgentWrite) {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Waker};
+
     use fleet_model::Transport;
     use fleet_store::{PresenceChange, SessionStart};
     use model::{ServerEpoch, SessionEpoch};
@@ -212,6 +237,33 @@ mod tests {
         reconnect.session = Some(start.clone());
         merge(&mut ended, reconnect);
         assert_eq!((ended.mark, ended.session), (None, Some(start)));
+    }
+
+    #[test]
+    fn large_writes_of_few_agents_are_flushed_at_once() {
+        let queue = WriteQueue::default();
+        let is_flushed = |bytes| {
+            queue.bytes.store(bytes, Ordering::Relaxed);
+            queue.flush_if_large();
+            std::pin::pin!(queue.full()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        };
+        assert!(!is_flushed(10 * 50_000));
+        assert!(is_flushed(100 * 50_000));
+    }
+
+    #[test]
+    fn messages_wait_for_a_busy_store_but_not_for_one_that_fails_or_hangs() {
+        let queue = WriteQueue::default();
+        let start = RunningTime(1000);
+        queue.waiting_since.store(start.0, Ordering::Relaxed);
+        queue.bytes.store(BACKPRESSURE_BYTES, Ordering::Relaxed);
+        assert_eq!(queue.backpressure(|| start), None);
+        queue.bytes.store(BACKPRESSURE_BYTES + 1, Ordering::Relaxed);
+        assert_eq!(queue.backpressure(|| start), Some(BACKPRESSURE_DELAY));
+        assert!(!queue.is_over_limit());
+        assert_eq!(queue.backpressure(|| start.after(MAX_BACKPRESSURE)), None);
+        queue.set_failing(true);
+        assert_eq!(queue.backpressure(|| start), None);
     }
 
     #[test]

@@ -213,6 +213,11 @@ impl<H: Handler> Connection<H> {
             }
             may_read = admissions.has_room();
         }
+        if let Some(delay) = self.channel.shared.handler.backpressure() {
+            may_read = false;
+            let resume_at = self.channel.shared.clock.now() + delay;
+            self.wake_at(Some(resume_at));
+        }
         if may_read && let Poll::Ready(frame) = self.ws.poll_next_frame(cx) {
             return Poll::Ready(Event::Frame(frame));
         }

@@ -27,6 +27,8 @@ pub(crate) struct Overrides {
     pub(crate) refusal: Option<Refusal>,
     pub(crate) rejection: Option<Rejection>,
     pub(crate) overload: Option<Overload>,
+    /// How many more times it asks for a delay.
+    pub(crate) delays: u32,
 }
 
 #[derive(Debug, Default)]
@@ -96,6 +98,12 @@ impl Handler for RecordingHandler {
 
     fn overload(&self) -> Option<Overload> {
         self.overrides.lock().unwrap().overload
+    }
+
+    fn backpressure(&self) -> Option<Duration> {
+        let mut overrides = self.overrides.lock().unwrap();
+        overrides.delays = overrides.delays.checked_sub(1)?;
+        Some(Duration::from_millis(5))
     }
 }
 

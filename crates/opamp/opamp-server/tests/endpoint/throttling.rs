@@ -73,6 +73,20 @@ async fn throttle_1_and_throttle_3_websocket_overload_is_unavailable_with_retry_
 }
 
 #[tokio::test]
+async fn backpressure_delays_a_message_without_refusing_it() {
+    let fixture = Fixture::new().await;
+    let mut connection = Connection::websocket(fixture.address, &[]).await;
+    connection.round_trip(&full_report(1, 0)).await;
+    fixture.configure(|overrides| overrides.delays = 5);
+    // The connection may already be reading the first message.
+    for sequence_num in 1..=2 {
+        let reply = connection.round_trip(&heartbeat(1, sequence_num)).await;
+        assert_eq!((reply.error_response, reply.flags), (None, 0));
+    }
+    assert_eq!(fixture.application.overrides.lock().unwrap().delays, 0);
+}
+
+#[tokio::test]
 async fn s7_and_s37_rejected_agent_gets_the_reason() {
     let fixture = Fixture::new().await;
     let mut connection = Connection::websocket(fixture.address, &[]).await;
