@@ -11,6 +11,11 @@ use super::service::unsupported;
 use super::walk::{Cursor, quoted};
 use super::{MAX_PORTS, keys};
 
+/// The most ports that the entries of one list may name, with repeats. That leaves room for each port on both address
+/// families, and bounds the work for a file that repeats a range.
+const MAX_MENTIONS: usize = 4 * MAX_PORTS;
+const TOO_MANY_REPEATS: &str = "the same ports are repeated too often; list each port once";
+
 /// The unparsed fields of a port mapping.
 #[derive(Debug, Clone, Copy, Default)]
 struct RawPort<'t> {
@@ -23,12 +28,19 @@ struct RawPort<'t> {
 /// Returns the published ports of a service, each with its source location.
 pub(super) fn read(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, Cursor)> {
     let mut ports: BTreeMap<Port, (Port, Cursor)> = BTreeMap::new();
+    let mut mentions = 0;
     for item in cursor.items(problems) {
-        for mut port in if item.is_map() {
+        let named = if item.is_map() {
             parse_long_syntax(&item, problems)
         } else {
             parse_short_syntax(&item, problems)
-        } {
+        };
+        for mut port in named {
+            mentions += 1;
+            if mentions > MAX_MENTIONS {
+                problems.error(&item, TOO_MANY_REPEATS);
+                return Vec::new();
+            }
             // The same port on `0.0.0.0` and on `::` is one port on every address.
             let key = Port { host_ip: port.host_ip.filter(|ip| !ip.is_unspecified()), ..port };
             if let Some((earlier, _)) = ports.get(&key).filter(|(earlier, _)| *earlier != port) {
@@ -53,6 +65,7 @@ pub(super) fn read(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, C
 /// `expose:` as the Engine API's `ExposedPorts`. It opens nothing, but reverse proxies read it.
 pub(super) fn exposed(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<serde_json::Value> {
     let mut ports = serde_json::Map::new();
+    let mut mentions = 0;
     for item in cursor.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let raw = split_short(&text);
@@ -60,6 +73,11 @@ pub(super) fn exposed(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<se
             Ok((range, _)) if ports.len() + range.len() > MAX_PORTS => problems
                 .warn(&item, format!("ignored: at most {MAX_PORTS} ports are listed; all stay reachable")),
             Ok((range, protocol)) => {
+                mentions += range.len();
+                if mentions > MAX_MENTIONS {
+                    problems.error(&item, TOO_MANY_REPEATS);
+                    return None;
+                }
                 ports.extend(range.map(|port| (format!("{port}/{protocol}"), serde_json::json!({}))))
             }
             Err(reason) => problems.error(&item, reason),

@@ -36,6 +36,18 @@ fn errors_name_the_exceeded_limit() {
 }
 
 #[test]
+fn many_repeats_of_a_port_range_are_refused() {
+    for (key, range) in [("ports", "1000-2999:1000-2999"), ("ports", "1000-2999"), ("expose", "1000-2999")] {
+        let repeated = |count| {
+            let entries = format!("      - \"{range}\"\n").repeat(count);
+            messages(&[&format!("services:\n  a:\n    image: a\n    {key}:\n{entries}")])
+        };
+        assert_eq!(repeated(3), ["1 services"], "{key}");
+        assert_eq!(repeated(20_000), ["the same ports are repeated too often; list each port once"], "{key}");
+    }
+}
+
+#[test]
 fn rejects_non_compose_files() {
     assert_eq!(messages(&[""]), ["must be a map with services:"]);
     assert_eq!(messages(&["- a"]), ["must be a map with services:"]);
