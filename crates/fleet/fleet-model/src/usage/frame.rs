@@ -84,7 +84,17 @@ pub fn entries(stored: &[u8]) -> impl Iterator<Item = (SeriesId, Severity, u64)>
 
 /// The series of a stored frame, up to any damage.
 pub fn amounts(stored: &[u8]) -> impl Iterator<Item = (SeriesId, Amount)> {
-    let mut pairs = pairs(stored).peekable();
+    by_series(pairs(stored))
+}
+
+/// Like [`amounts`], for the series whose ID is true in `wanted`. It reads no further than the length of that list.
+pub(super) fn amounts_of(stored: &[u8], wanted: &[bool]) -> impl Iterator<Item = (SeriesId, Amount)> {
+    let listed = pairs(stored).take_while(move |(key, _)| key / KEYS_PER_SERIES < wanted.len() as u64);
+    by_series(listed.filter(move |(key, _)| wanted[(key / KEYS_PER_SERIES) as usize]))
+}
+
+fn by_series(pairs: impl Iterator<Item = (u64, u64)>) -> impl Iterator<Item = (SeriesId, Amount)> {
+    let mut pairs = pairs.peekable();
     std::iter::from_fn(move || {
         let series = pairs.peek()?.0 / KEYS_PER_SERIES;
         let mut amount = Amount::default();
@@ -159,5 +169,6 @@ mod tests {
         let bytes = amounts(&stored).map(|(series, amount)| (series, amount.bytes(1000.0)));
         assert_eq!(Vec::from_iter(bytes), [(0, 10_000.0), (1, 500.0), (2, 4300.0)]);
         assert_eq!(entries(&stored).count(), 3);
+        assert!(amounts_of(&stored, &[false, true]).eq(amounts(&stored).skip(1).take(1)));
     }
 }

@@ -159,19 +159,46 @@ impl Part<'_> {
     }
 }
 
-impl Ledger {
+/// What the series of a table have in a period.
+struct Totals {
     /// By series ID.
-    fn totals(&self, frames: &Frames, length: usize) -> Vec<Total> {
-        let mut totals = vec![Total::default(); length];
-        for (id, amount) in frames.stored.iter().flat_map(|(_, stored)| frame::amounts(stored)) {
-            if let Some((total, series)) = totals.get_mut(id as usize).zip(self.catalog.get(id)) {
+    series: Vec<Total>,
+    /// The bytes of all series in each stored frame.
+    frames: Vec<f64>,
+}
+
+impl Totals {
+    /// `sizes` are the [`assumed_sizes`].
+    fn new(frames: &Frames, sizes: &[Option<f64>]) -> Self {
+        let mut totals = Self { series: vec![Total::default(); sizes.len()], frames: Vec::new() };
+        for (_, stored) in &frames.stored {
+            let mut frame_bytes = 0.0;
+            for (id, amount) in frame::amounts(stored) {
+                let Some(&Some(size)) = sizes.get(id as usize) else { continue };
+                let bytes = amount.bytes(size);
+                let total = &mut totals.series[id as usize];
                 add_records(&mut total.records, &amount.records);
-                total.bytes += amount.bytes(series.bytes());
+                total.bytes += bytes;
+                frame_bytes += bytes;
             }
+            totals.frames.push(frame_bytes);
         }
         totals
     }
+}
 
+/// The size of an unmeasured record by series ID, for the series of these rows. Every frame needs them all, and the
+/// catalog is too large for the CPU's cache.
+fn assumed_sizes(rows: &BTreeMap<Source, Vec<Part<'_>>>) -> Vec<Option<f64>> {
+    let length = rows.values().flatten().map(|part| part.id as usize + 1).max().unwrap_or(0);
+    let mut sizes = vec![None; length];
+    for part in rows.values().flatten() {
+        sizes[part.id as usize] = Some(part.series.bytes());
+    }
+    sizes
+}
+
+impl Ledger {
     /// `earlier` are the frames of [`Period::earlier`].
     pub fn table(&self, query: &Query, frames: &Frames, earlier: &Frames, now: Now) -> Table {
         let in_groups = || self.catalog.all().filter(|(_, series)| query.groups.contains(&series.group));
@@ -182,16 +209,18 @@ impl Ledger {
             period.range.start.max(first_seen)..period.range.end.min(self.counted_until.unwrap_or(now.wall))
         };
         let seconds = |period| counted(period).end.since(counted(period).start).as_secs_f64();
-        let length = self.catalog.all().last().map_or(0, |(id, _)| id as usize + 1);
-        let (current, previous) = (self.totals(frames, length), self.totals(earlier, length));
+        let parts_by_row = self.parts(query);
+        let sizes = assumed_sizes(&parts_by_row);
+        let current = Totals::new(frames, &sizes);
+        let previous = Totals::new(earlier, &sizes).series;
         // A period that counting covers only in part has other hours of the day.
         let is_comparable = earlier.period.range.start >= first_seen && !earlier.stored.is_empty();
         let scale = seconds(&frames.period) / seconds(&earlier.period).max(1.0);
         let mut table =
             Table { counted: Duration::from_secs_f64(seconds(&frames.period)), ..Table::default() };
         let mut rows = Vec::new();
-        for (source, parts) in self.parts(query) {
-            let mut row = row(source, &parts, &current);
+        for (source, parts) in parts_by_row {
+            let mut row = row(source, &parts, &current.series);
             let expected = (
                 parts.iter().map(|part| part.records(&previous) as f64).sum::<f64>() * scale,
                 parts.iter().map(|part| part.bytes(&previous)).sum::<f64>() * scale,
@@ -215,7 +244,7 @@ impl Ledger {
         let listed: Vec<_> = (0..query.limit.min(rows.len())).chain(extra).collect();
         let charted = listed.iter().filter(|index| **index < CHARTED_ROWS || is_episode(&rows[**index].0));
         let charted: Vec<_> = charted.copied().collect();
-        table.points = chart(&mut rows, &charted, frames, &counted(&frames.period), length);
+        table.points = chart(&mut rows, &charted, frames, &counted(&frames.period), &current.frames);
         table.omitted = rows.len() - listed.len();
         table.rows = listed.iter().map(|index| rows[*index].0.clone()).collect();
         table
@@ -325,22 +354,27 @@ fn trend(row: &Row, parts: &[Part<'_>], expected: Option<(f64, f64)>, period: &P
     (factor >= NOTABLE_FACTOR || factor <= 1.0 / NOTABLE_FACTOR).then(|| change(kind, None, Some(factor)))
 }
 
-/// Fills the points of the charted rows, and returns those of all rows together.
+/// For each severity of a charted series, its row and the size that is assumed for a record.
+type Owners = [Option<(usize, f64)>; Severity::ALL.len()];
+
+/// Fills the points of the charted rows, and returns those of all rows together, which have `frame_bytes`.
 fn chart(
     rows: &mut [(Row, Vec<Part<'_>>)],
     charted: &[usize],
     frames: &Frames,
     counted: &Range<WallTime>,
-    length: usize,
+    frame_bytes: &[f64],
 ) -> Vec<Option<f32>> {
     let period = &frames.period;
-    // For each series and severity, its row and the size that is assumed for a record.
-    let mut owners = vec![[None; Severity::ALL.len()]; length];
-    for (index, (_, parts)) in rows.iter().enumerate() {
-        for part in parts {
-            owners[part.id as usize][part.severities.clone()].fill(Some((index, part.series.bytes())));
+    let mut owners = BTreeMap::<SeriesId, Owners>::new();
+    for &index in charted {
+        for part in &rows[index].1 {
+            let by_severity = owners.entry(part.id).or_insert([None; Severity::ALL.len()]);
+            by_severity[part.severities.clone()].fill(Some((index, part.series.bytes())));
         }
     }
+    let length = owners.keys().next_back().map_or(0, |id| id + 1);
+    let is_charted: Vec<bool> = (0..length).map(|id| owners.contains_key(&id)).collect();
     // The reports of the last minute are still arriving.
     let whole = counted.end.before(super::watch::LAG).max(period.range.start);
     let steps =
@@ -350,22 +384,23 @@ fn chart(
         rows[*index].0.points = vec![0.0; steps];
     }
     let mut total = vec![None; steps];
-    for (start, stored) in frames.stored.iter().filter(|(start, _)| period.index(*start) < steps) {
+    for ((start, stored), bytes) in frames.stored.iter().zip(frame_bytes) {
+        if period.index(*start) >= steps {
+            continue;
+        }
         let covered = start.after(period.tier.step).min(counted.end).since((*start).max(counted.start));
         let (step, seconds) = (period.index(*start), covered.as_secs_f64().max(1.0));
-        let mut all = 0.0;
-        for (id, amount) in frame::amounts(stored) {
-            let Some(owners) = owners.get(id as usize) else { continue };
+        for (id, amount) in frame::amounts_of(stored, &is_charted) {
+            let Some(owners) = owners.get(&id) else { continue };
             for (owner, records) in owners.iter().zip(amount.records).filter(|(_, records)| *records > 0) {
                 let Some((index, assumed)) = *owner else { continue };
                 let rate = amount.bytes(assumed) * records as f64 / sum(&amount.records) as f64 / seconds;
-                all += rate;
                 if let Some(point) = rows[index].0.points.get_mut(step) {
                     *point += rate as f32;
                 }
             }
         }
-        total[step] = Some(all as f32).filter(|_| !covered.is_zero());
+        total[step] = Some((bytes / seconds) as f32).filter(|_| !covered.is_zero());
     }
     total
 }
