@@ -178,7 +178,7 @@ pub fn is_mounted(snapshot: &ProjectSnapshot, volume: &VolumeSpec) -> bool {
     reports.any(|report| report.anonymous_volumes.values().any(|mounted| mounted == name))
 }
 
-fn reports_volumes(replica: &Replica) -> bool {
+pub(crate) fn reports_volumes(replica: &Replica) -> bool {
     replica.report.as_ref().is_some_and(|report| !report.anonymous_volumes.is_empty())
 }
 

@@ -7,9 +7,10 @@ pub mod domains;
 mod outside;
 pub mod rollback;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use host_proto::id::ReleaseId;
+use host_proto::id::{ReleaseId, ServiceId};
 use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, HostMode, ItemOutcome, Phase, ProjectSnapshot, Release,
     Replica, Service, WATCH_PERIOD, Watch,
@@ -282,6 +283,16 @@ impl<'a> WatchInputs<'a> {
 fn is_host_up(hosts: &[HostView], replica: &Replica) -> bool {
     let Some(view) = find_view(hosts, &replica.host_id) else { return false };
     view.presence == Presence::Online && !view.engine_down && view.host.mode != HostMode::Maintenance
+}
+
+/// Includes every service for which [`stores_data`] holds with any of its releases.
+fn may_store_data(snapshot: &ProjectSnapshot) -> BTreeSet<&ServiceId> {
+    let writing = snapshot.releases.values().filter(|release| crate::storage::writes_data(snapshot, release));
+    let mounting = snapshot
+        .replicas
+        .iter()
+        .filter(|replica| !replica.is_active() || crate::anonymous::reports_volumes(replica));
+    writing.map(|release| &release.service_id).chain(mounting.map(|replica| &replica.service_id)).collect()
 }
 
 /// Whether a service writes to a volume or a host directory.

@@ -71,6 +71,10 @@ pub(super) fn of_project(project: &ProjectSnapshot, host: &Host) -> Vec<Route> {
         }
         add_claims(project, service, &local, &mut claims);
     }
+    // A project can have thousands of ports, and only one that a service gives up can be handed over.
+    if claims.iter().all(|claim| claim.is_desired) {
+        return claims.into_iter().map(|claim| claim.route).collect();
+    }
     let open = claims.iter().filter(|claim| !claims.iter().any(|other| claim.yields_to(other)));
     open.map(|claim| claim.route.clone()).collect()
 }

@@ -2,7 +2,7 @@
 //! answers as the release before did, the last old one stops only once visitors are served without it, and a deployment
 //! is done or rolled back only once the ingress hosts have its routes. One whose site does not answer is never done.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host_proto::desired::HttpRoute;
@@ -19,7 +19,7 @@ use crate::decide::Finder;
 use crate::host_view::HostView;
 use crate::step::{find_service, runs_container_of};
 use crate::traffic::ProjectTraffic;
-use crate::traffic::fronts::{fronts, is_entrance_of, is_internal, is_renewed};
+use crate::traffic::fronts::{behind, fronts, is_internal, is_renewed};
 use crate::traffic::probes::{Answer, serving};
 use crate::verdict::limits::{self, ERROR_GRACE, FIRST_RESULT};
 use crate::verdict::{Evidence, Probing, Verdict, Wait};
@@ -248,8 +248,14 @@ impl<'a> Gate<'a> {
         let changed = items.iter().filter_map(|&item| Some((item, find_service(project, &item.service_id)?)));
         let renewed: Vec<_> = changed.filter(|(_, service)| is_renewed(project, service)).collect();
         project.services.iter().find_map(|entrance| {
-            let reached: Vec<_> =
-                renewed.iter().filter(|(_, it)| is_entrance_of(project, entrance, it)).collect();
+            // Most services are no entrance, and nothing is asked of them.
+            let backends = serving(project, &entrance.id);
+            if backends.iter().all(|&replica| self.probing.domains.probes(replica).is_empty()) {
+                return None;
+            }
+            let served: BTreeSet<&ServiceId> =
+                behind(project, entrance).into_iter().chain([entrance]).map(|it| &it.id).collect();
+            let reached: Vec<_> = renewed.iter().filter(|(_, it)| served.contains(&it.id)).collect();
             let own = reached.iter().find(|(_, service)| service.id == entrance.id);
             let item = own.or(reached.first())?.0;
             let tried: Vec<_> =

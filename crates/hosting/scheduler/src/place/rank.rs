@@ -48,6 +48,10 @@ struct Rank<'a> {
 
 impl Ranking<'_> {
     pub(super) fn best<'v>(&self, hosts: &[&'v HostView]) -> Option<&'v HostView> {
+        // A rank looks at every service of the project.
+        if let [only] = hosts {
+            return Some(*only);
+        }
         hosts.iter().copied().min_by_key(|&view| self.rank(view))
     }
 

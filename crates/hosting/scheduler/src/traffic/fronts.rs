@@ -1,7 +1,11 @@
 //! Who connects to a service, and which of those are proxies through which its visitors enter.
+//!
+//! These questions are asked for each service, and finding a service's desired release takes a search. So a list first
+//! rules out services by their releases alone, with [`owners`].
 
 use std::collections::BTreeSet;
 
+use host_proto::id::ServiceId;
 use host_proto::probe::{BEHIND, DomainProbe, ProbeOutcome};
 use hosting_model::database::Database;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
@@ -29,6 +33,20 @@ fn running_release<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Opti
         .filter(|release| desired.count > 0 && !release.spec.one_shot && !release.spec.is_collector())
 }
 
+/// The services that have such a release, whether or not it is the desired one.
+fn owners<'a>(
+    snapshot: &'a ProjectSnapshot,
+    matches: impl Fn(&'a Release) -> bool,
+) -> BTreeSet<&'a ServiceId> {
+    let mut ids = BTreeSet::new();
+    for release in snapshot.releases.values() {
+        if matches(release) {
+            ids.insert(&release.service_id);
+        }
+    }
+    ids
+}
+
 fn is_bare_proxy(release: &Release) -> bool {
     let image = release.spec.container.image.short();
     let name = image.rsplit('/').next().unwrap_or_default().split([':', '@', '-']).next().unwrap_or_default();
@@ -52,14 +70,36 @@ fn connects_to(snapshot: &ProjectSnapshot, user: &Service, service: &Service) ->
 
 /// The running services that connect to a service.
 pub(crate) fn users<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Vec<&'a Service> {
-    snapshot.services.iter().filter(|user| connects_to(snapshot, user, service)).collect()
+    let possible = owners(snapshot, |release| {
+        release.spec.depends_on.iter().any(|it| it.service == service.name) || is_bare_proxy(release)
+    });
+    snapshot
+        .services
+        .iter()
+        .filter(|user| possible.contains(&user.id) && connects_to(snapshot, user, service))
+        .collect()
 }
 
 /// Whether the requests for `front` can reach `service`.
 pub fn is_behind(snapshot: &ProjectSnapshot, service: &Service, front: &Service) -> bool {
     dependencies(snapshot, &front.name).contains(service.name.as_str())
-        || connects_to(snapshot, front, service)
-        || keeps_data_for(snapshot, service, front)
+        || is_implied_behind(snapshot, service, front)
+}
+
+/// The services that the requests for `front` can reach.
+pub(crate) fn behind<'a>(snapshot: &'a ProjectSnapshot, front: &Service) -> Vec<&'a Service> {
+    let declared = dependencies(snapshot, &front.name);
+    // A service with domains of its own is only behind those that declare it.
+    let inner = owners(snapshot, |release| release.spec.domains.is_empty());
+    let is_reached = |service: &&Service| {
+        declared.contains(service.name.as_str())
+            || (inner.contains(&service.id) && is_implied_behind(snapshot, service, front))
+    };
+    snapshot.services.iter().filter(is_reached).collect()
+}
+
+fn is_implied_behind(snapshot: &ProjectSnapshot, service: &Service, front: &Service) -> bool {
+    connects_to(snapshot, front, service) || keeps_data_for(snapshot, service, front)
 }
 
 /// Compose files often omit `depends_on`, so a database counts, and so does a store that a variable of `front` names.
@@ -67,11 +107,13 @@ fn keeps_data_for(snapshot: &ProjectSnapshot, service: &Service, front: &Service
     let Some((store, user)) = running_release(snapshot, service).zip(running_release(snapshot, front)) else {
         return false;
     };
-    if service.id == front.id || !store.spec.domains.is_empty() || !stores_data(snapshot, service, store) {
+    if service.id == front.id || !store.spec.domains.is_empty() {
         return false;
     }
     let names_it = |value: &String| value.split(['/', '@', ':', ',']).any(|part| part == service.name);
-    Database::of(&store.spec.container).is_some() || user.spec.container.env.values().any(names_it)
+    let is_used =
+        Database::of(&store.spec.container).is_some() || user.spec.container.env.values().any(names_it);
+    is_used && stores_data(snapshot, service, store)
 }
 
 /// Whether the visitors of `entrance`, if it has any, reach `service`.
@@ -81,9 +123,9 @@ pub(crate) fn is_entrance_of(snapshot: &ProjectSnapshot, entrance: &Service, ser
 
 /// Since when the services behind `front` have had the replicas that they have now. Earlier errors may be those of others.
 pub(crate) fn behind_since(snapshot: &ProjectSnapshot, front: &Service) -> RunningTime {
-    let behind = snapshot.services.iter().filter(|other| is_behind(snapshot, other, front));
+    let services = behind(snapshot, front).into_iter();
     let oldest =
-        behind.filter_map(|other| serving(snapshot, &other.id).iter().map(|it| it.phase_since).min());
+        services.filter_map(|other| serving(snapshot, &other.id).iter().map(|it| it.phase_since).min());
     oldest.max().unwrap_or(RunningTime(0))
 }
 
@@ -93,7 +135,15 @@ pub(crate) fn fronts<'a>(domains: &ProjectDomains<'a>, service: &Service) -> Vec
     let has_domains = |front: &Service| {
         running_release(project, front).is_some_and(|own| !domains.of_release(own).is_empty())
     };
-    project.services.iter().filter(|front| has_domains(front) && is_behind(project, service, front)).collect()
+    let must_be_declared = running_release(project, service).is_none_or(|own| !own.spec.domains.is_empty());
+    let possible = owners(project, |release| {
+        if must_be_declared && release.spec.depends_on.is_empty() {
+            return false;
+        }
+        !domains.of_release(release).is_empty()
+    });
+    let candidates = project.services.iter().filter(|front| possible.contains(&front.id));
+    candidates.filter(|front| has_domains(front) && is_behind(project, service, front)).collect()
 }
 
 /// Whether a probe is for a published port. Its visitors may use any name and path, and no option changes the probe.
@@ -120,7 +170,12 @@ pub(super) fn internal_probes(domains: &ProjectDomains<'_>, replica: &Replica) -
     if !domains.of_release(target).is_empty() || Database::of(&target.spec.container).is_some() {
         return Vec::new();
     }
-    let releases = users(project, service).into_iter().filter_map(|front| running_release(project, front));
+    let with_domains = owners(project, |release| !domains.of_release(release).is_empty());
+    let proxies = project
+        .services
+        .iter()
+        .filter(|user| with_domains.contains(&user.id) && connects_to(project, user, service));
+    let releases = proxies.filter_map(|front| running_release(project, front));
     let mut entrances = releases.flat_map(|release| domains.of_release(release));
     let entrance =
         entrances.find_map(|domain| Some((domain.to_string(), request_path(domain)?, domain.https)));

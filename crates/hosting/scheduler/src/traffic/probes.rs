@@ -10,7 +10,7 @@ use hosting_model::hosting::ingress::Rules;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Replica};
 use model::RunningTime;
 
-use super::fronts::{internal_probes, is_behind};
+use super::fronts::{self, internal_probes};
 use crate::access::only_redirects;
 
 /// A project with what the ingress knows about its domains.
@@ -69,7 +69,7 @@ impl<'a> ProjectDomains<'a> {
 /// Identifies the replicas that serve a replica's dependencies. When they change, a proxy's last answer is outdated.
 fn round(project: &ProjectSnapshot, replica: &Replica) -> Option<String> {
     let front = project.service_of(replica)?;
-    let services = project.services.iter().filter(|service| is_behind(project, service, front));
+    let services = fronts::behind(project, front).into_iter();
     // A proxy can still get answers from a replica that has left the names, until that one is gone.
     let mut behind: Vec<&Replica> = services.flat_map(|service| project.replicas_of(&service.id)).collect();
     behind.retain(|other| !other.is_pending() && other.state() != ReplicaState::Removed);

@@ -4,15 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use host_proto::id::ServiceId;
 use host_proto::probe::ProbeOutcome;
 use hosting_model::hosting::traffic::{Baseline, Baselines};
 use hosting_model::hosting::{Deployment, DeploymentItem, Phase, ProjectSnapshot, Replica, Service};
 use model::RunningTime;
 
-use super::{EXCUSE_INTERVAL, WatchFinding, WatchInputs, is_host_up, stores_data};
+use super::{EXCUSE_INTERVAL, WatchFinding, WatchInputs, is_host_up, may_store_data, stores_data};
 use crate::host_view::HostView;
 use crate::jobs::dependencies;
-use crate::traffic::fronts::{behind_since, is_behind, is_entrance_of, is_for_port};
+use crate::traffic::fronts::{behind, behind_since, is_behind, is_entrance_of, is_for_port};
 use crate::traffic::probes::{Answer, best_answer, serving};
 use crate::traffic::{History, ProjectTraffic, is_unreliable};
 use crate::verdict::limits::{RECOVERY, WRONG_ANSWER};
@@ -163,11 +164,17 @@ impl<'a> WatchInputs<'a> {
 
     /// Whether the deployment has moved any traffic of a service, or of those behind it.
     fn has_switched(&self, service: &Service) -> bool {
-        self.snapshot.replicas.iter().any(|replica| {
-            let Some(owner) = self.snapshot.service_of(replica) else { return false };
-            let has_moved = !replica.is_pending() && replica.phase_since > self.deployment.created_at;
-            has_moved && (owner.id == service.id || is_behind(self.snapshot, owner, service))
-        })
+        self.involved_replicas(service)
+            .iter()
+            .any(|replica| !replica.is_pending() && replica.phase_since > self.deployment.created_at)
+    }
+
+    /// The replicas of a service and of those behind it.
+    fn involved_replicas(&self, service: &Service) -> Vec<&'a Replica> {
+        let others: BTreeSet<&ServiceId> =
+            behind(self.snapshot, service).into_iter().map(|it| &it.id).collect();
+        let replicas = self.snapshot.replicas.iter();
+        replicas.filter(|it| it.service_id == service.id || others.contains(&it.service_id)).collect()
     }
 
     fn settled_at(&self, service: &Service) -> Option<RunningTime> {
@@ -225,14 +232,8 @@ impl<'a> WatchInputs<'a> {
             return None;
         }
         let restarts = observed.backends.iter().map(|replica| replica.state_since());
-        let is_involved = |replica: &&Replica| {
-            let owner = self.snapshot.service_of(replica);
-            owner.is_some_and(|it| {
-                it.id == observed.service.id || is_behind(self.snapshot, it, observed.service)
-            })
-        };
         let involved =
-            self.snapshot.replicas.iter().filter(|it| it.phase == Phase::Serving).filter(is_involved);
+            self.involved_replicas(observed.service).into_iter().filter(|it| it.phase == Phase::Serving);
         let switches = involved.map(|replica| replica.phase_since);
         let settled_at = restarts.chain(switches).fold(self.settled_at(observed.service)?, Ord::max);
         Some(if settled_at > done_at { settled_at.after(RECOVERY) } else { done_at })
@@ -243,11 +244,11 @@ impl<'a> WatchInputs<'a> {
         let is_needed = |item: &&DeploymentItem| {
             self.service(item).is_some_and(|other| is_behind(self.snapshot, other, service))
         };
-        let behind = self.deployment.items.iter().filter(is_needed);
+        let needed = self.deployment.items.iter().filter(is_needed);
         self.deployment
             .item(&service.id)
             .into_iter()
-            .chain(behind)
+            .chain(needed)
             .find(|item| !self.watched(item).is_empty())
     }
 
@@ -275,15 +276,21 @@ pub(crate) fn backing_services_settled(
 ) -> Option<RunningTime> {
     let declared = dependencies(snapshot, name);
     let mut settled_at = deployment.created_at;
+    let changed: BTreeSet<&ServiceId> = deployment.items.iter().map(|item| &item.service_id).collect();
+    let with_data = may_store_data(snapshot);
     for other in snapshot.services.iter().filter(|other| other.name != name) {
+        let is_declared = declared.contains(other.name.as_str());
+        let is_changed = changed.contains(&other.id);
+        // Each new replica asks about every other service, so most must be ruled out without a search.
+        if is_changed && !is_declared && !with_data.contains(&other.id) {
+            continue;
+        }
         let desired = snapshot.desired(other);
         let Some(release) = desired.release.filter(|release| !release.spec.one_shot) else { continue };
         if release.spec.is_collector() || dependencies(snapshot, &other.name).contains(name) {
             continue;
         }
-        let is_declared = declared.contains(other.name.as_str());
         let is_needed = is_declared || stores_data(snapshot, other, release);
-        let is_changed = deployment.items.iter().any(|item| item.service_id == other.id);
         if is_changed && !is_needed {
             continue;
         }
