@@ -83,6 +83,7 @@ const DONE: Record<string, string> = {
   'source.pause': 'paused', 'source.resume': 'resumed', 'source.deploy': 'chose a commit for', 'source.promote': 'promoted a commit to',
   'preview.create': 'started', 'preview.update': 'updated', 'preview.reset': 'reset', 'preview.remove': 'started removing', 'preview.purge': 'removed',
   'project.export': 'read the source of', 'project.set-variables': 'changed the variables of', 'project.set-kind': 'set the kind of', 'project.receive-data': "brought production's data into", 'service.restart': 'restarted', 'service.stop': 'stopped', 'service.start': 'started',
+  'project.restart': 'restarted', 'project.stop': 'stopped', 'project.start': 'started',
   'deployment.approve': 'approved a canary stage of', 'project.update-images': 'updated the images of', 'app-telemetry.set': 'changed',
 };
 

@@ -61,9 +61,12 @@ pub(super) static OPERATIONS: [Operation; 19] = [
         planned!(
             "POST /services/{project}/{service}/stop",
             "POST /services/{project}/{service}/start",
-            "POST /services/{project}/{service}/restart"
+            "POST /services/{project}/{service}/restart",
+            "POST /projects/{project}/stop",
+            "POST /projects/{project}/start",
+            "POST /projects/{project}/restart"
         ),
-        &[PROJECT, USER, SERVICE, &["restart", "stop", "start"]],
+        &[PROJECT, USER, SERVICE, &["restart", "stop", "start", "restart-all", "stop-all", "start-all"]],
         |world, it| Box::pin(change_service(world, it, it[3], Value::Null)),
     ),
     operation(
@@ -261,8 +264,11 @@ async fn set_value(world: &mut World, arguments: Arguments<'_>) {
     world.api.call(user(arguments), method, &format!("/projects/{}/{path}", arguments[0]), body).await;
 }
 
-/// Without a verb, it removes the service.
+/// Without a verb, it removes the service. A verb that ends in `-all` is for the whole project.
 async fn change_service(world: &mut World, arguments: Arguments<'_>, verb: &str, body: Value) {
+    if let Some(verb) = verb.strip_suffix("-all") {
+        return change(world, arguments, "POST", format!("/projects/{}/{verb}", arguments[0]), body).await;
+    }
     let path = format!("/services/{}/{}", arguments[0], arguments[2]);
     match verb {
         "" => change(world, arguments, "DELETE", path, body).await,

@@ -40,6 +40,11 @@ impl Change {
         Self::new(Method::POST, format!("{}/{action}", service_path(project, service)))
     }
 
+    /// `POST /projects/{project}/{action}`: `restart`, `stop` or `start`.
+    pub fn project(project: &str, action: &str) -> Self {
+        Self::new(Method::POST, format!("{}/{action}", project_path(project)))
+    }
+
     /// `DELETE /services/{project}/{service}`.
     pub fn remove_service(project: &str, service: &str) -> Self {
         Self::new(Method::DELETE, service_path(project, service))

@@ -12,7 +12,7 @@ use crate::args::deploy::DeployWaitArgs;
 use crate::args::services::{ServicesAction, ServicesRm, ServicesRollback, ServicesScale};
 use crate::client;
 
-/// A change to one service, and what to say if it changes nothing.
+/// A change, and what to say if it changes nothing.
 pub(super) type Step = (Change, String);
 
 /// Confirms the steps as one plan, then deploys them in order until one fails.
@@ -122,28 +122,13 @@ async fn run_action(
 ) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let target::Target { project, service } = target::resolve(&client, args.target.as_deref()).await?;
-    let names = match service {
-        Some(name) => vec![name.to_owned()],
-        None => {
-            let mut services = client.project(project).await?.services;
-            // A completed service, such as a migration, must not run again.
-            services.retain(|it| {
-                it.release.is_some() && it.state != "completed" && (it.wanted == 0) == (action == "start")
-            });
-            // Services with data start first and stop last.
-            services.sort_by_key(|it| it.volumes.is_empty() != (action == "stop"));
-            services.into_iter().map(|it| it.name).collect()
+    let step = match service {
+        Some(name) => {
+            (Change::service(project, name, action), unchanged_message(&format!("{project}/{name}")))
         }
+        None => (Change::project(project, action), format!("{project} has no service to {action}")),
     };
-    if names.is_empty() {
-        let message = format!("{project} has no service to {action}");
-        return deployments::finish(&client, args.output.format, None, &message, None).await;
-    }
-    let step = |name: &String| {
-        (Change::service(project, name, action), unchanged_message(&format!("{project}/{name}")))
-    };
-    let steps: Vec<_> = names.iter().map(step).collect();
-    apply_steps(&client, &steps, args.confirmation, &args.wait_args, args.output.format).await
+    apply_steps(&client, &[step], args.confirmation, &args.wait_args, args.output.format).await
 }
 
 #[cfg(test)]

@@ -48,6 +48,7 @@ pub use history::release_changes;
 use hosting_model::states::ServiceChange as Change;
 pub use intent::ProjectIntent;
 pub use io::{current_request, new_databases, origin, stays_rolled_back, stored_choices};
+pub use lifecycle::ProjectAction;
 pub use overrides::is_removed;
 pub use pending_commit::PendingCommit;
 pub use plan::{DeploymentPlan, ServicePlan};

@@ -25,6 +25,9 @@ impl ServiceContext<'_> {
         }
         let Some(release) = self.desired else { return };
         self.fill_slots(step, release, &replicas);
+        if self.awaits_stopping_clients(step, release) {
+            return;
+        }
         for replica in replicas.iter().filter(|replica| replica.is_active() && !self.has_slot(replica)) {
             self.retire(step, replica);
         }

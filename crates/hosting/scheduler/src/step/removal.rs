@@ -1,5 +1,6 @@
 //! When a service that is no longer wanted stops. It serves until the rest of its deployment is proven, so a failure
-//! finds it still running. Only a service that stands in another's way stops earlier.
+//! finds it still running. Only a service that stands in another's way stops earlier. Among services that are
+//! stopped together, clients go first.
 
 use host_proto::id::{HostId, ServiceId};
 use hosting_model::hosting::{
@@ -7,8 +8,10 @@ use hosting_model::hosting::{
 };
 use hosting_model::service::{ContainerSpec, Order, Scale};
 
-use super::{ServiceContext, Step, min_ready};
+use super::{ServiceContext, Step, find_service, min_ready};
 use crate::data_steps::reverted_to;
+use crate::jobs::dependencies;
+use crate::watch::stores_data;
 
 impl ServiceContext<'_> {
     /// Retires the replicas of a service without a desired release. `step` must cover all other services.
@@ -25,6 +28,39 @@ impl ServiceContext<'_> {
                 _ => self.retire(step, replica),
             }
         }
+    }
+
+    /// Whether a service that the deployment stops must wait for another one, which may still have work to finish in it.
+    pub(super) fn awaits_stopping_clients(&self, step: &mut Step, release: &Release) -> bool {
+        let snapshot = self.snapshot;
+        if release.spec.scale.count() > 0 || !self.is_deploying() || !is_serving(snapshot, &self.service.id) {
+            return false;
+        }
+        let needed = dependencies(snapshot, &self.service.name);
+        // Compose files often omit `depends_on`. Nothing waits for a store without dependencies, so there is no cycle.
+        let is_store = needed.is_empty() && stores_data(snapshot, self.service, release);
+        for item in self.updater.scope.items().filter(|item| item.service_id != self.service.id) {
+            let Some(target) = item.to.as_ref().and_then(|id| snapshot.releases.get(id)) else { continue };
+            let has_dependencies = !target.spec.depends_on.is_empty();
+            if target.spec.scale.count() > 0 || !(is_store || has_dependencies) {
+                continue;
+            }
+            let Some(other) = find_service(snapshot, &item.service_id) else { continue };
+            let is_declared = dependencies(snapshot, &other.name).contains(self.service.name.as_str());
+            let is_client = is_declared || (is_store && !stores_data(snapshot, other, target));
+            // Releases from different deployments can depend on each other.
+            if !is_client || needed.contains(other.name.as_str()) {
+                continue;
+            }
+            if let Some(wait) = self.updater.stop_wait(item) {
+                step.requeue_by(wait.until);
+            } else if snapshot.replicas_of(&other.id).all(|replica| replica.phase == Phase::Removing) {
+                continue;
+            }
+            step.wait(self.service, format!("{} to stop", other.name));
+            return true;
+        }
+        false
     }
 
     /// Whether the service that this one renames still serves.

@@ -57,6 +57,9 @@ async fn every_change_has_a_plan_that_marks_lost_data_and_changes_nothing() {
         ("POST", "/services/shop/db/restart/plan", Value::Null, None),
         ("POST", "/services/shop/db/stop/plan", Value::Null, None),
         ("POST", "/services/shop/db/start/plan", Value::Null, None),
+        ("POST", "/projects/shop/restart/plan", Value::Null, None),
+        ("POST", "/projects/shop/stop/plan", Value::Null, None),
+        ("POST", "/projects/shop/start/plan", Value::Null, None),
         ("DELETE", "/services/shop/db/plan", Value::Null, None),
         ("POST", "/projects/shop/image-updates/plan", json!({"digests": {}}), None),
         ("DELETE", "/projects/shop/plan", Value::Null, None),
@@ -147,6 +150,49 @@ async fn rollback_skips_the_copies_that_restart_stop_and_start_make() {
     act(&api, "restart").await;
     act(&api, "rollback").await;
     assert_eq!(api.service("db").await.image, "db:1", "a restart does not bring back what was rolled back");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_project_restarts_stops_and_starts_in_one_deployment_each() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (_, _, host) = api.live_host("h1").await;
+    let compose = "
+        services:
+          web: {image: 'web:1', deploy: {replicas: 2}}
+          db: {image: 'db:1', volumes: ['data:/data']}
+          idle: {image: 'web:1', deploy: {replicas: 0}}
+        volumes: {data: {}}";
+    deploy_ok(&api, compose).await;
+    let changed_by = async |action: &str| {
+        let (status, body) = api.call("POST", &format!("/projects/shop/{action}"), None).await;
+        assert_eq!(status, StatusCode::CREATED, "{action}: {body}");
+        let outcome = api.outcome(&body["id"]).await;
+        assert_eq!(outcome.state, "done", "{outcome:?}");
+        outcome.services.into_iter().map(|service| service.name).collect::<Vec<_>>()
+    };
+    let before = api.service("db").await.replicas[0].id.clone();
+    assert_eq!(changed_by("restart").await, ["db", "web"]);
+    assert_ne!(api.service("db").await.replicas[0].id, before);
+
+    let earlier_states = host.observed.lock().unwrap().states.len();
+    assert_eq!(changed_by("stop").await, ["db", "web"]);
+    let is_database_last = host
+        .observed
+        .lock()
+        .unwrap()
+        .states
+        .iter()
+        .skip(earlier_states)
+        .any(|state| state.replicas.iter().map(|replica| replica.service.as_str()).eq(["db"]));
+    assert!(is_database_last, "the database outlives its clients");
+    assert_eq!(api.call("POST", "/projects/shop/restart", None).await.0, StatusCode::NO_CONTENT);
+
+    assert_eq!(changed_by("start").await, ["db", "idle", "web"]);
+    assert_eq!(api.service("web").await.ready, 2);
     server.stop().await;
 }
 

@@ -1,6 +1,9 @@
-//! Restarting, scaling, removing and updating the image of a service. Each but the removal deploys a copy of the current
+//! Restarting, scaling, removing and updating the images of services. Each but the removal deploys a copy of the current
 //! release, so images stay pinned and volumes, including anonymous ones, pass to the next replicas.
 
+use std::collections::BTreeMap;
+
+use host_proto::id::ServiceId;
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::image_update::TrackedImage;
 use hosting_model::service::{ANY_HOST, MAX_REPLICAS, Scale, ServiceSpec};
@@ -10,8 +13,8 @@ use super::ids::IdGenerator;
 use super::overrides::Decision;
 use super::plan::{Draft, Target};
 use super::releases::{
-    Diff, ReleaseHistory, current_release, force_new_containers, is_being_deployed, is_deployed, is_stopped,
-    replaces_running,
+    Diff, ReleaseHistory, active_replicas, current_release, force_new_containers, is_being_deployed,
+    is_deployed, is_stopped, replaces_running,
 };
 use super::{Change, DeployError, DeploymentPlan, PlanRefusal, ServicePlan};
 
@@ -36,9 +39,7 @@ impl DeployedService {
         if is_stopped(&current) {
             return Err(PlanRefusal::Stopped { project: snapshot.project.name, service: service.name }.into());
         }
-        let release = replacement(&snapshot, &current, ids)?;
-        let diff = Diff { change: Change::Changed, lines: vec!["restart".to_owned()] };
-        let planned = ServicePlan::new(&snapshot, &service, Target::New(release), diff);
+        let planned = restarted(&snapshot, &service, &current, ids)?;
         Ok(Draft::action(DeploymentPlan::new(&snapshot, vec![planned]), snapshot))
     }
 
@@ -74,21 +75,98 @@ impl DeployedService {
         }
     }
 
-    /// The current release at a different scale, keeping its containers.
     fn rescale(self, scale: Scale, ids: &mut IdGenerator) -> Result<Draft, DeployError> {
         let Self { snapshot, service, current } = self;
-        let spec = ServiceSpec { scale, ..current.spec.clone() };
-        let mut release = ids.new_release(&service.id, spec, current.files.clone())?;
-        release.container_hash.clone_from(&current.container_hash);
-        let mut diff = Diff::between(Some(&current), Some(&release));
-        diff.restore_missing_replicas(&snapshot, &release);
-        let planned = ServicePlan::new(&snapshot, &service, Target::New(release), diff);
+        let planned = rescaled(&snapshot, &service, &current, scale, ids)?;
         let plan = DeploymentPlan {
             decision: Some(Decision::Scale),
             ..DeploymentPlan::new(&snapshot, vec![planned])
         };
         Ok(Draft::action(plan, snapshot))
     }
+}
+
+/// What is done to all services of a project, in one deployment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProjectAction {
+    Restart,
+    Stop,
+    Start,
+}
+
+impl ProjectAction {
+    /// The services that it changes, each with its current release.
+    pub(crate) fn services(self, snapshot: &ProjectSnapshot) -> Vec<(&Service, &Release)> {
+        let mut services = Vec::new();
+        for service in &snapshot.services {
+            let Some(current) = current_release(snapshot, service) else { continue };
+            let applies = match self {
+                Self::Start => is_stopped(current),
+                // A completed service, such as a migration, must not run again, neither now nor at the next start.
+                Self::Restart | Self::Stop => !is_stopped(current) && !has_completed(snapshot, service),
+            };
+            if applies {
+                services.push((service, current));
+            }
+        }
+        services
+    }
+
+    /// Only a start needs the `histories` of its services.
+    pub(crate) fn draft(
+        self,
+        snapshot: ProjectSnapshot,
+        histories: &BTreeMap<ServiceId, ReleaseHistory>,
+        ids: &mut IdGenerator,
+    ) -> Result<Draft, StoreError> {
+        let no_history = ReleaseHistory::default();
+        let mut planned = Vec::new();
+        for (service, current) in self.services(&snapshot) {
+            planned.push(match self {
+                Self::Restart => restarted(&snapshot, service, current, ids)?,
+                Self::Stop => rescaled(&snapshot, service, current, Scale::Replicas { count: 0 }, ids)?,
+                Self::Start => {
+                    let scale = scale_before_stop(current, histories.get(&service.id).unwrap_or(&no_history));
+                    rescaled(&snapshot, service, current, scale, ids)?
+                }
+            });
+        }
+        let decision = (self != Self::Restart).then_some(Decision::Scale);
+        let plan = DeploymentPlan { decision, ..DeploymentPlan::new(&snapshot, planned) };
+        Ok(Draft::action(plan, snapshot))
+    }
+}
+
+fn has_completed(snapshot: &ProjectSnapshot, service: &Service) -> bool {
+    let mut replicas = active_replicas(snapshot, &service.id).peekable();
+    replicas.peek().is_some() && replicas.all(|replica| snapshot.is_completed(replica))
+}
+
+fn restarted(
+    snapshot: &ProjectSnapshot,
+    service: &Service,
+    current: &Release,
+    ids: &mut IdGenerator,
+) -> Result<ServicePlan, StoreError> {
+    let release = replacement(snapshot, current, ids)?;
+    let diff = Diff { change: Change::Changed, lines: vec!["restart".to_owned()] };
+    Ok(ServicePlan::new(snapshot, service, Target::New(release), diff))
+}
+
+/// The current release at a different scale, keeping its containers.
+fn rescaled(
+    snapshot: &ProjectSnapshot,
+    service: &Service,
+    current: &Release,
+    scale: Scale,
+    ids: &mut IdGenerator,
+) -> Result<ServicePlan, StoreError> {
+    let spec = ServiceSpec { scale, ..current.spec.clone() };
+    let mut release = ids.new_release(&service.id, spec, current.files.clone())?;
+    release.container_hash.clone_from(&current.container_hash);
+    let mut diff = Diff::between(Some(current), Some(&release));
+    diff.restore_missing_replicas(snapshot, &release);
+    Ok(ServicePlan::new(snapshot, service, Target::New(release), diff))
 }
 
 fn scale_before_stop(current: &Release, history: &ReleaseHistory) -> Scale {

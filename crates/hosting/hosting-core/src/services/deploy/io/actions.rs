@@ -1,5 +1,7 @@
 //! Loads and plans the deployments that need no Compose files.
 
+use std::collections::BTreeMap;
+
 use crate::services::deploy::PlanWarning;
 use crate::services::deploy::releases::Diff;
 use hosting_model::hosting::{DeploymentItem, Phase};
@@ -13,7 +15,7 @@ use store::StoreError;
 use super::intent::deployment_history;
 use super::{MAX_RELEASES, id_generator};
 use crate::services::Services;
-use crate::services::deploy::lifecycle::{self, DeployedService};
+use crate::services::deploy::lifecycle::{self, DeployedService, ProjectAction};
 use crate::services::deploy::plan::Draft;
 use crate::services::deploy::releases::{ReleaseHistory, is_stopped};
 use crate::services::deploy::review::PlanKind;
@@ -100,6 +102,23 @@ impl Services {
             ReleaseHistory::default()
         };
         self.plan_action(service.start(&history, &mut id_generator())?).await
+    }
+
+    /// Plans one deployment that restarts, stops or starts a project's services.
+    pub async fn plan_project_action(
+        &self,
+        project: &str,
+        action: ProjectAction,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let snapshot = self.store.project(project).await?.ok_or_else(|| DeployError::no_project(project))?;
+        let mut histories = BTreeMap::new();
+        if action == ProjectAction::Start {
+            for (service, _) in action.services(&snapshot) {
+                histories.insert(service.id.clone(), self.release_history(&service.id).await?);
+            }
+        }
+        let draft = action.draft(snapshot, &histories, &mut id_generator())?;
+        self.plan_action(draft).await
     }
 
     /// Plans a change of the replica count.
