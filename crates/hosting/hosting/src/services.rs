@@ -6,6 +6,7 @@ mod adoption;
 pub mod apps;
 mod canary;
 pub mod kinds;
+mod project_actions;
 mod project_files;
 mod project_source;
 mod projects;
@@ -27,6 +28,9 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(projects::list))
         .routes(routes!(projects::show))
         .merge(with_plan(routes!(projects::remove)))
+        .merge(with_plan(routes!(project_actions::restart)))
+        .merge(with_plan(routes!(project_actions::stop)))
+        .merge(with_plan(routes!(project_actions::start)))
         .routes(routes!(kinds::set))
         .routes(routes!(projects::plan))
         .routes(routes!(projects::deploy))
