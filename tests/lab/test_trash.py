@@ -25,6 +25,8 @@ def test_the_release_that_crashed_can_be_searched_after_an_agent_restart_but_not
     for flags in (("app/web", "--release", "2"), ("app", "--deployment", failed)):
         said = plane.must("logs", *flags)
         check("panic: no table" in said and "serving" not in said, said)
+    kept = [it["text"] for it in plane.table("logs", "app", "--since", "1h")]
+    equal(kept, ["serving", "first", *map(str, range(1, 10001)), "panic: no table"], "both containers' lines")
     check("serving" in plane.must("logs", "app/web", "--release", "1"), "the running release")
     follower = plane.follow("app", "web")
     follower.line("panic: no table", 20)
