@@ -18,6 +18,7 @@ fuzz_target!(|texts: (&str, &str)| {
     let _ = compose::dockerfile::declared_arguments(first);
     let _ = compose::dotenv::parse_variables(second);
     let _ = compose::variables::has_only_references(second);
+    let _ = compose::variables::unresolved_reference(second);
     let env =
         [("A", "a$b"), ("EMPTY", ""), ("B", second), (compose::variables::MANUAL_DOMAINS_VARIABLE, second)];
     let env = BTreeMap::from(env.map(|(name, value)| (name.to_owned(), value.to_owned())));

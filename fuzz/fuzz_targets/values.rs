@@ -21,6 +21,10 @@ fuzz_target!(|text: &str| {
     round_trips::<hosting_model::hosting::Subnet>(text);
     round_trips::<fleet_store::Cursor>(text);
     round_trips::<Budget>(text);
+    if let Ok(block) = host_proto::cidr::parse(text) {
+        assert_eq!(host_proto::cidr::parse(&block.to_string()), Ok(block));
+    }
+    assert!(host_proto::ansi::without_colours(text).len() <= text.len());
     if let Ok(set) = LabelSet::try_from(text.to_owned()) {
         assert_eq!(LabelSet::try_from(set.to_string()), Ok(set));
     }
