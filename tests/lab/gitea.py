@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import wire
+from cluster import Cluster
 from grounds import OneHost
 from world import check, wait_for
 
@@ -48,7 +49,7 @@ def unready() -> str | None:
 
 
 class Gitea:
-    def __init__(self, ground: OneHost) -> None:
+    def __init__(self, ground: OneHost | Cluster) -> None:
         self.lab, self.folder = ground.lab, ground.world.folder / "gitea"
         self.clone, self.ca = self.folder / "clone", self.folder / "cert.pem"
         self.url, self.ssh_url = f"{WEB}/{USER}/shop.git", f"ssh://git@{wire.CLIENT}:{SSH_PORT}/{USER}/shop.git"

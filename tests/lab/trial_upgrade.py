@@ -1,6 +1,6 @@
 """Upgrades a running installation of the previous release: first the server, which its CLI, host agents and supervisors must go on
 working with, then the host agents. No container or Collector may restart, no request may fail, and no record may be lost.
-A client of a published database port must keep its connection.
+A client of a published database port must keep its connection, and a preview its data and its login.
 Then it restores the earlier release's backups, destroys the server and the hosts, and recovers them with that release's recovery file."""
 
 import argparse
@@ -18,6 +18,7 @@ from installation import DOMAIN, INSTALLED, Installation, say
 from muster import binary
 from trial_database_port import PORT, OutsideClient
 from trial_offsite import NIGHTLY, ROWS, Ledger, Offsite
+from trial_previews import Forum
 from world import World, check, descendants, equal, stays, wait_for
 
 # The fields of each list that an upgrade must keep. A hold's ID is derived from the way that a release encodes its effects.
@@ -25,7 +26,7 @@ RECORDS = {
     "hosts": "id name", "projects": "name created_at", "services": "id name project", "deployments": "id state created_at finished_at",
     "domains": "name", "volumes": "name project", "backups": "id state created_at", "agents": "instance_uid", "configs": "name",
     "assignments": "id config state", "config-secrets": "name", "sources": "name commit state", "tokens": "id", "users": "name role",
-    "holds": "kind summary", "audit?limit=500": "id action at",
+    "holds": "kind summary", "previews": "name parent request url", "audit?limit=500": "id action at",
 }
 # The lists that a recovery must keep too. It loses the backups on the server's disk, and holds Git sources and rollouts.
 RECOVERED = ("hosts", "projects", "services", "deployments", "domains", "agents", "configs", "config-secrets", "users")
@@ -46,6 +47,10 @@ class Upgrade(Installation):
         self.offsite_dump = self.dump("offsite")
         self.dumped_rows = self.shop.sql(ROWS)
         self.ledger = Ledger(self)
+        self.forum = Forum(self)
+        self.forum.write_upload("old")
+        self.old_files = self.back_up("forum/uploads", "offsite")
+        wait_for("the forum to run again", lambda: self.running("forum", "web"), PATIENCE, pause=1)
         self.before_upgrade = self.ledger.mark()
         self.held = self.start_collectors("held", 1)
         wire.inside(self.lab.wire.path, self.cause_hold)
@@ -57,9 +62,12 @@ class Upgrade(Installation):
         self.plane.must("backups", "schedule", "shop/db", cron, "--mode", "dump", "--target", "offsite", "--keep-last", "100")
 
     def dump(self, target: str) -> str:
+        return self.back_up("shop/db", target, "--mode", "dump")
+
+    def back_up(self, volume: str, target: str, *flags: str) -> str:
         """Returns the backup's ID. A scheduled backup may be running, and then goes first."""
         def attempt() -> tuple[int, str, str] | None:
-            code, out, err = self.plane.tool("backups", "create", "shop/db", "--mode", "dump", "--target", target, "-o", "json")
+            code, out, err = self.plane.tool("backups", "create", volume, *flags, "--target", target, "-o", "json")
             return None if "is busy with" in err else (code, out, err)
 
         code, out, err = wait_for("a backup's turn", attempt, PATIENCE, pause=1)
@@ -125,6 +133,7 @@ class Upgrade(Installation):
         self.roll_out()
         self.deploy()
         self.push()
+        self.forum.update_preview()
         self.write_row()
         self.dump("offsite")
         self.plane.must("backups", "test", self.local_dump, seconds=300)
@@ -151,12 +160,21 @@ class Upgrade(Installation):
         equal(self.shop.sql(ROWS), self.dumped_rows, "the rows of the old dump")
         say("the old release's dump is restored from the bucket")
 
+    def restore_old_files(self) -> None:
+        self.forum.write_upload("overwritten")
+        self.plane.must("backups", "restore", self.old_files, "--yes", seconds=PATIENCE)
+        self.forum.check_data("old")
+        say("the old release's backup of files is restored from the bucket")
+
     def check_recovery(self) -> None:
         # Only the latest backups have these rows.
         self.ledger.write_row()
         written_at = self.ledger.now()
         self.write_row()
         self.dump("offsite")
+        self.forum.write_upload("latest")
+        for volume in ("forum/uploads", "forum/data"):
+            self.back_up(volume, "offsite")
         self.ledger.until_covered(written_at)
         rows = [it.sql(ROWS) for it in (self.shop, self.ledger)]
         records = self.records(RECOVERED)
@@ -165,17 +183,20 @@ class Upgrade(Installation):
 
         def is_restored() -> bool:
             found = sorted((it["project"], it["state"]) for it in self.items("restores") if it["id"] not in earlier)
-            equal(found, [("ledger", "succeeded"), ("shop", "succeeded")], "the recovery's restores")
+            equal([it for it in found if it[0] != "forum"], [("ledger", "succeeded"), ("shop", "succeeded")], "the recovery's restores")
+            equal({state for project, state in found if project == "forum"}, {"succeeded"}, "the restores of the forum's volumes")
             return True
 
         self.offsite.destroy_and_recover()
         # These queries run inside the database's container, so they would also reach it while it loads without a network.
-        wait_for("both restores", is_restored, PATIENCE, pause=1)
+        wait_for("the restores", is_restored, PATIENCE, pause=1)
         equal([it.sql(ROWS) for it in (self.shop, self.ledger)], rows, "the recovered rows")
+        wait_for("the forum", lambda: self.running("forum", "web") and self.running("forum", "db"), PATIENCE, pause=1)
+        self.forum.check_data("latest")
         wait_for("hosts and agents to connect", self.is_connected, PATIENCE, pause=1)
         wait_for("the domain", lambda: all(self.get(host, DOMAIN)[0] == 200 for host in self.hosts), PATIENCE, pause=1)
         equal(sorted(records - self.records(RECOVERED)), [], "lost records")
-        say(f"the old recovery file brought back both hosts, both databases and {len(records)} records")
+        say(f"the old recovery file brought back both hosts, three databases, the uploads and {len(records)} records")
 
 
 def main() -> None:
@@ -197,12 +218,14 @@ def main() -> None:
             site.offsite.until_server_backed_up(after_upgrade.at)
         say(f"alerts so far: {[(it['rule'], it['state']) for it in site.items('alerts/history')]}")
         site.close_database_port()
+        site.forum.close_and_push()
         site.check_clients()
         site.held.lost_nothing()
         # Restores restart the databases, so they come last. The first replays a log that both releases wrote.
         site.ledger.check_restore(after_upgrade)
         site.ledger.check_restore(site.before_upgrade)
         site.restore_old_dump()
+        site.restore_old_files()
         site.check_recovery()
     say("PASSED")
 
