@@ -152,7 +152,8 @@ impl Net {
         let ensured = self.nft.ensure(&ruleset).await;
         self.selftest.firewall_ok = ensured.is_ok();
         match ensured.map_err(|error| chain(&error))? {
-            EnsureOutcome::InPlace | EnsureOutcome::Applied => {}
+            EnsureOutcome::InPlace => {}
+            EnsureOutcome::Applied => self.iptables.skip_own_write(self.nft.generation()),
             EnsureOutcome::Restored(drift) => {
                 self.udp = None;
                 let change = match drift {

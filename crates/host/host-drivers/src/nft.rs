@@ -102,6 +102,12 @@ impl Nft {
         Ok(outcome)
     }
 
+    /// The generation at which the table was last known to be in place. After [`EnsureOutcome::Applied`], it is the one
+    /// that this write produced, and `None` if something else wrote meanwhile.
+    pub fn generation(&self) -> Option<u32> {
+        self.applied.as_ref()?.generation
+    }
+
     /// Deletes the table when the host leaves.
     ///
     /// # Errors

@@ -75,6 +75,13 @@ impl Iptables {
         Ok(())
     }
 
+    /// Records that `generation` came from a write to our own table, which leaves these rules as they were.
+    pub fn skip_own_write(&mut self, generation: Option<u32>) {
+        if self.verified_generation.map(|verified| verified.wrapping_add(1)) == generation {
+            self.verified_generation = generation;
+        }
+    }
+
     /// Whether the last [`Iptables::ensure`] saw Docker's forwarding rules and its masquerading for our networks.
     pub fn docker_intact(&self) -> bool {
         self.docker_intact
@@ -180,6 +187,20 @@ mod tests {
             .iter()
             .map(|edit| edit.split(" mst+").next().unwrap().to_owned())
             .collect()
+    }
+
+    #[test]
+    fn rules_are_listed_again_after_any_write_but_our_own() {
+        for (verified, written, expected) in [
+            (Some(7), Some(8), Some(8)),
+            (Some(7), Some(9), Some(7)),
+            (Some(7), None, Some(7)),
+            (None, Some(8), None),
+        ] {
+            let mut iptables = Iptables { verified_generation: verified, ..Iptables::default() };
+            iptables.skip_own_write(written);
+            assert_eq!(iptables.verified_generation, expected);
+        }
     }
 
     #[test]
