@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_drivers::docker::ObserveRequest;
 use host_drivers::docker::events::Hint;
+use host_drivers::docker::{EarlyChecker, ObserveRequest};
 use host_drivers::domain_probes::DomainProber;
 use host_drivers::health::{Prober, Target};
 use host_drivers::ready_ports::PortChecker;
@@ -110,6 +110,7 @@ pub(crate) struct Worker {
     prober: Prober,
     /// The health check targets given to the prober.
     probe_targets: BTreeMap<ReplicaId, Target>,
+    early_checker: EarlyChecker,
     port_checker: PortChecker,
     domain_prober: DomainProber,
     /// When the current state arrived.
@@ -189,6 +190,7 @@ impl Worker {
             engine_down: false,
             prober: Prober::spawn(),
             probe_targets: BTreeMap::new(),
+            early_checker: EarlyChecker::default(),
             port_checker: PortChecker::default(),
             domain_prober: DomainProber::default(),
             state_received_at: Moment::default(),
@@ -221,6 +223,7 @@ impl Worker {
                     self.advance().await;
                 }
                 Ok(()) = health.changed() => self.due = true,
+                () = self.early_checker.passed() => self.due = true,
                 () = self.port_checker.changed() => self.due = true,
                 () = self.domain_prober.changed() => self.due = true,
                 () = tokio::time::sleep_until(wake) => self.due = true,

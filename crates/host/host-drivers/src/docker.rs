@@ -7,6 +7,7 @@ mod completion;
 mod connect;
 mod create;
 mod credential_helper;
+mod early_check;
 mod errors;
 pub mod events;
 pub mod exec;
@@ -39,6 +40,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bollard::Docker;
 pub use connect::{ApiVersion, EngineInfo};
+pub use early_check::EarlyChecker;
 use host_proto::id::HostId;
 pub use markers::Markers;
 pub use observe::{ObserveRequest, Observer};

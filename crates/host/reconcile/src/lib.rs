@@ -12,6 +12,7 @@ pub mod allowed;
 mod containers;
 pub mod data_sets;
 pub mod domain_probes;
+pub mod early_check;
 pub mod executor;
 mod files;
 pub mod firewall;

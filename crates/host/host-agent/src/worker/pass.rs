@@ -40,6 +40,7 @@ impl Worker {
         self.next_pass = started_at + self.interval;
         let mut request = std::mem::take(&mut self.next_observation);
         self.ended.clear();
+        request.busy = self.busy_replicas();
         request.refresh_lists |= self.passes % PASSES_PER_LISTING == 1;
         // Listing many containers takes the engine longer than creating one, so reuse a current observation. Another
         // pass verifies the result, as after any change.
@@ -57,6 +58,9 @@ impl Worker {
         let now = self.deps.clock.now();
         self.crashes.observe(now, &actual);
         self.update_probe_targets(state.as_deref(), &actual).await;
+        if let Some(drivers) = self.deps.engines.drivers() {
+            self.early_checker.update(&drivers.engine, &mut actual);
+        }
         actual.set_health(&self.prober.states().borrow());
         if let Some(state) = &state {
             let checks = reconcile::ready_ports::checks(state, &actual);
@@ -92,6 +96,14 @@ impl Worker {
         // The write usually ends during the observation. Another event must not supersede this pass before it acts.
         self.cache_write.take_if(|write| !matches!(write.try_recv(), Err(TryRecvError::Empty)));
         self.advance().await;
+    }
+
+    fn busy_replicas(&self) -> BTreeSet<ReplicaId> {
+        let replicas = self.in_flight.values().filter_map(|(item, _)| match item {
+            Item::Replica(id) => Some(id.clone()),
+            _ => None,
+        });
+        replicas.collect()
     }
 
     /// Tracks whether the engine responds, and schedules a retry if it does not.

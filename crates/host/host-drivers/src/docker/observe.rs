@@ -37,6 +37,8 @@ pub struct ObserveRequest {
     pub changed: BTreeSet<String>,
     /// Reuse the last container list, because no change is known since.
     pub reuse_containers: bool,
+    /// The replicas that have a step in progress.
+    pub busy: BTreeSet<ReplicaId>,
 }
 
 /// Observes an engine and caches the results. Use one per connection, since another engine has other objects.
@@ -46,6 +48,8 @@ pub struct Observer {
     networks: Option<Networks>,
     volumes: Option<Volumes>,
     inspections: HashMap<String, (InspectionKey, Details)>,
+    /// Engine ids of the containers that had events, and could not be inspected because they were locked.
+    postponed: BTreeSet<String>,
     /// The containers of the last observation.
     last: Option<Containers>,
     layers: LayerScanner,
@@ -88,6 +92,7 @@ impl Observer {
             networks: None,
             volumes: None,
             inspections: HashMap::new(),
+            postponed: BTreeSet::new(),
             last: None,
             layers: LayerScanner::default(),
         }
@@ -133,7 +138,7 @@ impl Observer {
             .map(|desired| images_to_check_except(desired, &existing, &prefetched))
             .unwrap_or_default();
         let ((), (), rest) = tokio::join!(
-            self.inspect_changed(&mut containers, &request.changed),
+            self.inspect_changed(&mut containers, desired, request),
             engine.read_restart_policies(&mut foreign, &request.changed),
             find_images(&engine, needed_images),
         );
@@ -174,7 +179,13 @@ impl Observer {
         }
     }
 
-    async fn inspect_changed(&mut self, containers: &mut [Container], changed: &BTreeSet<String>) {
+    async fn inspect_changed(
+        &mut self,
+        containers: &mut [Container],
+        desired: Option<&DesiredState>,
+        request: &ObserveRequest,
+    ) {
+        let postponed = std::mem::take(&mut self.postponed);
         let present: BTreeSet<&str> = containers.iter().map(|container| container.id.as_str()).collect();
         self.inspections.retain(|id, _| present.contains(id.as_str()));
         let unconfirmed = self.engine.unconfirmed_starts(containers);
@@ -185,7 +196,18 @@ impl Observer {
             let start_unconfirmed = unconfirmed.contains(&container.id);
             let must_inspect = start_unconfirmed
                 || container.state == ContainerState::Restarting
-                || changed.contains(&container.id);
+                || request.changed.contains(&container.id)
+                || postponed.contains(&container.id);
+            if request.busy.contains(&container.replica_id)
+                && !start_unconfirmed
+                && may_be_locked(container, desired)
+            {
+                container.details = cached.map(|(_, details)| details.clone());
+                if must_inspect {
+                    self.postponed.insert(container.id.clone());
+                }
+                continue;
+            }
             if let Some((_, details)) = cached.filter(|_| !must_inspect) {
                 container.details = Some(details.clone());
                 continue;
@@ -218,6 +240,18 @@ impl Observer {
                 self.inspections.insert(container.id.clone(), (key, details));
             }
         }
+    }
+}
+
+/// Whether the step of a busy replica starts or removes this container. The engine answers no inspection meanwhile, which
+/// would hold up the drains and the readiness of all other replicas.
+fn may_be_locked(container: &Container, desired: Option<&DesiredState>) -> bool {
+    let mut specs = desired.iter().flat_map(|desired| &desired.replicas);
+    match specs.find(|spec| spec.replica_id == container.replica_id).map(|spec| spec.desired) {
+        None | Some(DesiredRun::Absent) => true,
+        Some(DesiredRun::Running) => container.state == ContainerState::Created,
+        // The first report of a prepared container must say what its image is: the server decides on that.
+        Some(DesiredRun::Stopped | DesiredRun::Job | DesiredRun::Unknown) => false,
     }
 }
 

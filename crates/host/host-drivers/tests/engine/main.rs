@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
+mod early_check;
 mod lifecycle;
 mod logs;
 mod test_host;

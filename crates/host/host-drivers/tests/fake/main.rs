@@ -15,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use engine::{FakeEngine, Reply};
 use host_drivers::docker::{Engine, EngineOptions, FileDirs, ObserveRequest, Observer, events};
 use host_proto::DesiredState;
+use host_proto::desired::DesiredRun;
 use host_proto::report::HealthState;
 use reconcile::{
     Action, Actual, AllowedActions, ContainerState, Observed, RetryState, StepError, StepErrorKind, plan,
@@ -243,6 +244,38 @@ async fn state_11_converged_pass_makes_a_single_list_request() {
         host_proto::Moment(0),
     );
     assert!(plan.is_satisfied(), "{plan}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn container_that_a_step_starts_or_removes_is_inspected_after_that_step() {
+    let fake = healthy(vec![
+        summary(1, "created", "Created"),
+        summary(2, "created", "Created"),
+        summary(3, "running", "Up 1 minute"),
+    ]);
+    let mut observer = Observer::new(connect(&fake).await.unwrap());
+    let inspected = || {
+        let requests = fake.requests();
+        fake.clear_requests();
+        ["c0001", "c0002", "c0003"].map(|id| requests.iter().any(|line| line.contains(id)))
+    };
+    observer.observe(Some(&state(3)), &ObserveRequest::default()).await;
+    assert_eq!(inspected(), [true, true, true]);
+    // The first is being started, the second only prepared, and the third removed.
+    let mut desired = state(2);
+    desired.replicas[1].desired = DesiredRun::Stopped;
+    let request = ObserveRequest {
+        changed: ["c0001", "c0002", "c0003"].map(str::to_owned).into(),
+        busy: state(3).replicas.into_iter().map(|spec| spec.replica_id).collect(),
+        ..ObserveRequest::default()
+    };
+    let actual = observer.observe(Some(&desired), &request).await;
+    assert_eq!(inspected(), [false, true, false]);
+    assert!(actual.containers.known().unwrap().iter().all(|container| container.details.is_some()));
+    for expected in [[true, false, true], [false, false, false]] {
+        observer.observe(Some(&desired), &ObserveRequest::default()).await;
+        assert_eq!(inspected(), expected);
+    }
 }
 
 /// Returns an engine and observer that have observed one replica, and a desired state that adds a second with another
