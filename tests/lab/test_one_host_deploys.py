@@ -268,6 +268,28 @@ def test_h58_five_deploys_of_three_replicas_leave_three_containers(world):
 
 
 @full_only
+def test_only_the_first_new_replica_waits_for_the_health_checks_interval(world):
+    ground = OneHost(world)
+    text = f"""\
+name: page
+services:
+  web:
+    image: lab/web:%s
+    ports: ["{PORT}:80"]
+    healthcheck: {{test: [CMD, wget, -qO/dev/null, "http://127.0.0.1/healthz"], interval: %s}}
+    stop_grace_period: 1s
+    deploy: {{replicas: 3}}
+"""
+    ground.plane.deployed("page", text % ("v1", "1s"))
+    wait_for("the first version", lambda: ground.page(PORT) == "v1")
+    poller = ground.poll(PORT)
+    ground.plane.deployed("page", text % ("v2", "40s"))
+    verdicts = [ground.host.engine.inspect(it["Id"])["State"]["Health"]["Status"] for it in ground.ours("page")]
+    equal(sorted(verdicts), ["healthy", "starting", "starting"], "Docker's verdicts")
+    poller.unbroken()
+
+
+@full_only
 def test_nobody_is_led_to_a_replica_that_leaves_also_when_its_host_was_away(world):
     """Who is told to stop serves no page any more for as long as its grace lasts."""
     ground = OneHost(world)
