@@ -5,6 +5,8 @@
 //! ID times eight, plus a slot: the records of each severity, then the bytes, then the records that those leave out.
 
 use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::ops::RangeInclusive;
 
 use super::catalog::SeriesId;
 use super::{Records, Severity, sum};
@@ -12,6 +14,8 @@ use super::{Records, Severity, sum};
 const KEYS_PER_SERIES: u64 = 8;
 const BYTES: u64 = 6;
 const UNMEASURED: u64 = 7;
+/// The number of series in a [`Block`].
+const BLOCK_SERIES: usize = 64;
 
 /// What a frame has of one series.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -84,21 +88,50 @@ pub fn entries(stored: &[u8]) -> impl Iterator<Item = (SeriesId, Severity, u64)>
 
 /// The series of a stored frame, up to any damage.
 pub fn amounts(stored: &[u8]) -> impl Iterator<Item = (SeriesId, Amount)> {
-    by_series(pairs(stored))
+    Amounts(pairs(stored).peekable())
 }
 
-/// Like [`amounts`], for the series whose ID is true in `wanted`. It reads no further than the length of that list.
-pub(super) fn amounts_of(stored: &[u8], wanted: &[bool]) -> impl Iterator<Item = (SeriesId, Amount)> {
-    let listed = pairs(stored).take_while(move |(key, _)| key / KEYS_PER_SERIES < wanted.len() as u64);
-    by_series(listed.filter(move |(key, _)| wanted[(key / KEYS_PER_SERIES) as usize]))
+/// Consecutive series of a stored frame, which can be read without decoding those before them.
+#[derive(Debug)]
+pub(super) struct Block<'s> {
+    pub(super) ids: RangeInclusive<SeriesId>,
+    start: Amounts<'s>,
 }
 
-fn by_series(pairs: impl Iterator<Item = (u64, u64)>) -> impl Iterator<Item = (SeriesId, Amount)> {
-    let mut pairs = pairs.peekable();
-    std::iter::from_fn(move || {
-        let series = pairs.peek()?.0 / KEYS_PER_SERIES;
+impl Block<'_> {
+    pub(super) fn amounts(&self) -> impl Iterator<Item = (SeriesId, Amount)> {
+        self.start.clone().take(BLOCK_SERIES)
+    }
+}
+
+/// Visits the [`amounts`] of a stored frame, and returns its blocks.
+pub(super) fn scan(stored: &[u8], mut visit: impl FnMut(SeriesId, &Amount)) -> Vec<Block<'_>> {
+    let mut rest = Amounts(pairs(stored).peekable());
+    let mut blocks = Vec::new();
+    loop {
+        let start = rest.clone();
+        let (mut first, mut last) = (None, 0);
+        for (id, amount) in rest.by_ref().take(BLOCK_SERIES) {
+            visit(id, &amount);
+            first = first.or(Some(id));
+            last = id;
+        }
+        let Some(first) = first else { return blocks };
+        blocks.push(Block { ids: first..=last, start });
+    }
+}
+
+#[derive(Debug, Clone)]
+struct Amounts<'s>(Peekable<Pairs<'s>>);
+
+impl Iterator for Amounts<'_> {
+    type Item = (SeriesId, Amount);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        let series = self.0.peek()?.0 / KEYS_PER_SERIES;
         let mut amount = Amount::default();
-        while let Some((key, value)) = pairs.next_if(|(key, _)| key / KEYS_PER_SERIES == series) {
+        while let Some((key, value)) = self.0.next_if(|(key, _)| key / KEYS_PER_SERIES == series) {
             match key % KEYS_PER_SERIES {
                 BYTES => amount.measured_bytes = value,
                 UNMEASURED => amount.unmeasured = value,
@@ -106,15 +139,28 @@ fn by_series(pairs: impl Iterator<Item = (u64, u64)>) -> impl Iterator<Item = (S
             }
         }
         Some((SeriesId::try_from(series).ok()?, amount))
-    })
+    }
 }
 
-pub(super) fn pairs(mut bytes: &[u8]) -> impl Iterator<Item = (u64, u64)> {
-    let mut key = 0u64;
-    std::iter::from_fn(move || {
-        key = key.checked_add(read(&mut bytes)?)?;
-        Some((key, read(&mut bytes)?))
-    })
+/// The keys and values of a stored frame, up to any damage.
+#[derive(Debug, Clone)]
+pub(super) struct Pairs<'s> {
+    rest: &'s [u8],
+    key: u64,
+}
+
+impl Iterator for Pairs<'_> {
+    type Item = (u64, u64);
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        self.key = self.key.checked_add(read(&mut self.rest)?)?;
+        Some((self.key, read(&mut self.rest)?))
+    }
+}
+
+pub(super) const fn pairs(stored: &[u8]) -> Pairs<'_> {
+    Pairs { rest: stored, key: 0 }
 }
 
 pub(super) fn write(bytes: &mut Vec<u8>, mut number: u64) {
@@ -169,6 +215,25 @@ mod tests {
         let bytes = amounts(&stored).map(|(series, amount)| (series, amount.bytes(1000.0)));
         assert_eq!(Vec::from_iter(bytes), [(0, 10_000.0), (1, 500.0), (2, 4300.0)]);
         assert_eq!(entries(&stored).count(), 3);
-        assert!(amounts_of(&stored, &[false, true]).eq(amounts(&stored).skip(1).take(1)));
+    }
+
+    #[test]
+    fn blocks_hold_each_series_once() {
+        for count in [0, 1, 63, 64, 65, 200] {
+            let mut frame = Frame::default();
+            for series in (0..count).map(|number| 3 * number + 1) {
+                frame.add(series, Severity::Debug, u64::from(series));
+                frame.add_size(series, u64::from(series), Some(300));
+            }
+            let stored = frame.added_to(&[]);
+            let mut visited = Vec::new();
+            let blocks = scan(&stored, |id, amount| visited.push((id, *amount)));
+            assert_eq!(visited, Vec::from_iter(amounts(&stored)));
+            assert_eq!(blocks.len(), visited.len().div_ceil(BLOCK_SERIES));
+            for (block, expected) in blocks.iter().zip(visited.chunks(BLOCK_SERIES)) {
+                assert_eq!(Vec::from_iter(block.amounts()), expected);
+                assert_eq!(block.ids, expected[0].0..=expected[expected.len() - 1].0);
+            }
+        }
     }
 }

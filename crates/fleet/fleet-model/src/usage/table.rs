@@ -8,6 +8,7 @@ use model::WallTime;
 use model::chart::{Tier, days};
 
 use super::catalog::{Carrier, GroupId, Series, SeriesId};
+use super::frame::Block;
 use super::watch::{EpisodeKind, EpisodeVerdict};
 use super::{Dimension, Kind, Ledger, Now, Records, Severity, Source, TIERS, add_records, frame, sum};
 use crate::assignment::delivery::Signal;
@@ -160,28 +161,35 @@ impl Part<'_> {
 }
 
 /// What the series of a table have in a period.
-struct Totals {
+struct Totals<'f> {
     /// By series ID.
     series: Vec<Total>,
-    /// The bytes of all series in each stored frame.
-    frames: Vec<f64>,
+    frames: Vec<ScannedFrame<'f>>,
 }
 
-impl Totals {
+struct ScannedFrame<'f> {
+    start: WallTime,
+    /// Of all series of the table.
+    bytes: f64,
+    /// A chart needs few series, and which ones is known only once every frame has been read.
+    blocks: Vec<Block<'f>>,
+}
+
+impl<'f> Totals<'f> {
     /// `sizes` are the [`assumed_sizes`].
-    fn new(frames: &Frames, sizes: &[Option<f64>]) -> Self {
+    fn new(frames: &'f Frames, sizes: &[Option<f64>]) -> Self {
         let mut totals = Self { series: vec![Total::default(); sizes.len()], frames: Vec::new() };
-        for (_, stored) in &frames.stored {
+        for (start, stored) in &frames.stored {
             let mut frame_bytes = 0.0;
-            for (id, amount) in frame::amounts(stored) {
-                let Some(&Some(size)) = sizes.get(id as usize) else { continue };
+            let blocks = frame::scan(stored, |id, amount| {
+                let Some(&Some(size)) = sizes.get(id as usize) else { return };
                 let bytes = amount.bytes(size);
                 let total = &mut totals.series[id as usize];
                 add_records(&mut total.records, &amount.records);
                 total.bytes += bytes;
                 frame_bytes += bytes;
-            }
-            totals.frames.push(frame_bytes);
+            });
+            totals.frames.push(ScannedFrame { start: *start, bytes: frame_bytes, blocks });
         }
         totals
     }
@@ -244,7 +252,7 @@ impl Ledger {
         let listed: Vec<_> = (0..query.limit.min(rows.len())).chain(extra).collect();
         let charted = listed.iter().filter(|index| **index < CHARTED_ROWS || is_episode(&rows[**index].0));
         let charted: Vec<_> = charted.copied().collect();
-        table.points = chart(&mut rows, &charted, frames, &counted(&frames.period), &current.frames);
+        table.points = chart(&mut rows, &charted, &frames.period, &counted(&frames.period), &current.frames);
         table.omitted = rows.len() - listed.len();
         table.rows = listed.iter().map(|index| rows[*index].0.clone()).collect();
         table
@@ -357,15 +365,14 @@ fn trend(row: &Row, parts: &[Part<'_>], expected: Option<(f64, f64)>, period: &P
 /// For each severity of a charted series, its row and the size that is assumed for a record.
 type Owners = [Option<(usize, f64)>; Severity::ALL.len()];
 
-/// Fills the points of the charted rows, and returns those of all rows together, which have `frame_bytes`.
+/// Fills the points of the charted rows, and returns those of all rows together.
 fn chart(
     rows: &mut [(Row, Vec<Part<'_>>)],
     charted: &[usize],
-    frames: &Frames,
+    period: &Period,
     counted: &Range<WallTime>,
-    frame_bytes: &[f64],
+    frames: &[ScannedFrame<'_>],
 ) -> Vec<Option<f32>> {
-    let period = &frames.period;
     let mut owners = BTreeMap::<SeriesId, Owners>::new();
     for &index in charted {
         for part in &rows[index].1 {
@@ -373,8 +380,6 @@ fn chart(
             by_severity[part.severities.clone()].fill(Some((index, part.series.bytes())));
         }
     }
-    let length = owners.keys().next_back().map_or(0, |id| id + 1);
-    let is_charted: Vec<bool> = (0..length).map(|id| owners.contains_key(&id)).collect();
     // The reports of the last minute are still arriving.
     let whole = counted.end.before(super::watch::LAG).max(period.range.start);
     let steps =
@@ -384,13 +389,14 @@ fn chart(
         rows[*index].0.points = vec![0.0; steps];
     }
     let mut total = vec![None; steps];
-    for ((start, stored), bytes) in frames.stored.iter().zip(frame_bytes) {
+    for ScannedFrame { start, bytes, blocks } in frames {
         if period.index(*start) >= steps {
             continue;
         }
         let covered = start.after(period.tier.step).min(counted.end).since((*start).max(counted.start));
         let (step, seconds) = (period.index(*start), covered.as_secs_f64().max(1.0));
-        for (id, amount) in frame::amounts_of(stored, &is_charted) {
+        let wanted = blocks.iter().filter(|block| owners.range(block.ids.clone()).next().is_some());
+        for (id, amount) in wanted.flat_map(|block| block.amounts()) {
             let Some(owners) = owners.get(&id) else { continue };
             for (owner, records) in owners.iter().zip(amount.records).filter(|(_, records)| *records > 0) {
                 let Some((index, assumed)) = *owner else { continue };
