@@ -105,6 +105,8 @@ pub(crate) struct Rollouts {
     retained_layers: HashMap<InstanceUid, Vec<Slot>>,
     /// Agents waiting for a drift check.
     drift_queue: VecDeque<InstanceUid>,
+    /// Whether the last iteration ran out of time for them.
+    has_deferred_drift_checks: bool,
     /// When this server became leader or the membership last changed. Agents may have been unable to respond before
     /// then.
     started: RunningTime,
@@ -142,6 +144,7 @@ impl Rollouts {
             update_buffer: AgentUpdates::new(),
             retained_layers: HashMap::new(),
             drift_queue: VecDeque::new(),
+            has_deferred_drift_checks: false,
             started: clock::now(),
             last_presence_check: Instant::now(),
             absence_timeout,
@@ -181,7 +184,10 @@ impl Rollouts {
         }
     }
 
-    fn poll_interval(&self, placements: &PendingPlacements) -> Duration {
+    fn poll_interval(&mut self, placements: &PendingPlacements) -> Duration {
+        if std::mem::take(&mut self.has_deferred_drift_checks) {
+            return DEBOUNCE_INTERVAL;
+        }
         if !self.configs.peers.cluster.peers().is_empty() {
             return SYNC_INTERVAL;
         }

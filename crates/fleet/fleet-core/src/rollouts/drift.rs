@@ -1,18 +1,28 @@
 //! Drift detection: compares agents' effective configurations with their offers.
 
+use std::time::Duration;
+
 use agent_config::scrub;
 use opamp_proto::Part;
+use tokio::time::Instant;
 
 use super::Rollouts;
 
-/// Maximum drift checks per iteration. Each takes a fraction of a millisecond, and none is urgent.
+/// Maximum drift checks per iteration. None is urgent.
 const MAX_DRIFT_CHECKS: usize = 100;
+/// A check parses two configurations of any size, while every rollout and rollback waits for its next step.
+const MAX_DRIFT_TIME: Duration = Duration::from_millis(100);
 
 impl Rollouts {
     /// Checks queued agents for drift. An agent whose report is not stored yet is requeued.
     pub(super) async fn check_drift(&mut self) {
         let plan = self.configs.plan();
+        let started = Instant::now();
         for _ in 0..self.drift_queue.len().min(MAX_DRIFT_CHECKS) {
+            if started.elapsed() >= MAX_DRIFT_TIME {
+                self.has_deferred_drift_checks = true;
+                return;
+            }
             let Some(uid) = self.drift_queue.pop_front() else { return };
             let Some(agent) = self.server.agents().get(uid) else { continue };
             let Some((fingerprint, files)) = self.configs.begin_drift_check(&agent) else { continue };
