@@ -107,6 +107,7 @@ lab: ## Test on several hosts with their own Docker engines; needs root (ARGS=wo
 bench: ## Run the benchmarks against opamp-go, nginx, docker run and other baselines
 	@tools/bootstrap bench
 	@interop/build bench
+	@$(MAKE) --no-print-directory console/dist/index.html
 	@cargo build --release --package muster
 	@$(TARGET)/release/muster bench compare --tls --yardstick interop/.cache/bin/benchserver $(ARGS)
 	@[[ "$(ARGS)" == *--only* ]] || { \
@@ -120,6 +121,7 @@ bench: ## Run the benchmarks against opamp-go, nginx, docker run and other basel
 	  echo && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_preview.py $(filter --quick,$(ARGS)); \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_comparison.py; \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_idle_server.py $(filter --quick,$(ARGS)); \
+	  echo && MUSTER_BIN=$(abspath $(TARGET))/release/muster python3 -B interop/tests/bench_waits.py $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench charts $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench usage $(filter --quick,$(ARGS)); \

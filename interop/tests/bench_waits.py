@@ -102,7 +102,7 @@ PAGES = [
     ("/rollouts/{rollout}", "edge-"),
     ("/usage", "service-"),
     ("/usage?by=host", "host-"),
-    ("/certificates", "edge-"),
+    ("/certificates", "No agents are waiting"),
     ("/alerts", "edge-"),
     ("/activity", "admin"),
     ("/settings", "user-1"),
@@ -279,9 +279,13 @@ def time_rollouts(table: Table, site: Installation, size: Size) -> None:
     def once(feature: str, line: str, before: Work | None = None, safety: str = "") -> None:
         table.time(feature, "CLI", size, partial(site.cli, line), before=before, rounds=1, safety=safety)
 
+    def roll_out_new() -> None:
+        site.files()
+        site.cli(roll_out)
+
     roll_out = f"configs rollout edge -f edge.yaml {AT_ONCE}"
     once("Roll out to all agents in one stage", roll_out, site.files)
-    once("Roll back all agents", "rollouts rollback edge --yes --wait", lambda: (site.files(), site.cli(roll_out)))
+    once("Roll back all agents", "rollouts rollback edge --yes --wait", roll_out_new)
     staged = "configs rollout edge -f edge.yaml --stages 10,50 --soak 2s --later-soak 1s --yes --wait"
     once("Roll out in three stages", staged, site.files, safety="Soaks of 4 s in all")
     profile = f"connections set heartbeat --heartbeat {30 + site.scale}s"
@@ -303,11 +307,15 @@ def time_files(table: Table, site: Installation, size: Size) -> None:
         site.tool("minisign -S -s key -m build")
         site.cli("packages upload collector {n} build")
 
+    def new_backup() -> None:
+        remove("backup", "restored", "copy.db")
+        back_up()
+
     back_up = partial(site.cli, "backup --data-dir muster-data --to backup")
     copy = Plain("sqlite3 .backup", partial(site.run, ["sqlite3", "muster-data/muster.db", ".backup copy.db"]))
     table.time("`backup`", "CLI", size, back_up, copy, before=partial(remove, "backup", "copy.db"))
     restore = partial(site.cli, "restore backup --data-dir restored --key-file muster-data/master.key")
-    table.time("`restore`", "CLI", size, restore, copy, before=lambda: (remove("backup", "restored", "copy.db"), back_up()), rounds=3)
+    table.time("`restore`", "CLI", size, restore, copy, before=new_backup, rounds=3)
     validate = Plain("collector validate", partial(site.tool, "collector validate --config draft.yaml"))
     check_build = partial(site.cli, "packages rollout collector -l service.name=real --dry-run")
     table.time("Check a build for `packages rollout`", "CLI", size, check_build, validate, before=new_build, rounds=3)
