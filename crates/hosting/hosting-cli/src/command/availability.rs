@@ -13,12 +13,12 @@ use hosting_api::volumes::Restore;
 use jiff::Timestamp;
 
 use super::backups::transfers;
+use super::deployments::poll_interval;
 use super::{moves, or_dash, plans, split_project_name};
 use crate::args::hosts::{HostsDrain, HostsFailover, HostsFence, HostsRecover, HostsUndrain};
 use crate::args::services::ServicesShow;
 use crate::client;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a draining host may be offline before the wait ends. It can be reconnecting.
 const OFFLINE_GRACE: Duration = Duration::from_secs(30);
 
@@ -61,7 +61,8 @@ pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Fail
 
 async fn wait_for_drain(client: &Client, mut status: Drain, deadline: Instant) -> Result<Drain, Failure> {
     let (name, mut shown) = (sanitize(&status.host), String::new());
-    let mut online_at = Instant::now();
+    let started = Instant::now();
+    let mut online_at = started;
     while !status.drained {
         if !matches!(status.mode.as_str(), "draining" | "maintenance") {
             return Err(Failure::new(Kind::Conflict, format!("the drain of {name} was cancelled")));
@@ -92,7 +93,7 @@ async fn wait_for_drain(client: &Client, mut status: Drain, deadline: Instant) -
             output::note(&progress);
             shown = progress;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(poll_interval(started.elapsed())).await;
         status = client.drain_status(&status.host).await?;
     }
     Ok(status)

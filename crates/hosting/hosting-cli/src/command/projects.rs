@@ -4,7 +4,6 @@ pub(super) mod kind;
 pub(super) mod source;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
@@ -18,14 +17,11 @@ use hosting_api::hosts::Host;
 use hosting_api::services::{Deployment, Project, Service};
 use tokio::time::Instant;
 
-use super::deployments::wait_for_deployment;
+use super::deployments::{poll_interval, wait_for_deployment};
 use super::services::service_row;
 use super::{key_value_lines, plans, print_or_watch, trash, wait_limit};
 use crate::args::deploy::{ProjectsArgs, ProjectsList, ProjectsRm, ProjectsShow, ProjectsVerb};
 use crate::client;
-
-/// Polling interval while hosts remove volumes.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Lists, shows and removes projects.
 pub fn projects(args: ProjectsArgs, global: &Global) -> Result<(), Failure> {
@@ -205,6 +201,7 @@ async fn wait_for_removal(
     deadline: Instant,
 ) -> Result<String, Failure> {
     let removed = format!("project/{} removed", sanitize(name));
+    let started = Instant::now();
     loop {
         match client.apply::<Option<Deployment>>(&Change::remove_project(name, volumes)).await {
             Err(error) if error.status() == Some(404) => return Ok(removed),
@@ -223,7 +220,7 @@ async fn wait_for_removal(
                 Removal::Pending(hosts) => {
                     match blocked_failure(name, &hosts, &client.hosts().await?.items) {
                         Some(failure) => return Err(failure),
-                        None => tokio::time::sleep(POLL_INTERVAL).await,
+                        None => tokio::time::sleep(poll_interval(started.elapsed())).await,
                     }
                 }
             },

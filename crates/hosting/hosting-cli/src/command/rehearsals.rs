@@ -13,11 +13,11 @@ use hosting_api::Client;
 use hosting_api::rehearsals::Rehearsal;
 use tokio::time::Instant;
 
+use super::deployments::poll_interval;
 use super::{or_dash, split_project_name};
 use crate::args::rehearsals::{RehearsalRef, RehearsalsArgs, RehearsalsList, RehearsalsShow, RehearsalsVerb};
 use crate::client;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the command waits for the copy's removal once it has the result.
 const REMOVAL_WAIT: Duration = Duration::from_mins(1);
 
@@ -98,6 +98,7 @@ async fn wait(
     mut rehearsal: Rehearsal,
     mut deadline: Instant,
 ) -> Result<Rehearsal, Failure> {
+    let started = Instant::now();
     let mut display = ProgressDisplay::default();
     while (rehearsal.state == "running" || rehearsal.copy.is_some()) && Instant::now() < deadline {
         let activity = match rehearsal.steps.last().filter(|_| rehearsal.state == "running") {
@@ -108,7 +109,7 @@ async fn wait(
             }
         };
         display.show(&format!("rehearsal {}: {activity}", name(&rehearsal)));
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(poll_interval(started.elapsed())).await;
         match client.rehearsal(&rehearsal.project, &rehearsal.id).await {
             Ok(latest) => rehearsal = latest,
             // It resumes after a server restart.

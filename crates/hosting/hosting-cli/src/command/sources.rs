@@ -24,6 +24,7 @@ use hosting_model::states::SourcePhase;
 use tokio::time::Instant;
 
 pub(super) use self::control::offer_pause;
+use super::deployments::poll_interval;
 use super::projects::source::changes;
 use super::{key_value_lines, optional, or_dash, wait_limit};
 use crate::args::apps::{AppFlags, BuildFlags};
@@ -356,7 +357,7 @@ async fn until_settled(
             shown.clone_from(&source.phase);
             output::note(&sanitize(&format!("source/{}: {shown}", source.name)));
         }
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::sleep(poll_interval(started.elapsed())).await;
         source = client.source(&source.name).await?;
     }
     Ok(source)

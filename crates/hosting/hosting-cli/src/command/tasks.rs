@@ -1,6 +1,6 @@
 //! Shared by `muster builds` and `muster jobs`: listing tasks, following their logs, and cancelling them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
@@ -9,11 +9,13 @@ use cli_base::output::sanitize;
 use hosting_api::Client;
 use hosting_api::tasks::{Task, TaskQuery};
 
+use super::deployments::poll_interval;
 use super::{key_value_lines, or_dash};
 use crate::args::jobs::{TaskCancel, TaskList, TaskLogs, TaskShow};
 use crate::client;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest that a new line of a log waits to be printed.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Lists tasks of the given kinds, or prints `empty` if there are none.
 pub(super) async fn list(kinds: &str, empty: &str, args: &TaskList, global: &Global) -> Result<(), Failure> {
@@ -109,13 +111,14 @@ pub(super) async fn read_log(
     mut print: impl FnMut(&str) -> Result<(), Failure>,
 ) -> Result<Task, Failure> {
     let (mut offset, mut pending, mut unreachable) = (0, String::new(), false);
+    let started = Instant::now();
     loop {
         let log = match client.task_log(id, offset).await {
             Err(error) if error.is_outage() && follow && offset > 0 => {
                 if !std::mem::replace(&mut unreachable, true) {
                     output::warning(&format!("{error}; retrying"));
                 }
-                tokio::time::sleep(POLL_INTERVAL).await;
+                tokio::time::sleep(MAX_POLL_INTERVAL).await;
                 continue;
             }
             response => response?,
@@ -130,7 +133,7 @@ pub(super) async fn read_log(
             return Ok(log.task);
         }
         if log.text.is_empty() {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(poll_interval(started.elapsed()).min(MAX_POLL_INTERVAL)).await;
         }
     }
 }
