@@ -2,10 +2,9 @@
 
 from peers import free_port
 from tutorial import Tutorial
-from world import BIN, check, full_only, wait_for
+from world import BIN, check, wait_for
 
 
-@full_only
 def test_tutorial_a_collector_from_nothing_to_a_rolled_back_revision(world):
     opamp, otlp = (f"127.0.0.1:{free_port()}" for _ in range(2))
     page = Tutorial(world, "tutorial-collector.md", {"127.0.0.1:4320": opamp, "127.0.0.1:4318": otlp})

@@ -233,24 +233,32 @@ def undo_brings_back_every_row_from_before_that_migration(shop):
     check(re.fullmatch(rf"writes from \S+ to \S+, set aside by the undo of deployment {failed[1]}", later["reason"]), str(later))
 
 
-def one_line_backs_it_up_and_the_restore_test_passes_without_a_failed_order(shop):
+def one_line_backs_it_up_and_the_scheduled_restore_test_passes_without_a_failed_order(shop):
     starts, shop.backed_up, failures = shop.starts(), shop.customers.orders(), len(shop.customers.errors)
     shop.stack["services"]["db"]["x-muster"] = {"backup": "daily"}
     shop.deploy()
     shop.muster("backups", "create", "shop/data")
     check("recovery-file" in (said := shop.plane.tool("status")[1]), said)
-    said = shop.muster("backups", "test", "shop/data")
-    passed = re.search(r"(bak_\w+) passed: read (\d+) rows", said)
-    check(passed and int(passed[2]) > USERS, said)
-    shop.backup = passed[1]
+
+    def ended_test():
+        test = shop.volume()["last_restore_test"]
+        return test if test and test["finished_at"] else None
+
+    # A declared schedule tests its first backup at once.
+    test = wait_for("the scheduled restore test", ended_test, 300, pause=1)
+    rows = re.search(r"read (\d+) rows", test["output"] or "")
+    check(test["state"] == "passed" and rows and int(rows[1]) > USERS, str(test))
     check(shop.volume()["last_restored_at"], "the volume does not show the test")
     shop.check_data()
     equal((shop.starts(), shop.customers.errors[failures:]), (starts, []), "the containers, and failed orders")
 
 
 def a_restore_brings_back_deleted_rows(shop):
+    said = shop.muster("backups", "test", "shop/data")
+    passed = re.search(r"(bak_\w+) passed: read (\d+) rows", said)
+    check(passed and int(passed[2]) > USERS, said)
     shop.sql("DELETE FROM users; DELETE FROM orders")
-    shop.muster("backups", "restore", shop.backup, "--yes")
+    shop.muster("backups", "restore", passed[1], "--yes")
     shop.check_data(shop.backed_up)
 
 
@@ -367,7 +375,7 @@ def test_journey_of_a_database(world, engine):
         the_app_reads_its_database_with_its_password,
         a_rehearsal_of_a_dropped_column_fails_while_production_serves_and_the_copy_reaches_nothing,
         undo_brings_back_every_row_from_before_that_migration,
-        one_line_backs_it_up_and_the_restore_test_passes_without_a_failed_order,
+        one_line_backs_it_up_and_the_scheduled_restore_test_passes_without_a_failed_order,
         a_restore_brings_back_deleted_rows,
         it_runs_again_after_docker_restarts,
         the_app_gains_files_in_each_kind_of_volume,

@@ -1,6 +1,7 @@
 """Apps go from repositories without a Dockerfile to their URLs, and take the next push."""
 
 import json
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 import bare_apps
@@ -71,6 +72,14 @@ class Site(OneHost):
         base_images.load(self.lab, *(tag for app in self.apps for tag in base_images.named_in(app.dockerfile)))
 
 
+def deploy_in_the_repository_prints_an_address_that_serves_the_app(site):
+    """Only the first app, so that its source takes over a project and the others' sources start with none."""
+    code, out, err = site.plane.tool("deploy", "--yes", cwd=site.apps[0].repository, seconds=PATIENCE)
+    address = re.search(rf"web is at .*{re.escape(site.host.ip)}:(\d+)", err)
+    check(code == 0 and address, out + err)
+    wait_for("the app at that address", lambda: site.page(int(address[1])) == "v1", pause=0.3)
+
+
 def one_command_takes_each_repository_to_its_url(site):
     for app in site.apps:
         site.ca.point(app.domain, site.host.ip)
@@ -113,6 +122,7 @@ def a_push_fails_no_request_keeps_the_upload_and_installs_nothing(site):
 def test_journey_repositories_without_a_dockerfile_become_whole_apps(world):
     journey.follow(
         world, Site(world),
+        deploy_in_the_repository_prints_an_address_that_serves_the_app,
         one_command_takes_each_repository_to_its_url,
         the_migration_has_run_and_the_worker_finishes_a_note,
         a_push_fails_no_request_keeps_the_upload_and_installs_nothing,
