@@ -52,7 +52,7 @@ test: ## Run the Rust and console tests that need no root, Docker or PostgreSQL
 e2e: ## Run the linters, and the tests with PostgreSQL, third-party agents, Docker and a browser; needs root
 	@tools/bootstrap e2e
 	@$(MAKE) --no-print-directory console/dist/index.html
-	@tools/test peers fmt ruff mypy shell deny portable build tidy start_timers start_lints external interop await_timers lab browser await_lints
+	@tools/test peers build start_timers fmt ruff mypy shell deny portable tidy start_lints external interop await_timers lab browser await_lints
 
 test-full: ## Run the long tests too; ARGS=PART runs one part, and ARGS=--list names them
 	@tools/test-full $(ARGS)
