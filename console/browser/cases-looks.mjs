@@ -5,7 +5,7 @@ import { signInTo } from './chromium.mjs';
 import { arrange, fillCharts, fillRates, SCREENS } from './screens.mjs';
 import { fitsWindow, FULL, isPlainText, look, open, uidOf } from './steps.mjs';
 
-/** By default every screen must fit a phone, and every second one is scanned. The full suite scans all in every combination. */
+/** By default every screen must fit a phone, and every fourth one is scanned. The full suite scans all in every combination. */
 const LOOKS = [['dark', 360], ...(FULL ? [['light', 1440], ['dark', 1440], ['dark', 768], ['light', 360]] : [])];
 
 /** Opens the folded sections and the command twins: they are part of the screen. */
@@ -45,7 +45,7 @@ export const lookCases = LOOKS.map(([theme, width]) => [`screens pass axe and fi
   await fillCharts(page);
   await fillRates(page);
   for (const [index, [name, go]] of SCREENS.entries()) {
-    const scanned = FULL || index % 2 === 1;
+    const scanned = FULL || index % 4 === 1;
     // Closes whatever the previous screen left open.
     await open(page, '/blank');
     await go(page, found);

@@ -146,6 +146,7 @@ def test_cluster_frozen_leader_writes_nothing_stale_and_rejoins_as_a_follower(wo
     equal([offers(agents)[index] for index in (0, 2)], [0, 0], "offers beyond the canary")
 
 
+@full_only
 @starts_first
 def test_cluster_database_crash_loses_no_acknowledged_write_and_keeps_agents_connected(world):
     cluster = Deployment(world)
@@ -206,6 +207,7 @@ def follow_events(server):
     return lines
 
 
+@full_only
 @starts_first
 def test_cluster_commands_packages_and_events_work_through_any_server(world):
     cluster = Deployment(world)
@@ -305,6 +307,7 @@ def test_cluster_download_waits_for_an_assignment_that_its_server_has_not_loaded
     equal((response.status, response.read()), (200, b"content"), "the download")
 
 
+@full_only
 def test_cluster_late_failure_on_a_follower_rolls_back_and_sigterm_drains_gradually(world):
     cluster = Deployment(world, "--drain-timeout", "5s")
     front, leader = cluster.front, cluster.until_members(cluster.servers)

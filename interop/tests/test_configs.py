@@ -9,7 +9,7 @@ import json
 import peers
 from muster import Muster
 from tape import Tape
-from world import Shared, check, equal, wait_for
+from world import Shared, check, equal, full_only, wait_for
 
 server = Shared(lambda ground: Muster(ground))
 
@@ -167,6 +167,7 @@ def test_s30_a_collector_with_the_extension_alone_is_told_apart_as_not_configura
     equal(run.offers(), [], "offers")
 
 
+@full_only
 def test_s23_many_pushes_beside_the_agents_own_messages_leave_every_frame_whole(world):
     run = Configured(world, peers.go_agent, "ws", "configured-busy")
     run.until("in sync", 1)

@@ -227,6 +227,7 @@ def repair_does_not_wait(group: Group) -> None:
     wait_for("records", lambda: len(group.backend.records) > delivered)
 
 
+@full_only
 @starts_first
 def test_delivery_every_restart_waits_for_a_blocked_queue_and_can_be_told_not_to(world: World) -> None:
     scenarios = [package_waits, undone_change_is_never_applied, repeated_restart_command_does_not_wait, released_hold_does_not_wait]

@@ -133,6 +133,7 @@ def test_dev_simulated_preview_equals_that_of_a_real_collector(world):
     check("otelcol-contrib" in dev.run(*preview, draft, code=1), "a function that is not simulated needs a Collector")
 
 
+@full_only
 def test_dev_daily_commands_work_as_people_guess_them(world):
     dev = Dev(world)
 

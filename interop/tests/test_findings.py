@@ -257,6 +257,7 @@ def renamed_persistent_queue_waits_for_an_outage_to_end(group):
     group.lost_nothing()
 
 
+@full_only
 @starts_first
 def test_findings_a_fault_shows_its_cause_on_the_condition_and_the_graph(world):
     faults = [backend_answers_401, backend_discards_everything, only_log_file_becomes_unreadable]
@@ -293,6 +294,7 @@ def preview_names_the_cause(nodes):
         check(done.returncode == 1 and key.split(".")[-1] in done.stderr, str(done))
 
 
+@full_only
 def test_findings_a_preview_or_a_test_that_fails_names_the_cause(world):
     run_together(world, preview_names_the_cause, kind=Nodes)
 

@@ -9,7 +9,7 @@ from client_harness import Json
 from muster import Muster
 from supervised import Pipeline, merged, start_supervisor
 from test_drift import server
-from world import BIN, World, check, equal, starts_first, wait_for
+from world import BIN, World, check, equal, full_only, starts_first, wait_for
 
 NO_METRICS = "--set=service.telemetry.metrics.level=none"
 BROKEN = "receivers: {missing: }\nexporters: {nop: }\nservice: {pipelines: {metrics: {receivers: [missing], exporters: [nop]}}}\n"
@@ -56,6 +56,7 @@ def test_rollback_of_a_first_rollout_returns_a_collector_to_its_local_files(worl
     fails_and_returns(server.get(), "local-files", pipeline, "local")
 
 
+@full_only
 @starts_first
 def test_rollback_of_a_first_rollout_returns_a_collector_to_the_configuration_of_another_server(world: World) -> None:
     pipeline, former, name = Pipeline(world.folder), Muster(world, "former"), "foreign-config"

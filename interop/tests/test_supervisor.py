@@ -16,7 +16,7 @@ from client_harness import Ca, b64, bearer, file_server, run
 from muster import Muster
 from supervised import NO_METRICS, PORTABLE, Pipeline, Supervised, fixed_port, merged, script, start_supervisor
 from test_client_telemetry import Sink, attributes
-from world import BIN, check, equal, starts_first, stays, wait_for
+from world import BIN, check, equal, full_only, starts_first, stays, wait_for
 
 COLLECTOR = BIN / "collector"
 OWN_CAPABILITIES = [f"io.muster.supervisor.{name}" for name in ("validate", "metrics", "output", "usage", "drain", "compare", "pair", "sample")]
@@ -121,6 +121,7 @@ def test_v4_v10_supervisor_restarts_without_the_server_and_remembers_the_failure
     equal(agent.server.messages()[0]["instanceUid"], before, "instance_uid")
 
 
+@full_only
 @starts_first
 def test_v3_supervisor_killed_at_each_step_leaves_no_orphan_and_ends_with_a_working_agent(world):
     agent = Supervised(world)

@@ -9,7 +9,7 @@ import uuid
 from client_harness import b64, bearer
 from supervised import Supervised, fixed_port, script, start_supervisor
 from test_client_telemetry import Sink
-from world import ROOT, check, equal, identity, wait_for
+from world import ROOT, check, equal, full_only, identity, wait_for
 
 
 def from_guide(world, title, ports):
@@ -108,6 +108,7 @@ def test_v13_supervisor_ends_a_program_that_ignores_signals_and_its_children(wor
     check(all(identity(pid) != born for pid, born in second.items()), "processes are left after a stop")
 
 
+@full_only
 def test_supervisor_checks_and_reloads_by_command_and_exports_telemetry_for_a_program(world):
     sink, loaded = Sink(world, "sink"), world.folder / "loaded"
     executable = script(world.folder / "program", f'cp "$1/app.conf" {loaded}; while echo tick; do sleep 0.2; done')

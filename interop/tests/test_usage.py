@@ -337,6 +337,7 @@ class Upstream(Counted, Nodes):
         self.connect_upstream(count)
 
 
+@full_only
 def test_usage_under_the_upstream_supervisor_is_by_receiver(world):
     group = Upstream(world, Muster(world), "edge")
     group.open()

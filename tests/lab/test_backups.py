@@ -270,6 +270,7 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
     until("the backups under the confirmed schedule", listed, {name: it for name, it in wanted.items() if name not in earlier[1:]})
 
 
+@full_only
 def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_nothing(world):
     cluster = Cluster(world, hosts=1)
     plane, bucket = cluster.plane, s3.Faulty(world, cluster.lab)

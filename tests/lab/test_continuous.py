@@ -107,6 +107,7 @@ def the_guide_restores_without_muster(shop):
     host.run("docker", "rm", "-fv", "by-hand")
 
 
+@full_only
 def a_deployment_marks_a_point_that_an_undo_returns_to(shop):
     shop.sql("INSERT INTO orders VALUES (102)")
     shop.deploy(app=shop.app("DROP TABLE orders"))

@@ -132,6 +132,7 @@ def test_valkey_is_dumped_under_a_writer_and_restored(world):
     round_trip(world, VALKEY)
 
 
+@full_only
 def test_mongodb_is_dumped_under_a_writer_and_restored_with_its_index_and_users(world):
     shop, rows = round_trip(world, MONGO)
     equal(shop.client.run("write 0; write 0 || echo refused"), "refused", "a duplicate in the unique index")
@@ -242,6 +243,7 @@ def test_mariadb_without_the_usual_root_password_restores_a_view_and_names_a_dat
     check("read 3 rows in 2 tables" in passed, passed)
 
 
+@full_only
 def test_clickhouse_is_frozen_under_a_writer_and_restored_with_its_view_and_log_table(world):
     shop = Shop(world, CLICKHOUSE)
     rows = shop.back_up_and_test()

@@ -2,7 +2,7 @@
 
 from grounds import OneHost, on_each_engine
 from plane import AGENT
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 
 def project(version=1, migrate="echo migrated >>/data/runs", more=""):
@@ -26,6 +26,7 @@ def ended(plane, run):
     return wait_for("the run to end", lambda: (it := plane.api("GET", f"/api/v1/tasks/{run}"))["finished_at"] and it, 120, pause=0.2)
 
 
+@full_only
 @on_each_engine
 def test_req_2_req_12_h17_jobs_run_once_across_restarts_and_a_failed_migration_stops_the_deployment(world, engine):
     one = OneHost(world, engine)

@@ -303,6 +303,7 @@ def a_bad_commit_is_pushed_and_rolled_back(app):
     answers_with(app, "v2", "hello")
 
 
+@full_only
 def a_pushed_readme_keeps_the_rollback(app):
     visitor = app.visitor(app.hosts[0]).start()
     until_deployed(app, commit(app.repository, {"README.md": "The shop"}), "superseded")

@@ -253,6 +253,7 @@ def one_line_backs_it_up_and_the_scheduled_restore_test_passes_without_a_failed_
     equal((shop.starts(), shop.customers.errors[failures:]), (starts, []), "the containers, and failed orders")
 
 
+@full_only
 def a_restore_brings_back_deleted_rows(shop):
     said = shop.muster("backups", "test", "shop/data")
     passed = re.search(r"(bak_\w+) passed: read (\d+) rows", said)

@@ -9,7 +9,7 @@ from cluster import Cluster
 from grounds import ENGINES
 from journey import follow
 from plane import join
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 SHOP = """services:
   web:
@@ -115,6 +115,7 @@ def a_canary_that_fails_one_request_in_five_is_rolled_back(site):
     wait_for("only the old container", lambda: site.one("api", "web")[1]["Id"] == old)
 
 
+@full_only
 def a_good_canary_is_approved_after_a_server_restart(site):
     plane = site.plane
 

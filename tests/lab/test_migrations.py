@@ -66,6 +66,7 @@ def an_app_that_alters_postgresql_and_crashes_is_failed_and_its_uploads_pass_a_r
     one_command_returns_code_and_data(site, ON_POSTGRES, ON_POSTGRES.but(version=2, schema=2, crashes=True, migration_table="steps"))
 
 
+@full_only
 def in_sqlite_rows_are_no_migration_but_a_row_of_the_migration_table_is(cluster):
     site, good = Site(cluster, "sqlite", has_volume=True, health_check=QUICK_CHECK), Release(database="sqlite")
     site.deploy(good)

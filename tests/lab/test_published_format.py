@@ -44,6 +44,7 @@ def serves_logs_exec_a_tunnel_and_a_job(cluster, project, name):
     check((code, out) == (1, "done\n") and "exited with code 7" in err, f"the job: {code} {out} {err}")
 
 
+@full_only
 def test_one_project_spans_a_host_of_each_format(world):
     cluster = hosts(world, "auto", "published")
     shop = {"web": service("h1"), "db": service("h2", volumes=["data:/data"])}

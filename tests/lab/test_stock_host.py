@@ -131,6 +131,7 @@ def fetch(ground, project):
     return ground.attempt(project, "app", "timeout", "5", "wget", "-qO-", "http://db/")[1].strip()
 
 
+@full_only
 def a_project_reaches_its_own_service_on_a_shared_network(ground):
     join(ground.plane, ground.hosts[1])
     ground.plane.deployed("near", shared("near", "h1"))

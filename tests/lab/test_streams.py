@@ -223,6 +223,7 @@ def fill(connection):
     raise AssertionError("a stalled stream took 256 MiB")
 
 
+@full_only
 @starts_first
 def test_req_4_req_13_h25_h26_h28_bulk_data_beside_stalled_streams_then_a_lost_link(world):
     size = 1024 * MIB if FULL else 48 * MIB

@@ -48,6 +48,7 @@ def updates_without_a_failed_request(site, old, new):
         visitors.check_unharmed("v1", "v2")
 
 
+@full_only
 def behind_nginx_a_start_of_20_seconds_fails_no_request(cluster):
     updates_without_a_failed_request(Site(cluster, "slow", behind_nginx=True), GOOD, NEXT.but(start_seconds=20))
 

@@ -43,14 +43,14 @@ fn random(count: usize) -> impl Iterator<Item = (usize, String)> {
 }
 
 #[test]
-fn the_first_two_known_apps_deploy_upgrade_and_come_back() {
+fn the_first_known_app_deploys_upgrades_and_comes_back() {
     assert_eq!(known().count(), 30);
-    play(known().take(2), 1);
+    play(known().take(1), 1);
 }
 
 #[test]
-fn apps_with_random_traits_deploy_upgrade_and_come_back() {
-    play(random(2), 1);
+fn an_app_with_random_traits_deploys_upgrades_and_comes_back() {
+    play(random(1), 1);
 }
 
 #[test]
@@ -70,7 +70,7 @@ mod full {
     #[test]
     #[ignore = "runs in make test-full"]
     fn the_other_known_apps_deploy_upgrade_and_come_back() {
-        play(known().skip(4), 1);
+        play(known().skip(1), 1);
     }
 
     #[test]
@@ -82,6 +82,6 @@ mod full {
     #[test]
     #[ignore = "runs in make test-full"]
     fn more_apps_with_random_traits_come_back() {
-        play(random(70).skip(2), 1);
+        play(random(70).skip(1), 1);
     }
 }

@@ -10,11 +10,11 @@ use simulator::run::Outcome;
 use simulator::script::Script;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_simulator");
-const SEEDS: std::ops::Range<u64> = 1..5;
 
 #[test]
 fn fixed_seeds_keep_every_invariant() {
-    let summary = play_all(Path::new(BINARY), 1, SEEDS.map(Script::generate));
+    let last = if std::env::var_os("MUSTER_TEST_FULL").is_some() { 4 } else { 2 };
+    let summary = play_all(Path::new(BINARY), 1, (1..=last).map(Script::generate));
     assert!(summary.failures.is_empty() && summary.steps > 0, "{summary}");
 }
 
@@ -32,8 +32,8 @@ fn every_regression_script_has_steps() {
 
 #[test]
 fn a_seed_reproduces_its_run() {
-    let mut script = Script::generate(SEEDS.end);
-    script.steps.truncate(12);
+    let mut script = Script::generate(5);
+    script.steps.truncate(if std::env::var_os("MUSTER_TEST_FULL").is_some() { 12 } else { 6 });
     let [first, second] = [(); 2].map(|()| play_in_process(Path::new(BINARY), &script));
     assert_eq!(first, second);
 }

@@ -23,6 +23,11 @@ use scheduler::Presence;
 
 use crate::world::{Behavior, Sim, spec};
 
+/// How many seeds or cases a test plays: `quick`, or `full` in `make test-full`.
+fn rounds<T>(quick: T, full: T) -> T {
+    if std::env::var_os("MUSTER_TEST_FULL").is_some() { full } else { quick }
+}
+
 #[test]
 fn first_deployment_starts_services_in_dependency_order() {
     let mut sim = Sim::new();
@@ -537,6 +542,8 @@ fn late_port_conflict_still_fails_the_deployment() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(rounds(32, 256)))]
+
     /// Any sequence of deployments and failures terminates, with each service serving one release at its desired
     /// replica count.
     #[test]

@@ -169,49 +169,6 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
 }
 
 #[tokio::test]
-async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() {
-    simulate();
-    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let place_on = async |host: &str| {
-        let body = json!({ "variables": { "HOST": host } });
-        assert!(api.call("PATCH", "/projects/shop/variables", Some(body)).await.0.is_success());
-    };
-    place_on("absent").await;
-    let file = compose("web:1", "x-muster: {placement: {host: '${HOST}'}}");
-    let commit = repository.commit(&[("app/compose.yaml", &file)]);
-    let secret = set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &commit, "failed", "no eligible host").await;
-    let source = async || api.call("GET", "/sources/shop", None).await.1;
-    // A hook causes a poll, and the next poll starts only after it has ended.
-    let poll = async || {
-        let before = source().await["checked_at"].clone();
-        call_hook(&server, "x-gitlab-token", &secret).await;
-        let polled = poll_until_some(async || (source().await["checked_at"] != before).then_some(()));
-        within(TIMEOUT, "a poll", polled).await;
-    };
-    for _ in 0..3 {
-        poll().await;
-    }
-    assert_eq!(repository.fetches(), 1);
-    sync(&api, &commit, "failed", "no eligible host").await;
-    assert_eq!(repository.fetches(), 1);
-    let commit = repository.commit(&[]);
-    poll().await;
-    assert_outcome(&api, &commit, "failed", "no eligible host").await;
-
-    place_on("h1").await;
-    poll().await;
-    let synced = poll_until_some(async || (source().await["synced_commit"] == commit).then_some(()));
-    within(TIMEOUT, "the deployment", synced).await;
-    assert_eq!(repository.fetches(), 2);
-    assert_eq!(std::fs::read_dir(dir.path().join("git-checkouts")).unwrap().count(), 0);
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
     simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
@@ -297,34 +254,6 @@ async fn configurations_are_validated_together_and_outlive_their_files() {
     server.stop().await;
 }
 
-#[tokio::test]
-async fn an_lfs_file_or_a_submodule_fails_a_commit_only_if_it_is_deployed() {
-    simulate();
-    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let mounting = |path: &str| compose("web:1", &format!("volumes: ['{path}:/site:ro']"));
-    let files = [
-        ("app/site/index.html", "hello"),
-        ("app/media/logo.png", LFS_POINTER),
-        ("app/compose.yaml", &mounting("./site")),
-    ];
-    let linked = format!("160000,{},app/theme", repository.commit(&files));
-    std::fs::create_dir(repository.path("app/theme")).unwrap();
-    repository.git(&["update-index", "--add", "--cacheinfo", &linked]);
-    let first = repository.commit(&[]);
-    set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &first, "synced", "").await;
-    for (path, cause) in
-        [("./media", "logo.png: it is a Git LFS file"), ("./theme", "app/theme is a Git submodule")]
-    {
-        sync(&api, &repository.commit(&[("app/compose.yaml", &mounting(path))]), "failed", cause).await;
-    }
-    assert_eq!(deployments(&api).await.len(), 1);
-    server.stop().await;
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unsafe_settings_are_refused_and_a_token_stays_with_its_url() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
@@ -355,4 +284,81 @@ async fn unsafe_settings_are_refused_and_a_token_stays_with_its_url() {
         async || api.call("GET", "/sources/shop", None).await.1.to_string().contains("requires a token");
     testkit::until_async("a refusal", refused).await;
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() {
+        simulate();
+        let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let place_on = async |host: &str| {
+            let body = json!({ "variables": { "HOST": host } });
+            assert!(api.call("PATCH", "/projects/shop/variables", Some(body)).await.0.is_success());
+        };
+        place_on("absent").await;
+        let file = compose("web:1", "x-muster: {placement: {host: '${HOST}'}}");
+        let commit = repository.commit(&[("app/compose.yaml", &file)]);
+        let secret = set_source(&api, &repository, "project").await;
+        assert_outcome(&api, &commit, "failed", "no eligible host").await;
+        let source = async || api.call("GET", "/sources/shop", None).await.1;
+        // A hook causes a poll, and the next poll starts only after it has ended.
+        let poll = async || {
+            let before = source().await["checked_at"].clone();
+            call_hook(&server, "x-gitlab-token", &secret).await;
+            let polled = poll_until_some(async || (source().await["checked_at"] != before).then_some(()));
+            within(TIMEOUT, "a poll", polled).await;
+        };
+        for _ in 0..3 {
+            poll().await;
+        }
+        assert_eq!(repository.fetches(), 1);
+        sync(&api, &commit, "failed", "no eligible host").await;
+        assert_eq!(repository.fetches(), 1);
+        let commit = repository.commit(&[]);
+        poll().await;
+        assert_outcome(&api, &commit, "failed", "no eligible host").await;
+
+        place_on("h1").await;
+        poll().await;
+        let synced = poll_until_some(async || (source().await["synced_commit"] == commit).then_some(()));
+        within(TIMEOUT, "the deployment", synced).await;
+        assert_eq!(repository.fetches(), 2);
+        assert_eq!(std::fs::read_dir(dir.path().join("git-checkouts")).unwrap().count(), 0);
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn an_lfs_file_or_a_submodule_fails_a_commit_only_if_it_is_deployed() {
+        simulate();
+        let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let mounting = |path: &str| compose("web:1", &format!("volumes: ['{path}:/site:ro']"));
+        let files = [
+            ("app/site/index.html", "hello"),
+            ("app/media/logo.png", LFS_POINTER),
+            ("app/compose.yaml", &mounting("./site")),
+        ];
+        let linked = format!("160000,{},app/theme", repository.commit(&files));
+        std::fs::create_dir(repository.path("app/theme")).unwrap();
+        repository.git(&["update-index", "--add", "--cacheinfo", &linked]);
+        let first = repository.commit(&[]);
+        set_source(&api, &repository, "project").await;
+        assert_outcome(&api, &first, "synced", "").await;
+        for (path, cause) in
+            [("./media", "logo.png: it is a Git LFS file"), ("./theme", "app/theme is a Git submodule")]
+        {
+            sync(&api, &repository.commit(&[("app/compose.yaml", &mounting(path))]), "failed", cause).await;
+        }
+        assert_eq!(deployments(&api).await.len(), 1);
+        server.stop().await;
+    }
 }

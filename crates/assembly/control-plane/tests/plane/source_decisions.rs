@@ -56,37 +56,6 @@ async fn answer_hold(api: &Api<'_>, decision: &str) {
 }
 
 #[tokio::test]
-async fn an_operators_decision_lasts_until_a_commit_changes_that_service() {
-    simulate();
-    let (_dir, repository, server) = start().await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let push = |images: &[&str]| repository.commit(&[("app/compose.yaml", &services(images))]);
-    let first = push(&["a:1", "b:1", "c:${TAG:-1}", "d:1"]);
-    set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &first, "synced", "").await;
-
-    by_hand(&api, "POST", "/services/shop/a/stop", Value::Null).await;
-    by_hand(&api, "POST", "/services/shop/b/scale", json!({ "replicas": 2 })).await;
-    let redeploy = json!({ "redeploy": { "variables": { "TAG": "2" } }, "keep_services": ["a", "b"] });
-    by_hand(&api, "POST", "/projects/shop/deployments", redeploy).await;
-    by_hand(&api, "POST", "/services/shop/c/rollback", json!({})).await;
-    by_hand(&api, "DELETE", "/services/shop/d", Value::Null).await;
-    let count = deployments(&api).await.len();
-    let source =
-        sync(&api, &repository.commit(&[("README.md", "Hello")]), "superseded", "c was rolled back").await;
-    assert_eq!((running(&api).await.as_str(), deployments(&api).await.len()), ("a:1x0 b:1x2 c:1x1", count));
-    assert!(source["warnings"].to_string().contains("a differs from the files"), "{source}");
-
-    let commit = push(&["a:2", "b:1", "c:${TAG:-1}", "d:1"]);
-    sync(&api, &commit, "superseded", "c was rolled back").await;
-    assert_eq!(running(&api).await, "a:2x1 b:1x2 c:1x1");
-    sync(&api, &commit, "synced", "").await;
-    assert_eq!(running(&api).await, "a:2x1 b:1x1 c:2x1 d:1x1", "a repeated sync applies everything");
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_rolled_back_deployment_is_retried_only_by_a_commit_that_changes_a_service() {
     simulate();
     let (_dir, repository, server) = start().await;
@@ -458,33 +427,6 @@ async fn a_restarted_service_still_gets_a_new_variable_with_the_next_commit() {
 }
 
 #[tokio::test]
-async fn the_fix_of_a_failed_rename_needs_no_second_approval_but_a_later_removal_does() {
-    simulate();
-    let (_dir, repository, server) = start().await;
-    let api = Api::admin(&server).await;
-    let (_, _, host) = api.live_host("h1").await;
-    let crashing = "docker.io/library/site:bad".to_owned();
-    host.observed.lock().unwrap().image_behaviors.insert(crashing, ImageBehavior::Crashes);
-    let push = async |images: &[&str], outcome| {
-        let commit = repository.commit(&[("app/compose.yaml", &services(images))]);
-        sync(&api, &commit, outcome, "").await;
-        commit
-    };
-    let first = repository.commit(&[("app/compose.yaml", &services(&["a:1", "web:1"]))]);
-    set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &first, "synced", "").await;
-
-    let renamed = push(&["a:1", "site:bad"], "waiting").await;
-    answer_hold(&api, "release").await;
-    assert_outcome(&api, &renamed, "failed", "").await;
-    push(&["a:1", "site:1"], "synced").await;
-    assert_eq!(running(&api).await, "a:1x1 site:1x1");
-    push(&["a:1", "web:1", "site:1"], "synced").await;
-    push(&["a:1", "site:1"], "waiting").await;
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn only_a_plan_that_adds_and_takes_nothing_is_harmless() {
     simulate();
     let (_dir, _repository, server) = start().await;
@@ -500,4 +442,72 @@ async fn only_a_plan_that_adds_and_takes_nothing_is_harmless() {
     assert!(!is_harmless("/services/shop/a/scale/plan", json!({ "replicas": 0 })).await);
     assert!(!is_harmless("/services/shop/a/restart/plan", Value::Null).await);
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn an_operators_decision_lasts_until_a_commit_changes_that_service() {
+        simulate();
+        let (_dir, repository, server) = start().await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let push = |images: &[&str]| repository.commit(&[("app/compose.yaml", &services(images))]);
+        let first = push(&["a:1", "b:1", "c:${TAG:-1}", "d:1"]);
+        set_source(&api, &repository, "project").await;
+        assert_outcome(&api, &first, "synced", "").await;
+
+        by_hand(&api, "POST", "/services/shop/a/stop", Value::Null).await;
+        by_hand(&api, "POST", "/services/shop/b/scale", json!({ "replicas": 2 })).await;
+        let redeploy = json!({ "redeploy": { "variables": { "TAG": "2" } }, "keep_services": ["a", "b"] });
+        by_hand(&api, "POST", "/projects/shop/deployments", redeploy).await;
+        by_hand(&api, "POST", "/services/shop/c/rollback", json!({})).await;
+        by_hand(&api, "DELETE", "/services/shop/d", Value::Null).await;
+        let count = deployments(&api).await.len();
+        let source =
+            sync(&api, &repository.commit(&[("README.md", "Hello")]), "superseded", "c was rolled back")
+                .await;
+        assert_eq!(
+            (running(&api).await.as_str(), deployments(&api).await.len()),
+            ("a:1x0 b:1x2 c:1x1", count)
+        );
+        assert!(source["warnings"].to_string().contains("a differs from the files"), "{source}");
+
+        let commit = push(&["a:2", "b:1", "c:${TAG:-1}", "d:1"]);
+        sync(&api, &commit, "superseded", "c was rolled back").await;
+        assert_eq!(running(&api).await, "a:2x1 b:1x2 c:1x1");
+        sync(&api, &commit, "synced", "").await;
+        assert_eq!(running(&api).await, "a:2x1 b:1x1 c:2x1 d:1x1", "a repeated sync applies everything");
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn the_fix_of_a_failed_rename_needs_no_second_approval_but_a_later_removal_does() {
+        simulate();
+        let (_dir, repository, server) = start().await;
+        let api = Api::admin(&server).await;
+        let (_, _, host) = api.live_host("h1").await;
+        let crashing = "docker.io/library/site:bad".to_owned();
+        host.observed.lock().unwrap().image_behaviors.insert(crashing, ImageBehavior::Crashes);
+        let push = async |images: &[&str], outcome| {
+            let commit = repository.commit(&[("app/compose.yaml", &services(images))]);
+            sync(&api, &commit, outcome, "").await;
+            commit
+        };
+        let first = repository.commit(&[("app/compose.yaml", &services(&["a:1", "web:1"]))]);
+        set_source(&api, &repository, "project").await;
+        assert_outcome(&api, &first, "synced", "").await;
+
+        let renamed = push(&["a:1", "site:bad"], "waiting").await;
+        answer_hold(&api, "release").await;
+        assert_outcome(&api, &renamed, "failed", "").await;
+        push(&["a:1", "site:1"], "synced").await;
+        assert_eq!(running(&api).await, "a:1x1 site:1x1");
+        push(&["a:1", "web:1", "site:1"], "synced").await;
+        push(&["a:1", "site:1"], "waiting").await;
+        server.stop().await;
+    }
 }

@@ -175,45 +175,6 @@ fn deployment_shows_the_serving_release_and_what_blocks_the_new_one() {
 }
 
 #[test]
-fn rollback_skips_releases_that_never_served() {
-    let fixture = Fixture::new();
-    let sandbox = &fixture.sandbox;
-    fixture.compose("web:1", 1);
-    run_ok(sandbox, &["deploy", "--yes"]);
-    let stderr = run_err(sandbox, &["services", "rollback", "shop/web", "--yes"], 3);
-    assert!(stderr.contains("no earlier successful release") && stderr.contains("--to"), "{stderr}");
-    fixture
-        .host_state
-        .lock()
-        .unwrap()
-        .image_behaviors
-        .insert("docker.io/library/bad:1".to_owned(), ImageBehavior::Crashes);
-    fixture.compose("bad:1", 1);
-    assert_eq!(run(sandbox, &["deploy", "--yes"]).0, 1);
-    let stderr = run_err(sandbox, &["services", "rollback", "shop/web", "--yes"], 3);
-    assert!(stderr.contains("no earlier successful release"), "{stderr}");
-    fixture.compose("web:2", 1);
-    run_ok(sandbox, &["deploy", "--yes"]);
-    let plan = run(sandbox, &["services", "rollback", "shop/web", "--dry-run"]).1;
-    assert!(plan.contains("from release 3 (web:2") && plan.contains("to release 1 (web:1"), "{plan}");
-    assert!(plan.contains("release 2 never served"), "{plan}");
-    let releases = json(sandbox, &["services", "releases", "shop/web"])["items"].clone();
-    let changes = |index: usize| releases[index]["changes"].clone();
-    let expected_changes = serde_json::json!(["image web:1 → web:2"]);
-    assert_eq!(
-        (changes(0), changes(2)),
-        (expected_changes, serde_json::json!([])),
-        "what ran before: {releases}"
-    );
-    let (code, _, stderr) = run(sandbox, &["services", "rollback", "shop/web", "--yes"]);
-    assert!(code == 0 && stderr.contains("web: done, release 3 to 1"), "{code} {stderr}");
-    assert_eq!(json(sandbox, &["services", "show", "shop/web"])["image"], "web:1");
-    let listed = run_ok(sandbox, &["services", "releases", "shop/web"]);
-    assert!(listed.contains("2 (never served)") && listed.contains("1 (current)"), "{listed}");
-    fixture.server.stop();
-}
-
-#[test]
 fn replicas_share_a_volume_only_with_share_volumes_and_a_warning() {
     let fixture = Fixture::new();
     let sandbox = &fixture.sandbox;
@@ -420,5 +381,49 @@ fn warns_about_a_byte_order_mark_in_a_secret() {
     for command in [&["diff"][..], &["secrets", "set", "shop/key", "--from-file", "key"]] {
         let (code, _, stderr) = run(&fixture.sandbox, command);
         assert!(code == 0 && stderr.contains("byte order mark") && !stderr.contains("hunter2"), "{stderr}");
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    #[ignore = "runs in make test-full"]
+    fn rollback_skips_releases_that_never_served() {
+        let fixture = Fixture::new();
+        let sandbox = &fixture.sandbox;
+        fixture.compose("web:1", 1);
+        run_ok(sandbox, &["deploy", "--yes"]);
+        let stderr = run_err(sandbox, &["services", "rollback", "shop/web", "--yes"], 3);
+        assert!(stderr.contains("no earlier successful release") && stderr.contains("--to"), "{stderr}");
+        fixture
+            .host_state
+            .lock()
+            .unwrap()
+            .image_behaviors
+            .insert("docker.io/library/bad:1".to_owned(), ImageBehavior::Crashes);
+        fixture.compose("bad:1", 1);
+        assert_eq!(run(sandbox, &["deploy", "--yes"]).0, 1);
+        let stderr = run_err(sandbox, &["services", "rollback", "shop/web", "--yes"], 3);
+        assert!(stderr.contains("no earlier successful release"), "{stderr}");
+        fixture.compose("web:2", 1);
+        run_ok(sandbox, &["deploy", "--yes"]);
+        let plan = run(sandbox, &["services", "rollback", "shop/web", "--dry-run"]).1;
+        assert!(plan.contains("from release 3 (web:2") && plan.contains("to release 1 (web:1"), "{plan}");
+        assert!(plan.contains("release 2 never served"), "{plan}");
+        let releases = json(sandbox, &["services", "releases", "shop/web"])["items"].clone();
+        let changes = |index: usize| releases[index]["changes"].clone();
+        let expected_changes = serde_json::json!(["image web:1 → web:2"]);
+        assert_eq!(
+            (changes(0), changes(2)),
+            (expected_changes, serde_json::json!([])),
+            "what ran before: {releases}"
+        );
+        let (code, _, stderr) = run(sandbox, &["services", "rollback", "shop/web", "--yes"]);
+        assert!(code == 0 && stderr.contains("web: done, release 3 to 1"), "{code} {stderr}");
+        assert_eq!(json(sandbox, &["services", "show", "shop/web"])["image"], "web:1");
+        let listed = run_ok(sandbox, &["services", "releases", "shop/web"]);
+        assert!(listed.contains("2 (never served)") && listed.contains("1 (current)"), "{listed}");
+        fixture.server.stop();
     }
 }

@@ -125,10 +125,15 @@ async fn a_rollout_over_a_thousand_agents_survives_kill_9_and_a_bad_one_stops_at
     assert!(agents.iter().all(|agent| agent.offers().last().unwrap() == "good: 1\n"));
 }
 
-#[test]
-fn late_failure_among_a_thousand_agents_affects_only_the_first_stage_and_is_rolled_back() {
-    let output =
-        Sandbox::new().command(&["bench", "rollout", "--agents", "1000", "--json"]).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_eq!(serde_json::from_slice::<Value>(&output.stdout).unwrap()["harmed"], 100);
+mod full {
+    use super::*;
+
+    #[test]
+    #[ignore = "runs in make test-full"]
+    fn late_failure_among_a_thousand_agents_affects_only_the_first_stage_and_is_rolled_back() {
+        let output =
+            Sandbox::new().command(&["bench", "rollout", "--agents", "1000", "--json"]).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert_eq!(serde_json::from_slice::<Value>(&output.stdout).unwrap()["harmed"], 100);
+    }
 }

@@ -51,12 +51,12 @@ fn wrongly_rolled_back(count: usize) -> Vec<usize> {
 
 #[test]
 fn a_good_release_passes_at_each_error_rate_and_traffic() {
-    assert_eq!(wrongly_rolled_back(15), [0; 0]);
+    assert_eq!(wrongly_rolled_back(crate::rounds(5, 15)), [0; 0]);
 }
 
 #[test]
 fn a_release_that_fails_one_request_in_five_is_drained_before_it_replaces_anything() {
-    for seed in 0..100 {
+    for seed in 0..crate::rounds(10, 100) {
         let mut sim = update(1, CanarySpec::default(), 5, [(0.002, 20.0), (0.2, 20.0)]);
         sim.traffic.seed = seed;
         let old = sim.ids("web");

@@ -185,7 +185,7 @@ fn assert_invariants(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn edits_never_give_a_volume_a_second_writer_or_start_on_an_empty_one_by_surprise() {
-    assert_invariants(0..200);
+    assert_invariants(0..crate::rounds(70, 200));
 }
 
 mod full {

@@ -196,7 +196,7 @@ fn a_drain_starts_replacements_first_and_maintenance_stops_dependents_first() {
 
 #[test]
 fn seeded_faults_converge_without_wrong_stops_or_duplicate_singletons() {
-    fault_sequences(100);
+    fault_sequences(crate::rounds(35, 100));
     fault_sequence(423);
 }
 

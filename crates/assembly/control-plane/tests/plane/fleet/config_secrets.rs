@@ -191,49 +191,6 @@ async fn a_missing_secret_is_refused_and_one_in_use_cannot_be_removed() {
 }
 
 #[tokio::test]
-async fn a_staged_value_reaches_one_stage_if_it_fails_and_becomes_the_secret_if_it_passes() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let operator = first_admin(&server).await;
-    let agents = fleet(&server, &operator, &server.token(), 3).await;
-    set(&operator, "Zq8Xw-1").await;
-    config(&operator, BODY).await;
-    assign(&operator, json!({})).await;
-    operator.poll_until("the first rollout", "/assignments/1", |one| one["state"] == "done").await;
-    let stage = async |value: &str, state: &str| {
-        let body = json!({ "content": STANDARD.encode(value) });
-        let secret = operator.call_ok("POST", "/config-secrets/KEY/rollouts", body).await;
-        let path = format!("/assignments/{}", secret["rollouts"][0].as_str().unwrap());
-        tokio::time::sleep(Duration::from_mins(10)).await;
-        operator.poll_until(state, &path, |one| one["state"] == state).await;
-    };
-    let all_run = |value: &str| agents.iter().all(|agent| agent.offers().last().unwrap().contains(value));
-
-    stage("broken", "rolled back").await;
-    let reached = agents.iter().filter(|agent| agent.offers().iter().any(|offer| offer.contains("broken")));
-    assert_eq!(reached.count(), 1);
-    assert_eq!(operator.call_ok("GET", "/config-secrets", Value::Null).await["items"][0]["version"], 1);
-
-    stage("Zq8Xw-2", "done").await;
-    assert!(all_run("Zq8Xw-2"));
-    operator.poll_until("the new version", "/config-secrets", |list| list["items"][0]["version"] == 2).await;
-    assert_hidden(&operator, &agent_path(1)).await;
-    tokio::time::sleep(Duration::from_hours(1)).await;
-    operator.poll_until("the clean-up", "/configs", |list| list["total"] == 1).await;
-    assert_eq!(operator.call_ok("GET", "/assignments", Value::Null).await["total"], 1);
-    assert_eq!(
-        operator.call_ok("GET", "/config-secrets", Value::Null).await["items"].as_array().unwrap().len(),
-        1
-    );
-    assert!(all_run("Zq8Xw-2"));
-
-    stage("Zq8Xw-3", "done").await;
-    set(&operator, "Zq8Xw-4").await;
-    testkit::until("a value that is set at once", || all_run("Zq8Xw-4")).await;
-}
-
-#[tokio::test]
 async fn a_scoped_operator_stages_no_value_for_the_agents_of_others() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
@@ -252,4 +209,55 @@ async fn a_scoped_operator_stages_no_value_for_the_agents_of_others() {
     assert!(status == 403 && refusal.to_string().contains("beyond your scope"), "{refusal}");
     assert_eq!(admin.call_ok("GET", "/assignments", Value::Null).await["total"], 1);
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_staged_value_reaches_one_stage_if_it_fails_and_becomes_the_secret_if_it_passes() {
+        simulate();
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let operator = first_admin(&server).await;
+        let agents = fleet(&server, &operator, &server.token(), 3).await;
+        set(&operator, "Zq8Xw-1").await;
+        config(&operator, BODY).await;
+        assign(&operator, json!({})).await;
+        operator.poll_until("the first rollout", "/assignments/1", |one| one["state"] == "done").await;
+        let stage = async |value: &str, state: &str| {
+            let body = json!({ "content": STANDARD.encode(value) });
+            let secret = operator.call_ok("POST", "/config-secrets/KEY/rollouts", body).await;
+            let path = format!("/assignments/{}", secret["rollouts"][0].as_str().unwrap());
+            tokio::time::sleep(Duration::from_mins(10)).await;
+            operator.poll_until(state, &path, |one| one["state"] == state).await;
+        };
+        let all_run = |value: &str| agents.iter().all(|agent| agent.offers().last().unwrap().contains(value));
+
+        stage("broken", "rolled back").await;
+        let reached =
+            agents.iter().filter(|agent| agent.offers().iter().any(|offer| offer.contains("broken")));
+        assert_eq!(reached.count(), 1);
+        assert_eq!(operator.call_ok("GET", "/config-secrets", Value::Null).await["items"][0]["version"], 1);
+
+        stage("Zq8Xw-2", "done").await;
+        assert!(all_run("Zq8Xw-2"));
+        operator
+            .poll_until("the new version", "/config-secrets", |list| list["items"][0]["version"] == 2)
+            .await;
+        assert_hidden(&operator, &agent_path(1)).await;
+        tokio::time::sleep(Duration::from_hours(1)).await;
+        operator.poll_until("the clean-up", "/configs", |list| list["total"] == 1).await;
+        assert_eq!(operator.call_ok("GET", "/assignments", Value::Null).await["total"], 1);
+        assert_eq!(
+            operator.call_ok("GET", "/config-secrets", Value::Null).await["items"].as_array().unwrap().len(),
+            1
+        );
+        assert!(all_run("Zq8Xw-2"));
+
+        stage("Zq8Xw-3", "done").await;
+        set(&operator, "Zq8Xw-4").await;
+        testkit::until("a value that is set at once", || all_run("Zq8Xw-4")).await;
+    }
 }

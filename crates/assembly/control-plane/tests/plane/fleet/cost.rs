@@ -210,32 +210,38 @@ async fn fewest_statements(server: &TestServer, mut run: impl AsyncFnMut(u8)) ->
     fewest
 }
 
-#[tokio::test]
-async fn a_join_and_a_new_layer_run_no_more_statements_among_ten_times_the_layers() {
-    simulate();
-    let mut costs = Vec::new();
-    for layers in [5, 50] {
-        let dir = tempfile::tempdir().unwrap();
-        let (server, operator) = start(&dir).await;
-        for number in 0..layers {
-            add_layer(&operator, &format!("team{number}"), "team=other").await;
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_join_and_a_new_layer_run_no_more_statements_among_ten_times_the_layers() {
+        simulate();
+        let mut costs = Vec::new();
+        for layers in [5, 50] {
+            let dir = tempfile::tempdir().unwrap();
+            let (server, operator) = start(&dir).await;
+            for number in 0..layers {
+                add_layer(&operator, &format!("team{number}"), "team=other").await;
+            }
+            let mut sockets = Vec::new();
+            let join = async |number| {
+                let mut socket = server.websocket().await;
+                socket.round_trip(&Poller::new(&server, number, "amd64", &[]).state).await;
+                sockets.push(socket);
+                // Its writes are behind.
+                sleep(Duration::from_millis(1500)).await;
+            };
+            let join = fewest_statements(&server, join).await;
+            let create = async |number| {
+                let name = format!("new{number}");
+                operator.call_ok("POST", "/configs", json!({ "name": name, "files": file(GOOD) })).await;
+                assign(&operator, json!({ "config": format!("layer/{name}"), "selector": "team=other" }))
+                    .await;
+            };
+            costs.push([join, fewest_statements(&server, create).await]);
+            server.stop().await;
         }
-        let mut sockets = Vec::new();
-        let join = async |number| {
-            let mut socket = server.websocket().await;
-            socket.round_trip(&Poller::new(&server, number, "amd64", &[]).state).await;
-            sockets.push(socket);
-            // Its writes are behind.
-            sleep(Duration::from_millis(1500)).await;
-        };
-        let join = fewest_statements(&server, join).await;
-        let create = async |number| {
-            let name = format!("new{number}");
-            operator.call_ok("POST", "/configs", json!({ "name": name, "files": file(GOOD) })).await;
-            assign(&operator, json!({ "config": format!("layer/{name}"), "selector": "team=other" })).await;
-        };
-        costs.push([join, fewest_statements(&server, create).await]);
-        server.stop().await;
+        assert!((0..2).all(|index| costs[1][index] * 4 <= costs[0][index] * 5), "{costs:?}");
     }
-    assert!((0..2).all(|index| costs[1][index] * 4 <= costs[0][index] * 5), "{costs:?}");
 }

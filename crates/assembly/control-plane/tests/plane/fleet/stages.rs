@@ -105,37 +105,6 @@ async fn a_lone_agent_proves_a_revision_and_later_ones_get_it_at_once() {
 }
 
 #[tokio::test]
-async fn agents_that_return_long_after_a_restart_get_the_remaining_stages() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
-    let operator = first_admin(&server).await;
-    let agents = fleet(&server, &operator, &token, 10).await;
-    config(&operator, GOOD).await;
-    assign(&operator, staged("", json!({ "stages": [10, 50, 100], "soak_seconds": 4 }))).await;
-    operator.poll_until("the soak", ASSIGNMENT, |one| one["stage"]["phase"] == "soaking").await;
-    let first = (1..).zip(&agents).find(|(_, agent)| !agent.offers().is_empty()).unwrap().0;
-    server.stop().await;
-    drop(agents);
-
-    let mut raw = settings(dir.path());
-    raw.rollout_patience = "30s".into();
-    let server = TestServer::start_with(raw).await;
-    let _first = agent(&server, &token, first);
-    let operator = log_in(&server, &password).await;
-    let done = poll_until_some(async || {
-        Some(operator.call_ok("GET", ASSIGNMENT, Value::Null).await).filter(|one| one["state"] != "rolling")
-    });
-    let done = within(Duration::from_secs(120), "the end of the wait", done).await;
-    assert_eq!(json!([done["state"], done["settled_revision"]]), json!(["done", null]));
-
-    let _others: Vec<_> = (1..=10).filter(|it| *it != first).map(|it| agent(&server, &token, it)).collect();
-    operator.poll_until("the proof", ASSIGNMENT, |one| one["settled_revision"] == 1).await;
-    assert_eq!(stage_sizes(&operator).await, [1, 4, 5]);
-}
-
-#[tokio::test]
 async fn a_majority_that_was_cut_off_before_the_rollout_gets_stages() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
@@ -150,4 +119,42 @@ async fn a_majority_that_was_cut_off_before_the_rollout_gets_stages() {
     agents.extend((2..=4).map(|number| agent(&server, &server.token(), number)));
     operator.poll_until("the proof", ASSIGNMENT, |one| one["settled_revision"] == 1).await;
     assert_eq!(stage_sizes(&operator).await, [1; 4]);
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn agents_that_return_long_after_a_restart_get_the_remaining_stages() {
+        simulate();
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
+        let operator = first_admin(&server).await;
+        let agents = fleet(&server, &operator, &token, 10).await;
+        config(&operator, GOOD).await;
+        assign(&operator, staged("", json!({ "stages": [10, 50, 100], "soak_seconds": 4 }))).await;
+        operator.poll_until("the soak", ASSIGNMENT, |one| one["stage"]["phase"] == "soaking").await;
+        let first = (1..).zip(&agents).find(|(_, agent)| !agent.offers().is_empty()).unwrap().0;
+        server.stop().await;
+        drop(agents);
+
+        let mut raw = settings(dir.path());
+        raw.rollout_patience = "30s".into();
+        let server = TestServer::start_with(raw).await;
+        let _first = agent(&server, &token, first);
+        let operator = log_in(&server, &password).await;
+        let done = poll_until_some(async || {
+            Some(operator.call_ok("GET", ASSIGNMENT, Value::Null).await)
+                .filter(|one| one["state"] != "rolling")
+        });
+        let done = within(Duration::from_secs(120), "the end of the wait", done).await;
+        assert_eq!(json!([done["state"], done["settled_revision"]]), json!(["done", null]));
+
+        let _others: Vec<_> =
+            (1..=10).filter(|it| *it != first).map(|it| agent(&server, &token, it)).collect();
+        operator.poll_until("the proof", ASSIGNMENT, |one| one["settled_revision"] == 1).await;
+        assert_eq!(stage_sizes(&operator).await, [1, 4, 5]);
+    }
 }

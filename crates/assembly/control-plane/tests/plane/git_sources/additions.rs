@@ -134,34 +134,6 @@ async fn an_addition_that_fits_several_services_is_refused_and_not_kept() {
 }
 
 #[tokio::test]
-async fn a_worker_gets_the_database_that_a_source_adds() {
-    simulate();
-    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let (_, _, host) = api.live_host("h1").await;
-    let file = compose("web:1", "") + "  worker: {image: 'worker:1'}";
-    let commit = repository.commit(&[("app/compose.yaml", &file)]);
-    set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &commit, "synced", "").await;
-    for body in
-        [json!({ "databases": ["postgres"] }), json!({ "databases": ["postgres"], "service": "worker" })]
-    {
-        let (status, added) = add(&api, body).await;
-        assert_eq!(status, StatusCode::OK, "{added}");
-        assert_outcome(&api, &commit, "synced", "").await;
-    }
-    assert_eq!(add(&api, json!({ "service": "wroker" })).await.0, StatusCode::UNPROCESSABLE_ENTITY);
-    let replicas = host.observed.lock().unwrap().last().replicas.clone();
-    let connected = replicas.iter().filter(|replica| replica.env.contains_key("DATABASE_URL"));
-    let mut images: Vec<_> = connected.map(|replica| replica.image.reference.as_str()).collect();
-    images.sort_unstable();
-    images.dedup();
-    assert_eq!(images, ["docker.io/library/web:1", "docker.io/library/worker:1"]);
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_bare_repository_is_built_once_with_its_reasons_shown_and_its_password_made() {
     simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
@@ -201,4 +173,37 @@ async fn only_a_new_database_gets_a_generated_password() {
     let (status, refusal) = api.call("POST", "/projects/shop/plan", Some(body)).await;
     assert!(status == 422 && refusal.to_string().contains("must be set"), "{refusal}");
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_worker_gets_the_database_that_a_source_adds() {
+        simulate();
+        let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (_, _, host) = api.live_host("h1").await;
+        let file = compose("web:1", "") + "  worker: {image: 'worker:1'}";
+        let commit = repository.commit(&[("app/compose.yaml", &file)]);
+        set_source(&api, &repository, "project").await;
+        assert_outcome(&api, &commit, "synced", "").await;
+        for body in
+            [json!({ "databases": ["postgres"] }), json!({ "databases": ["postgres"], "service": "worker" })]
+        {
+            let (status, added) = add(&api, body).await;
+            assert_eq!(status, StatusCode::OK, "{added}");
+            assert_outcome(&api, &commit, "synced", "").await;
+        }
+        assert_eq!(add(&api, json!({ "service": "wroker" })).await.0, StatusCode::UNPROCESSABLE_ENTITY);
+        let replicas = host.observed.lock().unwrap().last().replicas.clone();
+        let connected = replicas.iter().filter(|replica| replica.env.contains_key("DATABASE_URL"));
+        let mut images: Vec<_> = connected.map(|replica| replica.image.reference.as_str()).collect();
+        images.sort_unstable();
+        images.dedup();
+        assert_eq!(images, ["docker.io/library/web:1", "docker.io/library/worker:1"]);
+        server.stop().await;
+    }
 }

@@ -107,59 +107,6 @@ async fn on_github_only_a_green_commit_deploys_and_each_gets_its_status() {
 }
 
 #[tokio::test]
-async fn each_attempt_asks_about_the_checks_and_a_rollback_by_hand_is_reported() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let report = |sha: &str, state: &str| {
-        forge.state().statuses.push(json!({ "sha": sha, "context": "ci", "state": state }))
-    };
-    let first = push(&forge, 1);
-    report(&first, "success");
-    wait_for_ci(&api, &forge).await;
-    until_posted(&forge, &first, "Deployed").await;
-    let commit = forge.commit(&[("compose.yaml", &compose("web:${TAG:?}", ""))]);
-    report(&commit, "success");
-    until_phase(&api, &commit, "failed").await;
-    report(&commit, "failure");
-    super::set_variable(&api, "TAG", "2").await;
-    until_phase(&api, &commit, "CI failed").await;
-    report(&commit, "success");
-    until_posted(&forge, &commit, "Deployed").await;
-
-    assert_eq!(api.call("POST", "/projects/shop/rollback", Some(json!({}))).await.0, StatusCode::CREATED);
-    until_posted(&forge, &commit, "Rolled back").await;
-    // The rollback has removed the variable.
-    super::set_variable(&api, "TAG", "2").await;
-    api.call("POST", "/sources/shop/sync", None).await;
-    until_posted(&forge, &commit, "Deployed").await;
-    testkit::until_async("the commit to run", async || api.service("web").await.image == "web:2").await;
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn a_commit_does_not_fail_while_hosts_reconnect_after_a_restart() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let (machine, joined, _host) = api.live_host("h1").await;
-    let first = push(&forge, 1);
-    set(&api, &forge, json!({})).await;
-    until_posted(&forge, &first, "Deployed").await;
-    server.stop().await;
-    let commit = forge.commit(&[("compose.yaml", &(compose("web:2", "") + "  api: {image: 'api:1'}"))]);
-    let server = TestServer::start(dir.path()).await;
-    sleep(Duration::from_secs(10)).await;
-    let _host = start_host(&server, &joined, &machine).await;
-    until_posted(&forge, &commit, "Deployed").await;
-    assert!(forge.posted(&commit).iter().all(|status| status["state"] != "failure"));
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_token_is_tried_and_a_fine_grained_one_reads_the_jobs_of_workflows() {
     simulate();
     let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
@@ -198,50 +145,6 @@ async fn a_token_is_tried_and_a_fine_grained_one_reads_the_jobs_of_workflows() {
     );
     until_phase(&api, &commit, "synced").await;
     assert_eq!(forge.state().statuses.iter().filter(|status| status["context"] != "muster/shop").count(), 0);
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn on_gitlab_a_status_joins_the_pipeline_once_that_has_ended() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::gitlab().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let pipeline = |sha: &str| json!({ "sha": sha, "id": 7, "ref": "main", "source": "push" });
-    let red = push(&forge, 1);
-    forge.state().denied = ["statuses"].into();
-    assert!(set(&api, &forge, json!({})).await.1.to_string().contains("the role Developer"));
-    forge.state().denied.clear();
-    forge.state().pipelines.push(pipeline(&red));
-    let on_every_page = (0..60).map(|id| job(&red, id, &format!("test {id}"), "success"));
-    forge.state().statuses.extend(on_every_page.chain([job(&red, 60, "last", "failed")]));
-    wait_for_ci(&api, &forge).await;
-    assert_eq!(until_phase(&api, &red, "CI failed").await["forge"]["kind"], "gitlab");
-
-    for (id, source) in [(8, "security_orchestration_policy"), (9, "duo_workflow")] {
-        let mut state = forge.state();
-        state
-            .pipelines
-            .push(json!({ "sha": red, "id": id, "ref": "main", "source": source, "status": "failed" }));
-    }
-    forge.state().conflicts = 2;
-    forge.state().statuses.extend([job(&red, 61, "last", "success"), job(&red, 62, "optional", "failed")]);
-    let status = until_posted(&forge, &red, "Deployed").await;
-    assert_eq!((&status["state"], &status["pipeline_id"]), (&json!("success"), &json!(7)));
-
-    // Without waiting, the deployment ends before the pipeline exists.
-    assert_eq!(set(&api, &forge, json!({})).await.0, StatusCode::OK);
-    let commit = push(&forge, 2);
-    until_phase(&api, &commit, "synced").await;
-    sleep(Duration::from_mins(1)).await;
-    forge.state().pipelines.push(pipeline(&commit));
-    forge.state().statuses.push(job(&commit, 70, "test", "running"));
-    sleep(Duration::from_mins(11)).await;
-    assert_eq!(forge.posted(&commit).len(), 0);
-    forge.state().statuses.push(job(&commit, 71, "test", "failed"));
-    assert_eq!(until_posted(&forge, &commit, "Deployed").await["pipeline_id"], 7);
-    assert!(forge.state().pipelines.iter().all(|pipeline| pipeline["source"] != "external"));
     server.stop().await;
 }
 
@@ -371,37 +274,6 @@ async fn on_gitlab_a_trigger_counts_as_its_child_pipeline() {
 }
 
 #[tokio::test]
-async fn on_github_the_runs_of_a_push_and_of_a_pull_request_both_count() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = api.live_host("h1").await;
-    let cases = [
-        ("failure", "success", "CI failed"),
-        ("success", "failure", "CI failed"),
-        ("success", "skipped", "synced"),
-        ("cancelled", "success", "synced"),
-    ];
-    for (tag, (of_push, of_request, phase)) in (1..).zip(cases) {
-        let commit = push(&forge, tag);
-        let first = 2 * u64::from(tag);
-        for (id, event, conclusion) in [(first, "push", of_push), (first + 1, "pull_request", of_request)] {
-            let mut run = workflow(&commit, id, event, Some(conclusion));
-            run["workflow_id"] = 1.into();
-            forge.state().workflow_runs.push(run);
-        }
-        // It has `continue-on-error`, or its run has been replaced.
-        forge.state().check_runs.push(check_run(&commit, first, "nightly compiler", Some("failure")));
-        if tag == 1 {
-            wait_for_ci(&api, &forge).await;
-        }
-        until_phase(&api, &commit, phase).await;
-    }
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_forge_has_a_plain_home_page_and_a_moved_repository_is_named() {
     simulate();
     let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
@@ -498,6 +370,142 @@ mod full {
         forge.state().outage = None;
         let server = TestServer::start(dir.path()).await;
         until_posted(&forge, &commit, "Deployed").await;
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn each_attempt_asks_about_the_checks_and_a_rollback_by_hand_is_reported() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let report = |sha: &str, state: &str| {
+            forge.state().statuses.push(json!({ "sha": sha, "context": "ci", "state": state }))
+        };
+        let first = push(&forge, 1);
+        report(&first, "success");
+        wait_for_ci(&api, &forge).await;
+        until_posted(&forge, &first, "Deployed").await;
+        let commit = forge.commit(&[("compose.yaml", &compose("web:${TAG:?}", ""))]);
+        report(&commit, "success");
+        until_phase(&api, &commit, "failed").await;
+        report(&commit, "failure");
+        super::super::set_variable(&api, "TAG", "2").await;
+        until_phase(&api, &commit, "CI failed").await;
+        report(&commit, "success");
+        until_posted(&forge, &commit, "Deployed").await;
+
+        assert_eq!(api.call("POST", "/projects/shop/rollback", Some(json!({}))).await.0, StatusCode::CREATED);
+        until_posted(&forge, &commit, "Rolled back").await;
+        // The rollback has removed the variable.
+        super::super::set_variable(&api, "TAG", "2").await;
+        api.call("POST", "/sources/shop/sync", None).await;
+        until_posted(&forge, &commit, "Deployed").await;
+        testkit::until_async("the commit to run", async || api.service("web").await.image == "web:2").await;
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn on_github_the_runs_of_a_push_and_of_a_pull_request_both_count() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let cases = [
+            ("failure", "success", "CI failed"),
+            ("success", "failure", "CI failed"),
+            ("success", "skipped", "synced"),
+            ("cancelled", "success", "synced"),
+        ];
+        for (tag, (of_push, of_request, phase)) in (1..).zip(cases) {
+            let commit = push(&forge, tag);
+            let first = 2 * u64::from(tag);
+            for (id, event, conclusion) in [(first, "push", of_push), (first + 1, "pull_request", of_request)]
+            {
+                let mut run = workflow(&commit, id, event, Some(conclusion));
+                run["workflow_id"] = 1.into();
+                forge.state().workflow_runs.push(run);
+            }
+            // It has `continue-on-error`, or its run has been replaced.
+            forge.state().check_runs.push(check_run(&commit, first, "nightly compiler", Some("failure")));
+            if tag == 1 {
+                wait_for_ci(&api, &forge).await;
+            }
+            until_phase(&api, &commit, phase).await;
+        }
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn on_gitlab_a_status_joins_the_pipeline_once_that_has_ended() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::gitlab().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = api.live_host("h1").await;
+        let pipeline = |sha: &str| json!({ "sha": sha, "id": 7, "ref": "main", "source": "push" });
+        let red = push(&forge, 1);
+        forge.state().denied = ["statuses"].into();
+        assert!(set(&api, &forge, json!({})).await.1.to_string().contains("the role Developer"));
+        forge.state().denied.clear();
+        forge.state().pipelines.push(pipeline(&red));
+        let on_every_page = (0..60).map(|id| job(&red, id, &format!("test {id}"), "success"));
+        forge.state().statuses.extend(on_every_page.chain([job(&red, 60, "last", "failed")]));
+        wait_for_ci(&api, &forge).await;
+        assert_eq!(until_phase(&api, &red, "CI failed").await["forge"]["kind"], "gitlab");
+
+        for (id, source) in [(8, "security_orchestration_policy"), (9, "duo_workflow")] {
+            let mut state = forge.state();
+            state
+                .pipelines
+                .push(json!({ "sha": red, "id": id, "ref": "main", "source": source, "status": "failed" }));
+        }
+        forge.state().conflicts = 2;
+        forge
+            .state()
+            .statuses
+            .extend([job(&red, 61, "last", "success"), job(&red, 62, "optional", "failed")]);
+        let status = until_posted(&forge, &red, "Deployed").await;
+        assert_eq!((&status["state"], &status["pipeline_id"]), (&json!("success"), &json!(7)));
+
+        // Without waiting, the deployment ends before the pipeline exists.
+        assert_eq!(set(&api, &forge, json!({})).await.0, StatusCode::OK);
+        let commit = push(&forge, 2);
+        until_phase(&api, &commit, "synced").await;
+        sleep(Duration::from_mins(1)).await;
+        forge.state().pipelines.push(pipeline(&commit));
+        forge.state().statuses.push(job(&commit, 70, "test", "running"));
+        sleep(Duration::from_mins(11)).await;
+        assert_eq!(forge.posted(&commit).len(), 0);
+        forge.state().statuses.push(job(&commit, 71, "test", "failed"));
+        assert_eq!(until_posted(&forge, &commit, "Deployed").await["pipeline_id"], 7);
+        assert!(forge.state().pipelines.iter().all(|pipeline| pipeline["source"] != "external"));
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_commit_does_not_fail_while_hosts_reconnect_after_a_restart() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (machine, joined, _host) = api.live_host("h1").await;
+        let first = push(&forge, 1);
+        set(&api, &forge, json!({})).await;
+        until_posted(&forge, &first, "Deployed").await;
+        server.stop().await;
+        let commit = forge.commit(&[("compose.yaml", &(compose("web:2", "") + "  api: {image: 'api:1'}"))]);
+        let server = TestServer::start(dir.path()).await;
+        sleep(Duration::from_secs(10)).await;
+        let _host = start_host(&server, &joined, &machine).await;
+        until_posted(&forge, &commit, "Deployed").await;
+        assert!(forge.posted(&commit).iter().all(|status| status["state"] != "failure"));
         server.stop().await;
     }
 }

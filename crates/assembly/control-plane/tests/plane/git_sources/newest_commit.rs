@@ -35,51 +35,6 @@ async fn until_first_build_is_cancelled(api: &Api<'_>, host: &RunningHost) {
 }
 
 #[tokio::test]
-async fn a_commit_that_needs_a_variable_deploys_once_it_is_set() {
-    simulate();
-    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let (_, _, host) = api.live_host("h1").await;
-    let broken = "docker.io/library/web:2-".to_owned();
-    host.observed.lock().unwrap().image_behaviors.insert(broken, ImageBehavior::Crashes);
-    let first = repository.commit(&[("app/compose.yaml", &compose("web:1", ""))]);
-    set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &first, "synced", "").await;
-
-    let commit = repository.commit(&[("app/compose.yaml", &compose("web:2-${KEY:-}", ""))]);
-    assert_eq!(sync(&api, &commit, "failed", "rolled back").await["phase"], "rolled back");
-    until_status(&api, &["deployment_failed"]).await;
-    let change = json!({ "redeploy": { "variables": { "KEY": "set" } } });
-    let (_, plan) = api.call("POST", "/projects/shop/plan", Some(change)).await;
-    assert!(!plan["warnings"].to_string().contains("do not use"), "{plan}");
-    assert!(
-        plan["warnings"].to_string().contains(&format!("then deploys commit {}", &commit[..12])),
-        "{plan}"
-    );
-    set_variable(&api, "KEY", "set").await;
-    until_phase(&api, &commit, "synced").await;
-    assert_eq!(api.service("web").await.image, "web:2-set");
-    until_status(&api, &[]).await;
-
-    let commit = repository.commit(&[("app/compose.yaml", &compose("web:${TAG:?}", ""))]);
-    sync(&api, &commit, "failed", "TAG").await;
-    until_status(&api, &["git_sync_failed"]).await;
-    set_variable(&api, "TAG", "3").await;
-    until_phase(&api, &commit, "synced").await;
-
-    sync(
-        &api,
-        &repository.commit(&[("app/compose.yaml", "services: {api: {image: 'api:1'}}")]),
-        "waiting",
-        "removed",
-    )
-    .await;
-    until_status(&api, &["change_held"]).await;
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_newer_commit_replaces_a_build_that_hangs() {
     simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
@@ -164,44 +119,6 @@ async fn the_projects_variables_stand_in_for_an_env_file_that_git_ignores() {
 }
 
 #[tokio::test]
-async fn a_retry_outlasts_its_approval_and_a_failed_first_deployment_needs_none() {
-    simulate();
-    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let (_, _, host) = api.live_host("h1").await;
-    let crash = |tag: u32| {
-        let image = format!("docker.io/library/web:{tag}");
-        host.observed.lock().unwrap().image_behaviors.insert(image, ImageBehavior::Crashes);
-    };
-    let repair = || host.observed.lock().unwrap().image_behaviors.clear();
-    let file = |tag: u32, volume: &str| {
-        compose(&format!("web:{tag}"), &format!("depends_on: [db], volumes: ['{volume}:/uploads']"))
-            + &format!("  db: {{image: 'db:1', volumes: ['data:/data']}}\nvolumes: {{data: , {volume}: }}")
-    };
-    host.observed
-        .lock()
-        .unwrap()
-        .image_behaviors
-        .insert("docker.io/library/db:1".to_owned(), ImageBehavior::Crashes);
-    let first = repository.commit(&[("app/compose.yaml", &file(1, "files"))]);
-    set_source(&api, &repository, "project").await;
-    until_phase(&api, &first, "rolled back").await;
-    repair();
-    sync(&api, &first, "synced", "").await;
-
-    crash(2);
-    let commit = repository.commit(&[("app/compose.yaml", &file(2, "others"))]);
-    for outcome in ["rolled back", "synced"] {
-        sync(&api, &commit, "waiting", "").await;
-        api.call("POST", "/sources/shop/approve", Some(json!({ "commit": commit }))).await;
-        until_phase(&api, &commit, outcome).await;
-        repair();
-    }
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_read_only_mount_that_the_repository_lacks_gets_a_warning() {
     simulate();
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
@@ -218,4 +135,95 @@ async fn a_read_only_mount_that_the_repository_lacks_gets_a_warning() {
         "{warnings}"
     );
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_retry_outlasts_its_approval_and_a_failed_first_deployment_needs_none() {
+        simulate();
+        let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (_, _, host) = api.live_host("h1").await;
+        let crash = |tag: u32| {
+            let image = format!("docker.io/library/web:{tag}");
+            host.observed.lock().unwrap().image_behaviors.insert(image, ImageBehavior::Crashes);
+        };
+        let repair = || host.observed.lock().unwrap().image_behaviors.clear();
+        let file = |tag: u32, volume: &str| {
+            compose(&format!("web:{tag}"), &format!("depends_on: [db], volumes: ['{volume}:/uploads']"))
+                + &format!(
+                    "  db: {{image: 'db:1', volumes: ['data:/data']}}\nvolumes: {{data: , {volume}: }}"
+                )
+        };
+        host.observed
+            .lock()
+            .unwrap()
+            .image_behaviors
+            .insert("docker.io/library/db:1".to_owned(), ImageBehavior::Crashes);
+        let first = repository.commit(&[("app/compose.yaml", &file(1, "files"))]);
+        set_source(&api, &repository, "project").await;
+        until_phase(&api, &first, "rolled back").await;
+        repair();
+        sync(&api, &first, "synced", "").await;
+
+        crash(2);
+        let commit = repository.commit(&[("app/compose.yaml", &file(2, "others"))]);
+        for outcome in ["rolled back", "synced"] {
+            sync(&api, &commit, "waiting", "").await;
+            api.call("POST", "/sources/shop/approve", Some(json!({ "commit": commit }))).await;
+            until_phase(&api, &commit, outcome).await;
+            repair();
+        }
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_commit_that_needs_a_variable_deploys_once_it_is_set() {
+        simulate();
+        let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (_, _, host) = api.live_host("h1").await;
+        let broken = "docker.io/library/web:2-".to_owned();
+        host.observed.lock().unwrap().image_behaviors.insert(broken, ImageBehavior::Crashes);
+        let first = repository.commit(&[("app/compose.yaml", &compose("web:1", ""))]);
+        set_source(&api, &repository, "project").await;
+        assert_outcome(&api, &first, "synced", "").await;
+
+        let commit = repository.commit(&[("app/compose.yaml", &compose("web:2-${KEY:-}", ""))]);
+        assert_eq!(sync(&api, &commit, "failed", "rolled back").await["phase"], "rolled back");
+        until_status(&api, &["deployment_failed"]).await;
+        let change = json!({ "redeploy": { "variables": { "KEY": "set" } } });
+        let (_, plan) = api.call("POST", "/projects/shop/plan", Some(change)).await;
+        assert!(!plan["warnings"].to_string().contains("do not use"), "{plan}");
+        assert!(
+            plan["warnings"].to_string().contains(&format!("then deploys commit {}", &commit[..12])),
+            "{plan}"
+        );
+        set_variable(&api, "KEY", "set").await;
+        until_phase(&api, &commit, "synced").await;
+        assert_eq!(api.service("web").await.image, "web:2-set");
+        until_status(&api, &[]).await;
+
+        let commit = repository.commit(&[("app/compose.yaml", &compose("web:${TAG:?}", ""))]);
+        sync(&api, &commit, "failed", "TAG").await;
+        until_status(&api, &["git_sync_failed"]).await;
+        set_variable(&api, "TAG", "3").await;
+        until_phase(&api, &commit, "synced").await;
+
+        sync(
+            &api,
+            &repository.commit(&[("app/compose.yaml", "services: {api: {image: 'api:1'}}")]),
+            "waiting",
+            "removed",
+        )
+        .await;
+        until_status(&api, &["change_held"]).await;
+        server.stop().await;
+    }
 }

@@ -156,58 +156,6 @@ async fn on_github_a_preview_gets_nothing_of_production_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_preview_says_what_it_lacks_and_all_previews_share_what_is_set_once() {
-    const APP: &str = "services: {web: {image: 'web:1', secrets: [token], environment: {STRIPE_KEY: '${STRIPE_KEY:?}'}, \
-        x-muster: {project_variables: true, domains: [{name: shop.test, port: 80}]}}}\n\
-        secrets: {token: {external: true}}";
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let host = IngressHost::join(&server, &api, "h1").await;
-    let set_secret = async |project: &str, content: &str| {
-        let path = format!("/projects/{project}/secrets/token");
-        assert!(api.call("PUT", &path, Some(json!({ "content": content }))).await.0.is_success());
-    };
-    set_secret("shop", "bGl2ZQ==").await;
-    set_variable(&api, "STRIPE_KEY", "live").await;
-    // Nothing requires it, so no preview waits for it.
-    set_variable(&api, "SENTRY_DSN", "live").await;
-    set_variable(&api, "APP_URL", "${MUSTER_WEB_URL}").await;
-    set_variable(&api, "SECRET_KEY", "${MUSTER_GENERATED_SECRET_KEY}").await;
-    let commit = forge.commit(&[("compose.yaml", APP)]);
-    assert_eq!(set(&api, &forge, json!({ "domain": "pr-{number}.shop.test" })).await.0, StatusCode::OK);
-    assert_outcome(&api, &commit, "synced", "").await;
-
-    forge.push_request(1, false, &[("compose.yaml", &APP.replace("web:1", "web:2"))]);
-    until_comment(&forge, "muster env set shop --previews STRIPE_KEY=VALUE\n").await;
-    let deployments = api.call("GET", "/deployments", None).await.1.to_string();
-    assert!(deployments.contains("shop") && !deployments.contains("--preview-"), "{deployments}");
-
-    let change = json!({ "variables": { "STRIPE_KEY": "test" } });
-    api.call("PATCH", "/projects/shop--preview-variables/variables", Some(change)).await;
-    until_comment(&forge, "```sh\nmuster secrets set").await;
-    set_secret("shop--preview-variables", "c2FuZGJveA==").await;
-    forge.push_request(2, false, &[("compose.yaml", &APP.replace("web:1", "web:3"))]);
-    until_previews(&api, &["1 synced", "2 synced"]).await;
-
-    let replicas = host.observed.lock().unwrap().last().replicas.clone();
-    let mut keys = std::collections::BTreeSet::new();
-    for (project, url, stripe, secret_bytes) in [
-        ("shop", "https://shop.test", "live", 4),
-        ("shop--preview-1", "https://pr-1.shop.test", "test", 7),
-        ("shop--preview-2", "https://pr-2.shop.test", "test", 7),
-    ] {
-        let env = &replicas.iter().find(|replica| replica.project == project).unwrap().env;
-        assert_eq!((env["APP_URL"].expose(), env["STRIPE_KEY"].expose()), (url, stripe));
-        assert!(keys.insert(env["SECRET_KEY"].expose().to_owned()), "{project} shares its key");
-        let secrets = api.call("GET", &format!("/projects/{project}/secrets"), None).await.1;
-        assert_eq!(secrets["items"][0]["size_bytes"], secret_bytes);
-    }
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_bots_request_waits_for_approval_and_takes_no_place_of_a_person() {
     simulate();
     let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
@@ -268,76 +216,6 @@ async fn a_fork_waits_for_each_commit_and_no_branch_gets_productions_resources()
 }
 
 #[tokio::test]
-async fn previews_keep_to_their_limit_and_expire_until_the_next_push() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let host = start(&server, &api, &forge, 1).await;
-    for domain in ["preview.shop.test", "pr.{number}.shop.test", "pr-{number}.shop.test/a"] {
-        assert_eq!(set(&api, &forge, json!({ "domain": domain })).await.1["field"], "previews.domain");
-    }
-    forge.state().denied = ["pulls"].into();
-    assert!(
-        set(&api, &forge, json!({ "domain": "{number}.a.test" }))
-            .await
-            .1
-            .to_string()
-            .contains("Pull requests")
-    );
-    forge.state().denied.clear();
-
-    let new = json!({ "source": "shop", "branch": "Fix/12" });
-    assert!(
-        api.call("POST", "/previews", Some(new.clone())).await.1.to_string().contains("no branch Fix/12")
-    );
-    forge.repository.git(&["branch", "Fix/12"]);
-    assert_eq!(api.call("POST", "/previews", Some(new)).await.1["url"], "https://pr-fix-12.shop.test");
-    forge.push_request(1, false, &[("compose.yaml", &app(2, ""))]);
-    sleep(Duration::from_mins(2)).await;
-    until_previews(&api, &["fix-12 synced"]).await;
-    assert!(api.call("GET", "/sources/shop", None).await.1["warnings"].to_string().contains("#1"));
-    api.call("DELETE", "/previews/shop--preview-fix-12", None).await;
-    until_previews(&api, &["1 synced"]).await;
-
-    let volumes = || {
-        Vec::from_iter(host.observed.lock().unwrap().last().volumes.iter().map(|volume| volume.id.clone()))
-    };
-    let before = volumes();
-    api.call("POST", "/previews/shop--preview-1/reset", None).await;
-    until_previews(&api, &["1 synced"]).await;
-    assert_eq!((volumes().len(), volumes().iter().filter(|id| before.contains(id)).count()), (2, 1));
-
-    forge.state().outage = Some(refuse(502));
-    sleep(Duration::from_mins(65)).await;
-    until_previews(&api, &["1 it has expired"]).await;
-    assert_eq!(volumes().len(), 1);
-    forge.state().outage = None;
-    until_comment(&forge, "because it has expired").await;
-    forge.push_request(1, false, &[("compose.yaml", &app(3, ""))]);
-    until_previews(&api, &["1 synced"]).await;
-    assert_eq!(forge.state().comments.len(), 1);
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn an_old_request_takes_no_place_until_its_next_push() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = start(&server, &api, &forge, 1).await;
-    forge.push_request(1, false, &[("compose.yaml", &app(2, ""))]);
-    forge.state().pulls[0]["updated_at"] = "2001-01-01T00:00:00Z".into();
-    sleep(Duration::from_mins(2)).await;
-    until_previews(&api, &[]).await;
-    assert!(api.call("GET", "/sources/shop", None).await.1["warnings"].to_string().contains("a push starts"));
-    forge.push_request(1, false, &[("compose.yaml", &app(3, ""))]);
-    until_previews(&api, &["1 synced"]).await;
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_prefix_reaches_only_the_previews_of_its_own_projects() {
     simulate();
     let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
@@ -356,26 +234,6 @@ async fn a_prefix_reaches_only_the_previews_of_its_own_projects() {
             assert_eq!(list.contains("--preview-"), is_visible, "{pattern} {path}");
         }
     }
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn the_plan_is_that_of_the_merge_and_follows_production() {
-    simulate();
-    let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let _host = start(&server, &api, &forge, 1).await;
-    forge.push_request(1, false, &[("compose.yaml", &app(2, ""))]);
-    until_plan(&api, |plan| plan.contains("web:2")).await;
-    let with_cache =
-        |tag| app(tag, "").replace("volumes: {data", "  cache: {image: 'cache:1'}\nvolumes: {data");
-    let commit = forge.commit(&[("compose.yaml", &with_cache(1))]);
-    assert_outcome(&api, &commit, "synced", "").await;
-    sleep(Duration::from_mins(2)).await;
-    until_plan(&api, |plan| plan.contains("web:2") && !plan.contains("remove")).await;
-    forge.commit(&[("compose.yaml", &with_cache(3))]);
-    until_plan(&api, |plan| plan.contains("conflicts with main")).await;
     server.stop().await;
 }
 
@@ -455,5 +313,155 @@ mod full {
     async fn on_gitlab_a_preview_gets_nothing_of_production_and_leaves_nothing() {
         simulate();
         life_of_a_request(Forge::gitlab().await).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn previews_keep_to_their_limit_and_expire_until_the_next_push() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let host = start(&server, &api, &forge, 1).await;
+        for domain in ["preview.shop.test", "pr.{number}.shop.test", "pr-{number}.shop.test/a"] {
+            assert_eq!(set(&api, &forge, json!({ "domain": domain })).await.1["field"], "previews.domain");
+        }
+        forge.state().denied = ["pulls"].into();
+        assert!(
+            set(&api, &forge, json!({ "domain": "{number}.a.test" }))
+                .await
+                .1
+                .to_string()
+                .contains("Pull requests")
+        );
+        forge.state().denied.clear();
+
+        let new = json!({ "source": "shop", "branch": "Fix/12" });
+        assert!(
+            api.call("POST", "/previews", Some(new.clone())).await.1.to_string().contains("no branch Fix/12")
+        );
+        forge.repository.git(&["branch", "Fix/12"]);
+        assert_eq!(api.call("POST", "/previews", Some(new)).await.1["url"], "https://pr-fix-12.shop.test");
+        forge.push_request(1, false, &[("compose.yaml", &app(2, ""))]);
+        sleep(Duration::from_mins(2)).await;
+        until_previews(&api, &["fix-12 synced"]).await;
+        assert!(api.call("GET", "/sources/shop", None).await.1["warnings"].to_string().contains("#1"));
+        api.call("DELETE", "/previews/shop--preview-fix-12", None).await;
+        until_previews(&api, &["1 synced"]).await;
+
+        let volumes = || {
+            Vec::from_iter(
+                host.observed.lock().unwrap().last().volumes.iter().map(|volume| volume.id.clone()),
+            )
+        };
+        let before = volumes();
+        api.call("POST", "/previews/shop--preview-1/reset", None).await;
+        until_previews(&api, &["1 synced"]).await;
+        assert_eq!((volumes().len(), volumes().iter().filter(|id| before.contains(id)).count()), (2, 1));
+
+        forge.state().outage = Some(refuse(502));
+        sleep(Duration::from_mins(65)).await;
+        until_previews(&api, &["1 it has expired"]).await;
+        assert_eq!(volumes().len(), 1);
+        forge.state().outage = None;
+        until_comment(&forge, "because it has expired").await;
+        forge.push_request(1, false, &[("compose.yaml", &app(3, ""))]);
+        until_previews(&api, &["1 synced"]).await;
+        assert_eq!(forge.state().comments.len(), 1);
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn the_plan_is_that_of_the_merge_and_follows_production() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = start(&server, &api, &forge, 1).await;
+        forge.push_request(1, false, &[("compose.yaml", &app(2, ""))]);
+        until_plan(&api, |plan| plan.contains("web:2")).await;
+        let with_cache =
+            |tag| app(tag, "").replace("volumes: {data", "  cache: {image: 'cache:1'}\nvolumes: {data");
+        let commit = forge.commit(&[("compose.yaml", &with_cache(1))]);
+        assert_outcome(&api, &commit, "synced", "").await;
+        sleep(Duration::from_mins(2)).await;
+        until_plan(&api, |plan| plan.contains("web:2") && !plan.contains("remove")).await;
+        forge.commit(&[("compose.yaml", &with_cache(3))]);
+        until_plan(&api, |plan| plan.contains("conflicts with main")).await;
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_preview_says_what_it_lacks_and_all_previews_share_what_is_set_once() {
+        const APP: &str = "services: {web: {image: 'web:1', secrets: [token], environment: {STRIPE_KEY: '${STRIPE_KEY:?}'}, \
+        x-muster: {project_variables: true, domains: [{name: shop.test, port: 80}]}}}\n\
+        secrets: {token: {external: true}}";
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let host = IngressHost::join(&server, &api, "h1").await;
+        let set_secret = async |project: &str, content: &str| {
+            let path = format!("/projects/{project}/secrets/token");
+            assert!(api.call("PUT", &path, Some(json!({ "content": content }))).await.0.is_success());
+        };
+        set_secret("shop", "bGl2ZQ==").await;
+        set_variable(&api, "STRIPE_KEY", "live").await;
+        // Nothing requires it, so no preview waits for it.
+        set_variable(&api, "SENTRY_DSN", "live").await;
+        set_variable(&api, "APP_URL", "${MUSTER_WEB_URL}").await;
+        set_variable(&api, "SECRET_KEY", "${MUSTER_GENERATED_SECRET_KEY}").await;
+        let commit = forge.commit(&[("compose.yaml", APP)]);
+        assert_eq!(set(&api, &forge, json!({ "domain": "pr-{number}.shop.test" })).await.0, StatusCode::OK);
+        assert_outcome(&api, &commit, "synced", "").await;
+
+        forge.push_request(1, false, &[("compose.yaml", &APP.replace("web:1", "web:2"))]);
+        until_comment(&forge, "muster env set shop --previews STRIPE_KEY=VALUE\n").await;
+        let deployments = api.call("GET", "/deployments", None).await.1.to_string();
+        assert!(deployments.contains("shop") && !deployments.contains("--preview-"), "{deployments}");
+
+        let change = json!({ "variables": { "STRIPE_KEY": "test" } });
+        api.call("PATCH", "/projects/shop--preview-variables/variables", Some(change)).await;
+        until_comment(&forge, "```sh\nmuster secrets set").await;
+        set_secret("shop--preview-variables", "c2FuZGJveA==").await;
+        forge.push_request(2, false, &[("compose.yaml", &APP.replace("web:1", "web:3"))]);
+        until_previews(&api, &["1 synced", "2 synced"]).await;
+
+        let replicas = host.observed.lock().unwrap().last().replicas.clone();
+        let mut keys = std::collections::BTreeSet::new();
+        for (project, url, stripe, secret_bytes) in [
+            ("shop", "https://shop.test", "live", 4),
+            ("shop--preview-1", "https://pr-1.shop.test", "test", 7),
+            ("shop--preview-2", "https://pr-2.shop.test", "test", 7),
+        ] {
+            let env = &replicas.iter().find(|replica| replica.project == project).unwrap().env;
+            assert_eq!((env["APP_URL"].expose(), env["STRIPE_KEY"].expose()), (url, stripe));
+            assert!(keys.insert(env["SECRET_KEY"].expose().to_owned()), "{project} shares its key");
+            let secrets = api.call("GET", &format!("/projects/{project}/secrets"), None).await.1;
+            assert_eq!(secrets["items"][0]["size_bytes"], secret_bytes);
+        }
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn an_old_request_takes_no_place_until_its_next_push() {
+        simulate();
+        let (dir, forge) = (tempfile::tempdir().unwrap(), Forge::github().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let _host = start(&server, &api, &forge, 1).await;
+        forge.push_request(1, false, &[("compose.yaml", &app(2, ""))]);
+        forge.state().pulls[0]["updated_at"] = "2001-01-01T00:00:00Z".into();
+        sleep(Duration::from_mins(2)).await;
+        until_previews(&api, &[]).await;
+        assert!(
+            api.call("GET", "/sources/shop", None).await.1["warnings"].to_string().contains("a push starts")
+        );
+        forge.push_request(1, false, &[("compose.yaml", &app(3, ""))]);
+        until_previews(&api, &["1 synced"]).await;
+        server.stop().await;
     }
 }

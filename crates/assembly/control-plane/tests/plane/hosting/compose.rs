@@ -54,50 +54,6 @@ async fn an_upload_is_verified_sealed_and_served_only_to_a_host_that_needs_it() 
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changing_one_file_of_a_large_bind_mount_stores_little_more_than_that_file() {
-    let (dir, project) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let server = TestServer::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
-    let (_, joined, _host) = api.live_host("h1").await;
-    std::fs::write(project.path().join("compose.yaml"), format!("name: shop\n{BIND}")).unwrap();
-    std::fs::create_dir(project.path().join("a")).unwrap();
-    let write = |file: u32, blocks: u32| {
-        let content = (0..blocks).flat_map(|block| Sha256::digest(format!("{file} {blocks} {block}")));
-        std::fs::write(project.path().join(format!("a/{file:03}")), content.collect::<Vec<u8>>()).unwrap();
-    };
-    // Deploys, and returns the size of the database.
-    let push = async |copy: &str| {
-        let (origin, options) = (bundle::Origin::Local(|_| {}), bundle::Options::default());
-        let sources = bundle::Project::open(&origin, project.path(), &options).unwrap().read(BTreeMap::new());
-        let (request, mut packed) = sources.unwrap().pack(&origin, &options, &[]).unwrap();
-        let blobs: BTreeMap<String, Vec<u8>> =
-            packed.hashes().into_iter().map(|hash| (hash.clone(), packed.take(&hash).unwrap())).collect();
-        for (hash, content) in &blobs {
-            admin.put_blob(hash, content.clone()).await.unwrap();
-        }
-        let (_, deployment) = api.call("POST", "/projects/shop/deployments", Some(json!(request))).await;
-        assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
-        if let Some((hash, content)) = blobs.first_key_value() {
-            let get = reqwest::Client::new().get(format!("{}/api/agent/v1/blobs/{hash}", server.url()));
-            let served = get.bearer_auth(joined.host_token.expose()).send().await.unwrap().bytes().await;
-            assert!(served.unwrap() == *content, "{hash}");
-        }
-        store::DatabaseCopy::create(&dir.path().join("muster.db"), &project.path().join(copy)).unwrap();
-        std::fs::metadata(project.path().join(copy)).unwrap().len()
-    };
-    // Each file has 20 kB. Sealing is slow in an unoptimised build.
-    let files = if std::env::var_os("MUSTER_TEST_FULL").is_some() { 500 } else { 150 };
-    (0..files).for_each(|file| write(file, 625));
-    let before = push("before").await;
-    // The first file grows, which moves all others and so changes every blob.
-    write(0, 700);
-    let added = push("after").await - before;
-    let mounted = u64::from(files) * 20_000;
-    assert!(before > mounted && added < 100_000 + mounted / 25, "{before} + {added}");
-    server.stop().await;
-}
-
 #[tokio::test]
 async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_count_as_serving() {
     simulate();
@@ -155,4 +111,55 @@ async fn a_global_service_moves_neither_the_data_nor_the_other_services_of_its_p
     let (_, refused) = api.deploy("services: {db: {image: 'db:3', volumes: ['./db:/db']}}").await;
     assert!(refused.to_string().contains("does not have the volume"), "{refused}");
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "runs in make test-full"]
+    async fn changing_one_file_of_a_large_bind_mount_stores_little_more_than_that_file() {
+        let (dir, project) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let server = TestServer::start(dir.path()).await;
+        let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
+        let (_, joined, _host) = api.live_host("h1").await;
+        std::fs::write(project.path().join("compose.yaml"), format!("name: shop\n{BIND}")).unwrap();
+        std::fs::create_dir(project.path().join("a")).unwrap();
+        let write = |file: u32, blocks: u32| {
+            let content = (0..blocks).flat_map(|block| Sha256::digest(format!("{file} {blocks} {block}")));
+            std::fs::write(project.path().join(format!("a/{file:03}")), content.collect::<Vec<u8>>())
+                .unwrap();
+        };
+        // Deploys, and returns the size of the database.
+        let push = async |copy: &str| {
+            let (origin, options) = (bundle::Origin::Local(|_| {}), bundle::Options::default());
+            let sources =
+                bundle::Project::open(&origin, project.path(), &options).unwrap().read(BTreeMap::new());
+            let (request, mut packed) = sources.unwrap().pack(&origin, &options, &[]).unwrap();
+            let blobs: BTreeMap<String, Vec<u8>> =
+                packed.hashes().into_iter().map(|hash| (hash.clone(), packed.take(&hash).unwrap())).collect();
+            for (hash, content) in &blobs {
+                admin.put_blob(hash, content.clone()).await.unwrap();
+            }
+            let (_, deployment) = api.call("POST", "/projects/shop/deployments", Some(json!(request))).await;
+            assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
+            if let Some((hash, content)) = blobs.first_key_value() {
+                let get = reqwest::Client::new().get(format!("{}/api/agent/v1/blobs/{hash}", server.url()));
+                let served = get.bearer_auth(joined.host_token.expose()).send().await.unwrap().bytes().await;
+                assert!(served.unwrap() == *content, "{hash}");
+            }
+            store::DatabaseCopy::create(&dir.path().join("muster.db"), &project.path().join(copy)).unwrap();
+            std::fs::metadata(project.path().join(copy)).unwrap().len()
+        };
+        // Each file has 20 kB. Sealing is slow in an unoptimised build.
+        let files = if std::env::var_os("MUSTER_TEST_FULL").is_some() { 500 } else { 150 };
+        (0..files).for_each(|file| write(file, 625));
+        let before = push("before").await;
+        // The first file grows, which moves all others and so changes every blob.
+        write(0, 700);
+        let added = push("after").await - before;
+        let mounted = u64::from(files) * 20_000;
+        assert!(before > mounted && added < 100_000 + mounted / 25, "{before} + {added}");
+        server.stop().await;
+    }
 }

@@ -51,32 +51,6 @@ async fn update(server: &TestServer, api: &Api<'_>, host: &RunningHost, version:
 }
 
 #[tokio::test]
-async fn an_update_among_ten_times_the_projects_with_domains_runs_no_more_statements() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let host = ingress_host(&server, &api).await;
-    let mut work = Vec::new();
-    for (version, projects) in [(2, 0..5), (4, 5..50)] {
-        let mut deployments = Vec::new();
-        for project in projects {
-            deployments.push(deploy(&api, project, 1).await);
-        }
-        for id in &deployments {
-            assert_eq!(api.outcome(id).await.state, "done");
-        }
-        // The first update shares its time with the first evaluation of the new projects.
-        update(&server, &api, &host, version).await;
-        work.push(update(&server, &api, &host, version + 1).await);
-    }
-    eprintln!("among 5 and 50 projects: {work:?}");
-    assert!(work[1].statements * 4 <= work[0].statements * 5, "{work:?}");
-    assert_eq!(server.store.stale_results().await.unwrap(), [""; 0]);
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn lists_of_ten_times_the_hosts_and_projects_run_no_more_statements() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
@@ -125,6 +99,33 @@ mod full {
         let (early, late) = (work[2], work[29]);
         eprintln!("the 3rd and 30th deployment: {early:?}, {late:?}");
         assert!(late.statements * 4 <= early.statements * 5 && late.rows * 4 <= early.rows * 5, "{work:?}");
+        server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn an_update_among_ten_times_the_projects_with_domains_runs_no_more_statements() {
+        simulate();
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let host = ingress_host(&server, &api).await;
+        let mut work = Vec::new();
+        for (version, projects) in [(2, 0..5), (4, 5..50)] {
+            let mut deployments = Vec::new();
+            for project in projects {
+                deployments.push(deploy(&api, project, 1).await);
+            }
+            for id in &deployments {
+                assert_eq!(api.outcome(id).await.state, "done");
+            }
+            // The first update shares its time with the first evaluation of the new projects.
+            update(&server, &api, &host, version).await;
+            work.push(update(&server, &api, &host, version + 1).await);
+        }
+        eprintln!("among 5 and 50 projects: {work:?}");
+        assert!(work[1].statements * 4 <= work[0].statements * 5, "{work:?}");
+        assert_eq!(server.store.stale_results().await.unwrap(), [""; 0]);
         server.stop().await;
     }
 }

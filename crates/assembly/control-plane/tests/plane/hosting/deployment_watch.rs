@@ -315,39 +315,6 @@ async fn a_rollback_names_the_pre_deploy_job_whose_changes_remain() {
 }
 
 #[tokio::test]
-async fn a_git_source_fails_with_a_late_rollback_and_does_not_deploy_that_release_again() {
-    simulate();
-    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let (host, _) = CrashingHost::join(&server, &api).await;
-    let first = repository.commit(&[("app/compose.yaml", &web("web:1", ""))]);
-    set_source(&api, &repository, "project").await;
-    assert_outcome(&api, &first, "synced", "").await;
-    sync(&api, &repository.commit(&[("app/compose.yaml", &web("web:2", "restart: always"))]), "synced", "")
-        .await;
-    sync(&api, &repository.commit(&[("README", "1")]), "synced", "").await;
-
-    let receiver = Receiver::start(200).await;
-    receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
-    host.set("web:2", Some(ImageBehavior::Completes));
-    assert_ends(&api, 2, "rolled back", "it exited with code 0").await;
-    assert_eq!(receiver.event("deployment.failed").await.json()["data"]["deployment"], "2");
-    until_async("the failure", async || api.call("GET", "/sources/shop", None).await.1["state"] == "failed")
-        .await;
-    sync(
-        &api,
-        &repository.commit(&[("README", "2")]),
-        "failed",
-        "rolled back; see muster deployments show 2",
-    )
-    .await;
-    assert_eq!(deployments(&api).await.len(), 2);
-    assert_eq!(api.call("GET", "/sources/shop", None).await.1["synced_commit"], first);
-    server.stop().await;
-}
-
-#[tokio::test]
 async fn a_renamed_service_that_crashes_after_done_gives_way_to_the_old_one() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
@@ -361,4 +328,49 @@ async fn a_renamed_service_that_crashes_after_done_gives_way_to_the_old_one() {
     assert_eq!(images(&host.state), ["web:1"]);
     assert_eq!(api.service("web").await.ready, 1);
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_git_source_fails_with_a_late_rollback_and_does_not_deploy_that_release_again() {
+        simulate();
+        let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (host, _) = CrashingHost::join(&server, &api).await;
+        let first = repository.commit(&[("app/compose.yaml", &web("web:1", ""))]);
+        set_source(&api, &repository, "project").await;
+        assert_outcome(&api, &first, "synced", "").await;
+        sync(
+            &api,
+            &repository.commit(&[("app/compose.yaml", &web("web:2", "restart: always"))]),
+            "synced",
+            "",
+        )
+        .await;
+        sync(&api, &repository.commit(&[("README", "1")]), "synced", "").await;
+
+        let receiver = Receiver::start(200).await;
+        receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
+        host.set("web:2", Some(ImageBehavior::Completes));
+        assert_ends(&api, 2, "rolled back", "it exited with code 0").await;
+        assert_eq!(receiver.event("deployment.failed").await.json()["data"]["deployment"], "2");
+        until_async("the failure", async || {
+            api.call("GET", "/sources/shop", None).await.1["state"] == "failed"
+        })
+        .await;
+        sync(
+            &api,
+            &repository.commit(&[("README", "2")]),
+            "failed",
+            "rolled back; see muster deployments show 2",
+        )
+        .await;
+        assert_eq!(deployments(&api).await.len(), 2);
+        assert_eq!(api.call("GET", "/sources/shop", None).await.1["synced_commit"], first);
+        server.stop().await;
+    }
 }

@@ -138,30 +138,6 @@ impl Shop {
 }
 
 #[tokio::test]
-async fn a_dump_is_loaded_beside_the_database_under_the_name_that_the_app_uses() {
-    let shop = Shop::start().await;
-    let before = shop.volume_in_use().await;
-    let import = shop.upload(dump(150_000).as_bytes()).await.unwrap();
-    assert_eq!(json!(import.databases), json!([{ "source": "old", "target": "store" }]));
-    assert_eq!(shop.client.backups(None, None).await.unwrap().items, []);
-    let plan = shop.operator.call_ok("POST", "/restores/plan", json!({ "backups": [import.id] })).await;
-    for risk in ["the dump replaces all databases of db", "muster backups undo shop", "not in the dump"] {
-        assert!(plan["destructive"].to_string().contains(risk), "{plan}");
-    }
-    assert_eq!(shop.volume_in_use().await, before);
-
-    let restore = shop.load(&import).await;
-    assert_eq!([&restore["state"], &restore["undoable"]], [&json!("succeeded"), &json!(true)], "{restore}");
-    assert_ne!(shop.volume_in_use().await, before);
-    let (command, sql) = shop.loads.lock().unwrap().pop().unwrap();
-    assert!(command.contains("target=store") && command.contains("app_account=app"));
-    assert!(!command.contains("hunter2"));
-    assert_eq!(sql.matches("123456789\n").count(), 150_000);
-    assert!(!sql.contains("heroku"));
-    shop.server.stop().await;
-}
-
-#[tokio::test]
 async fn a_wrong_cut_off_or_failing_dump_changes_nothing() {
     let shop = Shop::start().await;
     let before = shop.volume_in_use().await;
@@ -213,4 +189,37 @@ async fn an_import_is_backed_up_at_once_with_the_files_although_the_empty_databa
     let has_second = |list: &Value| list["items"][1].is_object();
     shop.operator.poll_until("a point with the import", "/restore-points", has_second).await;
     shop.server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_dump_is_loaded_beside_the_database_under_the_name_that_the_app_uses() {
+        let shop = Shop::start().await;
+        let before = shop.volume_in_use().await;
+        let import = shop.upload(dump(150_000).as_bytes()).await.unwrap();
+        assert_eq!(json!(import.databases), json!([{ "source": "old", "target": "store" }]));
+        assert_eq!(shop.client.backups(None, None).await.unwrap().items, []);
+        let plan = shop.operator.call_ok("POST", "/restores/plan", json!({ "backups": [import.id] })).await;
+        for risk in ["the dump replaces all databases of db", "muster backups undo shop", "not in the dump"] {
+            assert!(plan["destructive"].to_string().contains(risk), "{plan}");
+        }
+        assert_eq!(shop.volume_in_use().await, before);
+
+        let restore = shop.load(&import).await;
+        assert_eq!(
+            [&restore["state"], &restore["undoable"]],
+            [&json!("succeeded"), &json!(true)],
+            "{restore}"
+        );
+        assert_ne!(shop.volume_in_use().await, before);
+        let (command, sql) = shop.loads.lock().unwrap().pop().unwrap();
+        assert!(command.contains("target=store") && command.contains("app_account=app"));
+        assert!(!command.contains("hunter2"));
+        assert_eq!(sql.matches("123456789\n").count(), 150_000);
+        assert!(!sql.contains("heroku"));
+        shop.server.stop().await;
+    }
 }

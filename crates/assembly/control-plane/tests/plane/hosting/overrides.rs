@@ -119,63 +119,6 @@ fn edit(text: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_rollback_holds_through_new_variables_until_the_service_is_deployed_anew() {
-    with_shop(async |shop| {
-        shop.change(DEPLOY, files(&web(1))).await;
-        shop.change(DEPLOY, files(&web(2))).await;
-        for ending in [files(&web(2)), json!({ "redeploy": { "reset": true } }), edit(&web(3))] {
-            shop.change("/services/shop/web/rollback", json!({ "to": 1 })).await;
-            for value in ["a", "b"] {
-                assert!(
-                    shop.set_variable(value).await["warnings"].to_string().contains("it was rolled back")
-                );
-                assert_eq!(shop.web().await, format!("web:1 {value}"));
-            }
-            assert!(
-                shop.change(DEPLOY, ending).await["warnings"].to_string().contains("rolled back by hand")
-            );
-            assert_ne!(shop.web().await, "web:1 b");
-            assert_eq!(shop.get("/projects/shop").await["origin"]["overrides"], json!([]));
-        }
-        shop.set_variable("bad").await;
-        shop.change("/services/shop/web/rollback", json!({})).await;
-        shop.set_variable("good").await;
-        assert_eq!(shop.web().await, "web:3 good");
-        assert_eq!(
-            shop.get("/projects/shop").await["origin"]["overrides"],
-            json!([]),
-            "nothing differs any more"
-        );
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_commit_that_was_rolled_back_is_not_synced_and_stays_away_when_a_database_is_added() {
-    with_shop(async |shop| {
-        let first = shop.follow(&web(1)).await;
-        let second = shop.commit(&web(2));
-        let deployed = sync(&shop.api, &second, "synced", "").await;
-        shop.change(&format!("/deployments/{}/undo", deployed["deployment"].as_str().unwrap()), json!({}))
-            .await;
-        let source = assert_outcome(&shop.api, &second, "superseded", &first[..12]).await;
-        let app = json!({ "databases": ["postgres"], "domain": "shop.test", "port": 80 });
-        shop.ok("PUT", "/sources/shop", json!({ "settings": source["settings"], "app": app })).await;
-        assert_outcome(&shop.api, &second, "superseded", "web was rolled back").await;
-        assert_eq!(shop.web().await, "web:1 0");
-        assert!(shop.containers().await["web"][0].env.contains_key("DATABASE_URL"));
-        assert!(shop.get("/domains").await.to_string().contains("shop.test"));
-
-        let password = json!({ "redeploy": { "variables": { "MUSTER_POSTGRES_PASSWORD": "other" } } });
-        let plan = shop.ok("POST", "/projects/shop/plan", password).await;
-        assert_eq!(plan["risks"][0]["kind"], "credentials", "{plan}");
-        sync(&shop.api, &shop.commit(&web(3)), "synced", "").await;
-        assert_eq!(shop.web().await, "web:3 0");
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn an_edit_of_a_git_project_is_announced_and_lasts_until_a_commit_changes_its_service() {
     with_shop(async |shop| {
         shop.follow(&web(1)).await;
@@ -280,4 +223,70 @@ async fn workers_may_share_a_cache_and_new_volumes_are_no_risk() {
             assert_eq!((plan["refusals"] == json!([]), &plan["risks"]), (is_accepted, &json!([])), "{plan}");
         }
     }).await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_commit_that_was_rolled_back_is_not_synced_and_stays_away_when_a_database_is_added() {
+        with_shop(async |shop| {
+            let first = shop.follow(&web(1)).await;
+            let second = shop.commit(&web(2));
+            let deployed = sync(&shop.api, &second, "synced", "").await;
+            shop.change(
+                &format!("/deployments/{}/undo", deployed["deployment"].as_str().unwrap()),
+                json!({}),
+            )
+            .await;
+            let source = assert_outcome(&shop.api, &second, "superseded", &first[..12]).await;
+            let app = json!({ "databases": ["postgres"], "domain": "shop.test", "port": 80 });
+            shop.ok("PUT", "/sources/shop", json!({ "settings": source["settings"], "app": app })).await;
+            assert_outcome(&shop.api, &second, "superseded", "web was rolled back").await;
+            assert_eq!(shop.web().await, "web:1 0");
+            assert!(shop.containers().await["web"][0].env.contains_key("DATABASE_URL"));
+            assert!(shop.get("/domains").await.to_string().contains("shop.test"));
+
+            let password = json!({ "redeploy": { "variables": { "MUSTER_POSTGRES_PASSWORD": "other" } } });
+            let plan = shop.ok("POST", "/projects/shop/plan", password).await;
+            assert_eq!(plan["risks"][0]["kind"], "credentials", "{plan}");
+            sync(&shop.api, &shop.commit(&web(3)), "synced", "").await;
+            assert_eq!(shop.web().await, "web:3 0");
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_rollback_holds_through_new_variables_until_the_service_is_deployed_anew() {
+        with_shop(async |shop| {
+            shop.change(DEPLOY, files(&web(1))).await;
+            shop.change(DEPLOY, files(&web(2))).await;
+            for ending in [files(&web(2)), json!({ "redeploy": { "reset": true } }), edit(&web(3))] {
+                shop.change("/services/shop/web/rollback", json!({ "to": 1 })).await;
+                for value in ["a", "b"] {
+                    assert!(
+                        shop.set_variable(value).await["warnings"].to_string().contains("it was rolled back")
+                    );
+                    assert_eq!(shop.web().await, format!("web:1 {value}"));
+                }
+                assert!(
+                    shop.change(DEPLOY, ending).await["warnings"].to_string().contains("rolled back by hand")
+                );
+                assert_ne!(shop.web().await, "web:1 b");
+                assert_eq!(shop.get("/projects/shop").await["origin"]["overrides"], json!([]));
+            }
+            shop.set_variable("bad").await;
+            shop.change("/services/shop/web/rollback", json!({})).await;
+            shop.set_variable("good").await;
+            assert_eq!(shop.web().await, "web:3 good");
+            assert_eq!(
+                shop.get("/projects/shop").await["origin"]["overrides"],
+                json!([]),
+                "nothing differs any more"
+            );
+        })
+        .await;
+    }
 }

@@ -188,11 +188,6 @@ async fn an_update_a_move_a_variable_and_a_new_project_are_imported() {
 }
 
 #[tokio::test]
-async fn a_project_is_imported_before_all_its_hosts_are_back() {
-    assert_catches_up([1, 0]).await;
-}
-
-#[tokio::test]
 async fn a_project_that_was_changed_in_both_histories_stays_held_and_teams_see_no_names() {
     let site = Site::start().await;
     site.deploy("shop", files(&app(2, "h1"))).await;
@@ -234,22 +229,6 @@ async fn a_conflict_in_one_project_does_not_keep_another_on_its_host_from_updati
     assert!(plan["refusals"].to_string().contains("after a server restore"), "{plan}");
     let conflicting = site.get("/services/shop/db").await;
     assert!(!conflicting["conditions"].to_string().contains("critical"), "{conflicting}");
-}
-
-#[tokio::test]
-async fn cron_jobs_and_failover_resume_once_the_hosts_match() {
-    let site = Site::start().await;
-    let job = "services: {web: {image: web, x-muster: {jobs: {report: {command: [a], schedule: '*/10 * * * * *'}}}}}";
-    site.deploy("blog", files(job)).await;
-    let mut site = site.restore().await;
-    site.reconnect([0, 1]).await;
-    tokio::time::sleep(Duration::from_secs(30)).await;
-    let run = site.get("/jobs").await["items"][0]["last_run"].take();
-    assert!(run.is_object() && !run.to_string().contains("muster approve"), "{run}");
-    site.hosts[1].2.task.abort();
-    tokio::time::sleep(Duration::from_mins(10)).await;
-    assert_eq!(site.get("/audit?action=host.failover").await["items"][0]["object"], "host/h2");
-    assert_eq!(site.holds().await, ["history:server"]);
 }
 
 #[tokio::test]
@@ -296,5 +275,32 @@ async fn hosts_get_the_grace_of_a_restart_after_the_server_was_stopped() {
         tokio::time::sleep(Duration::from_secs(wait)).await;
         let host = site.get("/hosts/h1").await;
         assert_eq!(host["conditions"].to_string().contains("critical"), is_critical, "{wait}: {host}");
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn cron_jobs_and_failover_resume_once_the_hosts_match() {
+        let site = Site::start().await;
+        let job = "services: {web: {image: web, x-muster: {jobs: {report: {command: [a], schedule: '*/10 * * * * *'}}}}}";
+        site.deploy("blog", files(job)).await;
+        let mut site = site.restore().await;
+        site.reconnect([0, 1]).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        let run = site.get("/jobs").await["items"][0]["last_run"].take();
+        assert!(run.is_object() && !run.to_string().contains("muster approve"), "{run}");
+        site.hosts[1].2.task.abort();
+        tokio::time::sleep(Duration::from_mins(10)).await;
+        assert_eq!(site.get("/audit?action=host.failover").await["items"][0]["object"], "host/h2");
+        assert_eq!(site.holds().await, ["history:server"]);
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_project_is_imported_before_all_its_hosts_are_back() {
+        assert_catches_up([1, 0]).await;
     }
 }

@@ -78,20 +78,6 @@ async fn back_up_with(server: &TestServer, api: &Api<'_>, outcome: Outcome) -> S
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_says_whether_its_host_stopped_the_services() {
-    for (has_stopped, mode) in [(true, "stop"), (false, "live")] {
-        let dir = tempfile::tempdir().unwrap();
-        let server = TestServer::start(dir.path()).await;
-        let api = Api::admin(&server).await;
-        let id = back_up_with(&server, &api, Outcome { has_stopped, ..Outcome::default() }).await;
-        let backup = until_backup(&api, &id, "succeeded").await;
-        assert_eq!(backup["mode"], mode, "{backup}");
-        assert_eq!(backup["warnings"].to_string().contains("its services were stopped"), has_stopped);
-        server.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scan_imports_unknown_backups_and_tracks_missing_ones() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
@@ -202,4 +188,23 @@ async fn a_backup_names_its_line_and_hides_its_location_from_a_scoped_user() {
         assert!(shown.contains(&id) && !shown.contains(listed["location"].as_str().unwrap()), "{shown}");
     }
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "runs in make test-full"]
+    async fn a_backup_says_whether_its_host_stopped_the_services() {
+        for (has_stopped, mode) in [(true, "stop"), (false, "live")] {
+            let dir = tempfile::tempdir().unwrap();
+            let server = TestServer::start(dir.path()).await;
+            let api = Api::admin(&server).await;
+            let id = back_up_with(&server, &api, Outcome { has_stopped, ..Outcome::default() }).await;
+            let backup = until_backup(&api, &id, "succeeded").await;
+            assert_eq!(backup["mode"], mode, "{backup}");
+            assert_eq!(backup["warnings"].to_string().contains("its services were stopped"), has_stopped);
+            server.stop().await;
+        }
+    }
 }

@@ -129,31 +129,6 @@ async fn a_snapshot_without_its_data_is_no_backup() {
 }
 
 #[tokio::test]
-async fn after_a_lost_or_corrupt_pack_the_next_backup_is_whole_and_the_earlier_one_is_missing() {
-    for (target, is_lost) in [(DISK, false), (BUCKET, false), (BUCKET, true)] {
-        let mut site = Site::start(target).await;
-        site.write("photo", 100_000);
-        let first = site.back_up().await;
-        let objects = site.objects(&first);
-        let pack = largest(&objects);
-        let mut corrupt = objects[pack].to_vec();
-        corrupt[500] ^= 1;
-        site.replace(&first, pack, (!is_lost).then(|| corrupt.into()));
-
-        site.operator.call_ok("POST", &format!("/backup-targets/{target}/scan"), Value::Null).await;
-        assert_eq!(site.until_state(id_of(&first), "missing").await["restorable"], false);
-        let second = site.back_up().await;
-        assert_ne!(second["repository"], first["repository"]);
-        site.assert_restores(&second).await;
-
-        site.replace(&first, pack, Some(objects[pack].clone()));
-        site.until_idle().await;
-        site.operator.call_ok("POST", &format!("/backup-targets/{target}/scan"), Value::Null).await;
-        site.until_state(id_of(&first), "succeeded").await;
-    }
-}
-
-#[tokio::test]
 async fn without_a_scan_a_backup_still_does_not_build_on_a_corrupt_pack() {
     let mut site = Site::start(BUCKET).await;
     site.write("photo", 100_000);
@@ -325,4 +300,34 @@ async fn another_server_finds_the_backups_and_never_prunes_their_repository() {
     site.operator = operator;
     site.until_idle().await;
     assert!(site.objects(&first) == expected);
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn after_a_lost_or_corrupt_pack_the_next_backup_is_whole_and_the_earlier_one_is_missing() {
+        for (target, is_lost) in [(DISK, false), (BUCKET, false), (BUCKET, true)] {
+            let mut site = Site::start(target).await;
+            site.write("photo", 100_000);
+            let first = site.back_up().await;
+            let objects = site.objects(&first);
+            let pack = largest(&objects);
+            let mut corrupt = objects[pack].to_vec();
+            corrupt[500] ^= 1;
+            site.replace(&first, pack, (!is_lost).then(|| corrupt.into()));
+
+            site.operator.call_ok("POST", &format!("/backup-targets/{target}/scan"), Value::Null).await;
+            assert_eq!(site.until_state(id_of(&first), "missing").await["restorable"], false);
+            let second = site.back_up().await;
+            assert_ne!(second["repository"], first["repository"]);
+            site.assert_restores(&second).await;
+
+            site.replace(&first, pack, Some(objects[pack].clone()));
+            site.until_idle().await;
+            site.operator.call_ok("POST", &format!("/backup-targets/{target}/scan"), Value::Null).await;
+            site.until_state(id_of(&first), "succeeded").await;
+        }
+    }
 }

@@ -176,29 +176,6 @@ async fn an_oom_kill_degrades_a_running_service_for_an_hour() {
 }
 
 #[tokio::test]
-async fn a_rollback_is_a_condition_until_the_next_deployment_of_that_service_or_for_a_day() {
-    let file =
-        |web: u32, db: u32| format!("services: {{web: {{image: 'web:{web}'}}, db: {{image: 'db:{db}'}}}}");
-    let mut shop = Shop::deploy(&file(1, 1)).await;
-    shop.host.set("web:2", Unhealthy, 0);
-    shop.start_deployment(&file(2, 1)).await;
-    shop.until_condition("/services/shop/web", "warning rolled_back").await;
-    let condition = shop.agree(Rule::DeploymentFailed, "shop/web", WEB_PAGES).await;
-    assert_eq!(condition["next_step"], "muster deployments show 2");
-    let api = Api::admin(&shop.server).await;
-    deploy_ok(&api, &file(1, 2)).await;
-    assert_eq!(worst(&shop.get("/services/shop/web").await), "warning rolled_back");
-    deploy_ok(&api, &file(3, 2)).await;
-    shop.recover(Rule::DeploymentFailed, "shop/web", WEB_PAGES).await;
-
-    shop.start_deployment(&file(2, 2)).await;
-    shop.until_condition("/services/shop/web", "warning rolled_back").await;
-    shop.skip(24 * 60).await;
-    shop.until_condition("/services/shop/web", "healthy").await;
-    shop.server.stop().await;
-}
-
-#[tokio::test]
 async fn an_abort_needs_no_attention_and_deploying_the_previous_files_ends_a_rollback() {
     let file = |version: u32| format!("services: {{web: {{image: 'web:{version}'}}}}");
     let shop = Shop::deploy(&file(1)).await;
@@ -431,6 +408,31 @@ mod full {
         shop.until_firing(&["service_down shop/web"]).await;
         sleep(Duration::from_mins(30)).await;
         shop.until_firing(&["service_down shop/db", "service_down shop/web"]).await;
+        shop.server.stop().await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_rollback_is_a_condition_until_the_next_deployment_of_that_service_or_for_a_day() {
+        let file = |web: u32, db: u32| {
+            format!("services: {{web: {{image: 'web:{web}'}}, db: {{image: 'db:{db}'}}}}")
+        };
+        let mut shop = Shop::deploy(&file(1, 1)).await;
+        shop.host.set("web:2", Unhealthy, 0);
+        shop.start_deployment(&file(2, 1)).await;
+        shop.until_condition("/services/shop/web", "warning rolled_back").await;
+        let condition = shop.agree(Rule::DeploymentFailed, "shop/web", WEB_PAGES).await;
+        assert_eq!(condition["next_step"], "muster deployments show 2");
+        let api = Api::admin(&shop.server).await;
+        deploy_ok(&api, &file(1, 2)).await;
+        assert_eq!(worst(&shop.get("/services/shop/web").await), "warning rolled_back");
+        deploy_ok(&api, &file(3, 2)).await;
+        shop.recover(Rule::DeploymentFailed, "shop/web", WEB_PAGES).await;
+
+        shop.start_deployment(&file(2, 2)).await;
+        shop.until_condition("/services/shop/web", "warning rolled_back").await;
+        shop.skip(24 * 60).await;
+        shop.until_condition("/services/shop/web", "healthy").await;
         shop.server.stop().await;
     }
 }

@@ -264,23 +264,6 @@ fn essentials(state: &DesiredState) -> Value {
 }
 
 #[tokio::test]
-async fn the_recovery_file_opens_the_records_of_a_project_on_two_hosts() {
-    let mut site = Site::start().await.lose_server().await;
-    site.import_file().await;
-    let report = site.take_over_both().await;
-    assert_eq!(report.projects[0].outcome, ProjectOutcome::Recorded, "{report:?}");
-    let secret = json!({ "content": STANDARD.encode("sesame") });
-    site.admin.call_ok("PUT", "/projects/shop/secrets/pw", secret).await;
-    let plan = site.admin.call_ok("POST", "/projects/shop/plan", json!({ "redeploy": {} })).await;
-    assert!(
-        plan["services"].as_array().unwrap().iter().all(|service| service["change"] == "unchanged"),
-        "{plan}"
-    );
-    site.deploy(files(&SHOP.replace("image: web", "image: 'web:2'"))).await;
-    assert_eq!(site.states()[1].replicas[0].env["V"].expose(), "hunter2");
-}
-
-#[tokio::test]
 async fn without_the_file_a_project_is_rebuilt_and_its_files_deploy_onto_the_same_volume() {
     let mut site = Site::start().await.lose_server().await;
     let report = site.take_over_both().await;
@@ -294,19 +277,6 @@ async fn without_the_file_a_project_is_rebuilt_and_its_files_deploy_onto_the_sam
     assert_eq!(after.replicas[0].image.reference, before.replicas[0].image.reference.replace(":1", ":2"));
     assert_eq!((&after.volumes, &after.files), (&before.volumes, &before.files));
     site.admin.poll_until("its end", "/status", |status| !is_listed(status)).await;
-}
-
-#[tokio::test]
-async fn removing_a_host_that_never_comes_ends_the_wait() {
-    let mut site = Site::start().await.lose_server().await;
-    let before = site.states().remove(0);
-    let awaited = site.take_over(0).await.awaited.remove(0);
-    let (status, refusal) = site.admin.call("PATCH", "/hosts/h1", json!({ "adopting": false })).await;
-    assert_eq!(status, 409, "{refusal}");
-    site.admin.call_ok("DELETE", &format!("/hosts/{awaited}"), Value::Null).await;
-    site.until_released("h1").await;
-    let after = site.hosts[0].running.observed.lock().unwrap().last().clone();
-    assert_eq!(essentials(&after)["replicas"], essentials(&before)["replicas"]);
 }
 
 #[tokio::test]
@@ -374,5 +344,37 @@ mod full {
         assert_eq!(site.get("/services/shop/db").await["image"], "db:2");
         site.deploy(files(&SHOP.replace("db:1", "db:2").replace("image: web", "image: 'web:2'"))).await;
         assert_eq!(site.states()[1].replicas[0].env["V"].expose(), "hunter2");
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn the_recovery_file_opens_the_records_of_a_project_on_two_hosts() {
+        let mut site = Site::start().await.lose_server().await;
+        site.import_file().await;
+        let report = site.take_over_both().await;
+        assert_eq!(report.projects[0].outcome, ProjectOutcome::Recorded, "{report:?}");
+        let secret = json!({ "content": STANDARD.encode("sesame") });
+        site.admin.call_ok("PUT", "/projects/shop/secrets/pw", secret).await;
+        let plan = site.admin.call_ok("POST", "/projects/shop/plan", json!({ "redeploy": {} })).await;
+        assert!(
+            plan["services"].as_array().unwrap().iter().all(|service| service["change"] == "unchanged"),
+            "{plan}"
+        );
+        site.deploy(files(&SHOP.replace("image: web", "image: 'web:2'"))).await;
+        assert_eq!(site.states()[1].replicas[0].env["V"].expose(), "hunter2");
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn removing_a_host_that_never_comes_ends_the_wait() {
+        let mut site = Site::start().await.lose_server().await;
+        let before = site.states().remove(0);
+        let awaited = site.take_over(0).await.awaited.remove(0);
+        let (status, refusal) = site.admin.call("PATCH", "/hosts/h1", json!({ "adopting": false })).await;
+        assert_eq!(status, 409, "{refusal}");
+        site.admin.call_ok("DELETE", &format!("/hosts/{awaited}"), Value::Null).await;
+        site.until_released("h1").await;
+        let after = site.hosts[0].running.observed.lock().unwrap().last().clone();
+        assert_eq!(essentials(&after)["replicas"], essentials(&before)["replicas"]);
     }
 }

@@ -364,30 +364,6 @@ async fn the_files_beside_an_apps_own_database_are_backed_up_without_a_stop() {
 }
 
 #[tokio::test]
-async fn only_the_last_five_successful_deployments_keep_their_backups() {
-    simulate();
-    let (dir, truth) = (tempfile::tempdir().unwrap(), Arc::<Mutex<Truth>>::default());
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    join(&server, &api, "h1", &truth).await;
-    for web in 1..=8 {
-        truth.lock().unwrap().failing = (web == 2).then_some("job");
-        let started = api.deploy(&project(web, &database("db", "postgres:17", DATA, ""))).await;
-        assert_ends(&api, started, if web == 2 { "rolled back" } else { "done" }, "").await;
-    }
-    let kept = poll_until_some(async || {
-        // Simulated time is free, but each request costs CPU time.
-        tokio::time::sleep(Duration::from_secs(30)).await;
-        let (_, backups) = api.call("GET", "/backups", None).await;
-        let items = backups["items"].as_array().unwrap().iter().filter(|it| it["restorable"] == true);
-        Some(items.map(|it| it["deployment"].clone()).collect::<Vec<_>>()).filter(|it| it.len() < 7)
-    });
-    assert_eq!(within(Duration::from_mins(12), "the expiry", kept).await, ["8", "7", "6", "5", "4", "2"]);
-    let (_, refused) = api.call("POST", "/deployments/3/undo", None).await;
-    assert!(refused.to_string().contains("has expired"), "{refused}");
-}
-
-#[tokio::test]
 async fn a_rollback_after_a_pre_deploy_job_is_one_deployment_that_keeps_the_data() {
     let file = |web, image| project(web, &database("db", image, DATA, ""));
     with_project(&file(1, "postgres:17.1"), async |api, _| {
@@ -405,4 +381,33 @@ async fn a_rollback_after_a_pre_deploy_job_is_one_deployment_that_keeps_the_data
         assert_eq!(json!([plan["undoes"], plan["risks"][0]["kind"]]), json!(["2", "earlier_data"]), "{plan}");
     })
     .await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn only_the_last_five_successful_deployments_keep_their_backups() {
+        simulate();
+        let (dir, truth) = (tempfile::tempdir().unwrap(), Arc::<Mutex<Truth>>::default());
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        join(&server, &api, "h1", &truth).await;
+        for web in 1..=8 {
+            truth.lock().unwrap().failing = (web == 2).then_some("job");
+            let started = api.deploy(&project(web, &database("db", "postgres:17", DATA, ""))).await;
+            assert_ends(&api, started, if web == 2 { "rolled back" } else { "done" }, "").await;
+        }
+        let kept = poll_until_some(async || {
+            // Simulated time is free, but each request costs CPU time.
+            tokio::time::sleep(Duration::from_secs(30)).await;
+            let (_, backups) = api.call("GET", "/backups", None).await;
+            let items = backups["items"].as_array().unwrap().iter().filter(|it| it["restorable"] == true);
+            Some(items.map(|it| it["deployment"].clone()).collect::<Vec<_>>()).filter(|it| it.len() < 7)
+        });
+        assert_eq!(within(Duration::from_mins(12), "the expiry", kept).await, ["8", "7", "6", "5", "4", "2"]);
+        let (_, refused) = api.call("POST", "/deployments/3/undo", None).await;
+        assert!(refused.to_string().contains("has expired"), "{refused}");
+    }
 }

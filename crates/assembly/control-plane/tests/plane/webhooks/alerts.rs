@@ -108,71 +108,6 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn agents_gone_counts_only_unexpected_disconnects_and_scopes_limit_alerts_and_silences() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let operator = first_admin(&server).await;
-    let team = json!({"label": "team", "agent_labels": {"team": "a"}});
-    let pods = json!({"label": "pods", "agent_expiry_seconds": 3600});
-    let mut tokens = vec![server.token()];
-    for new in [team, pods] {
-        tokens.push(operator.call_ok("POST", "/tokens", new).await["token"].as_str().unwrap().to_owned());
-    }
-    // Agent 2 disconnects gracefully, and agent 5 is ephemeral.
-    for (number, token) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
-        let mut agent =
-            Connection::websocket(server.opamp, &[("authorization", &bearer(&tokens[token]))]).await;
-        agent.round_trip(&full_report(number)).await;
-        if number == 2 {
-            let disconnect = AgentToServer {
-                sequence_num: 1,
-                agent_disconnect: Some(Default::default()),
-                ..full_report(2)
-            };
-            agent.send_message(&disconnect).await;
-            operator
-                .poll_until("the goodbye", &format!("/agents/{}", uid(2)), |it| it["state"] == "disconnected")
-                .await;
-        }
-    }
-    operator.poll_until("the end", "/agents?state=disconnected", |page| page["total"] == 5).await;
-    disable_delays(&operator, &["agents_gone"]).await;
-    wait_for_firing(&operator, &["agents_gone team=a 2", "agents_gone unlabelled 1"]).await;
-
-    let new = json!({"label": "a", "role": "operator", "scope": {"agents": ["team=a"]}});
-    let token = operator.call_ok("POST", "/api-tokens", new).await["token"].as_str().unwrap().to_owned();
-    let scoped = server.anonymous_client().with_token(Some(token));
-    let silence = |value| serde_json::from_value(value).unwrap();
-    let other =
-        operator.call_ok("POST", "/alert-silences", json!({"subject": "x", "duration_seconds": 600})).await;
-    let own = scoped.create_silence(&silence(json!({"duration_seconds": 600}))).await.unwrap();
-    assert!(
-        scoped.create_silence(&silence(json!({"project": "shop", "duration_seconds": 1}))).await.is_err()
-    );
-    assert!(scoped.delete_silence(other["id"].as_i64().unwrap()).await.is_err());
-    assert_eq!(scoped.silences().await.unwrap().items, std::slice::from_ref(&own));
-    let visible = scoped.alerts().await.unwrap().items;
-    assert_eq!(
-        visible.iter().map(|it| (&*it.subject, it.silenced_until.is_some())).collect::<Vec<_>>(),
-        [("team=a", true)]
-    );
-    let receiver = create_channel(&operator, "ops", "slack", json!({})).await;
-    assert_eq!(titles(&receiver, 1).await, ["[WARNING] Agents gone: 1 agent"]);
-    scoped.delete_silence(own.id).await.unwrap();
-    assert_eq!(titles(&receiver, 2).await[1], "[WARNING] Agents gone: team=a");
-
-    let mut agent = server.websocket().await;
-    agent.round_trip(&full_report(1)).await;
-    wait_for_firing(&operator, &["agents_gone team=a 2"]).await;
-    assert_eq!(
-        operator.call_ok("GET", "/alerts/history", Value::Null).await["items"][0]["subject"],
-        "unlabelled"
-    );
-    assert_eq!(scoped.alert_history(9).await.unwrap().items, []);
-    server.stop().await;
-}
-
 const HOSTILE: &str = "<!channel> @everyone ``` [a](b) {{DATE(0)}}\r\nBcc: x";
 
 /// Checks each service's documented shape and limits.
@@ -297,4 +232,77 @@ async fn a_destination_is_validated_and_a_test_is_signed() {
     operator.call_ok("DELETE", "/alert-channels/a", Value::Null).await;
     assert_eq!(operator.call_ok("GET", "/alert-channels", Value::Null).await["items"], json!([]));
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "runs in make test-full"]
+    async fn agents_gone_counts_only_unexpected_disconnects_and_scopes_limit_alerts_and_silences() {
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let operator = first_admin(&server).await;
+        let team = json!({"label": "team", "agent_labels": {"team": "a"}});
+        let pods = json!({"label": "pods", "agent_expiry_seconds": 3600});
+        let mut tokens = vec![server.token()];
+        for new in [team, pods] {
+            tokens.push(operator.call_ok("POST", "/tokens", new).await["token"].as_str().unwrap().to_owned());
+        }
+        // Agent 2 disconnects gracefully, and agent 5 is ephemeral.
+        for (number, token) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
+            let mut agent =
+                Connection::websocket(server.opamp, &[("authorization", &bearer(&tokens[token]))]).await;
+            agent.round_trip(&full_report(number)).await;
+            if number == 2 {
+                let disconnect = AgentToServer {
+                    sequence_num: 1,
+                    agent_disconnect: Some(Default::default()),
+                    ..full_report(2)
+                };
+                agent.send_message(&disconnect).await;
+                operator
+                    .poll_until("the goodbye", &format!("/agents/{}", uid(2)), |it| {
+                        it["state"] == "disconnected"
+                    })
+                    .await;
+            }
+        }
+        operator.poll_until("the end", "/agents?state=disconnected", |page| page["total"] == 5).await;
+        disable_delays(&operator, &["agents_gone"]).await;
+        wait_for_firing(&operator, &["agents_gone team=a 2", "agents_gone unlabelled 1"]).await;
+
+        let new = json!({"label": "a", "role": "operator", "scope": {"agents": ["team=a"]}});
+        let token = operator.call_ok("POST", "/api-tokens", new).await["token"].as_str().unwrap().to_owned();
+        let scoped = server.anonymous_client().with_token(Some(token));
+        let silence = |value| serde_json::from_value(value).unwrap();
+        let other = operator
+            .call_ok("POST", "/alert-silences", json!({"subject": "x", "duration_seconds": 600}))
+            .await;
+        let own = scoped.create_silence(&silence(json!({"duration_seconds": 600}))).await.unwrap();
+        assert!(
+            scoped.create_silence(&silence(json!({"project": "shop", "duration_seconds": 1}))).await.is_err()
+        );
+        assert!(scoped.delete_silence(other["id"].as_i64().unwrap()).await.is_err());
+        assert_eq!(scoped.silences().await.unwrap().items, std::slice::from_ref(&own));
+        let visible = scoped.alerts().await.unwrap().items;
+        assert_eq!(
+            visible.iter().map(|it| (&*it.subject, it.silenced_until.is_some())).collect::<Vec<_>>(),
+            [("team=a", true)]
+        );
+        let receiver = create_channel(&operator, "ops", "slack", json!({})).await;
+        assert_eq!(titles(&receiver, 1).await, ["[WARNING] Agents gone: 1 agent"]);
+        scoped.delete_silence(own.id).await.unwrap();
+        assert_eq!(titles(&receiver, 2).await[1], "[WARNING] Agents gone: team=a");
+
+        let mut agent = server.websocket().await;
+        agent.round_trip(&full_report(1)).await;
+        wait_for_firing(&operator, &["agents_gone team=a 2"]).await;
+        assert_eq!(
+            operator.call_ok("GET", "/alerts/history", Value::Null).await["items"][0]["subject"],
+            "unlabelled"
+        );
+        assert_eq!(scoped.alert_history(9).await.unwrap().items, []);
+        server.stop().await;
+    }
 }

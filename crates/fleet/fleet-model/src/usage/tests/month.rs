@@ -138,11 +138,6 @@ fn check(seed: u64, start_hour: u64) {
     assert!(delays.iter().all(|delay| *delay <= DEADLINE), "seed {seed}: {delays:?}");
 }
 
-#[test]
-fn a_month_has_at_most_one_false_alert_and_every_failure_alerts_within_ten_minutes() {
-    check(1, 14);
-}
-
 mod full {
     #[test]
     #[ignore = "runs in make test-full"]
@@ -150,5 +145,11 @@ mod full {
         for seed in 2..10 {
             super::check(seed, seed * 5 % 22);
         }
+    }
+
+    #[test]
+    #[ignore = "runs in make test-full"]
+    fn a_month_has_at_most_one_false_alert_and_every_failure_alerts_within_ten_minutes() {
+        super::check(1, 14);
     }
 }

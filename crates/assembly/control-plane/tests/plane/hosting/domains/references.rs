@@ -22,32 +22,40 @@ async fn key_with_hosts(host: &IngressHost, hosts: &str) -> String {
     within(Duration::from_mins(5), hosts, key).await
 }
 
-#[tokio::test]
-async fn a_manual_domain_reaches_the_variables_and_a_generated_value_stays() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let api = Api::admin(&server).await;
-    let host = IngressHost::join(&server, &api, "h1").await;
-    deploy_ok(&api, APP).await;
-    let key = key_with_hosts(&host, "*").await;
-    assert_eq!(key.len(), 64);
+mod full {
+    use super::*;
 
-    let domain = json!({ "project": "shop", "service": "web", "name": "shop.test", "https": false });
-    let (status, body) = api.call("POST", "/domains", Some(domain)).await;
-    assert!(status.is_success(), "{body}");
-    assert_eq!(key_with_hosts(&host, "shop.test").await, key);
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_manual_domain_reaches_the_variables_and_a_generated_value_stays() {
+        simulate();
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let host = IngressHost::join(&server, &api, "h1").await;
+        deploy_ok(&api, APP).await;
+        let key = key_with_hosts(&host, "*").await;
+        assert_eq!(key.len(), 64);
 
-    let (status, body) = api.call("DELETE", "/domains/shop.test", None).await;
-    assert!(status.is_success(), "{body}");
-    assert_eq!(key_with_hosts(&host, "*").await, key);
+        let domain = json!({ "project": "shop", "service": "web", "name": "shop.test", "https": false });
+        let (status, body) = api.call("POST", "/domains", Some(domain)).await;
+        assert!(status.is_success(), "{body}");
+        assert_eq!(key_with_hosts(&host, "shop.test").await, key);
 
-    // A redeployment is refused because of another variable, but the domain is gone all the same.
-    let domain = json!({ "project": "shop", "service": "web", "name": "shop.test", "https": false });
-    assert!(api.call("POST", "/domains", Some(domain)).await.1["warning"].is_null());
-    let variables = json!({ "variables": { "APP_URL": "${MUSTER_NOWHERE_URL}" } });
-    assert!(api.call("PATCH", "/projects/shop/variables", Some(variables)).await.0.is_success());
-    let (status, body) = api.call("DELETE", "/domains/shop.test", None).await;
-    assert!(status == 200 && body["warning"].to_string().contains("muster projects redeploy shop"), "{body}");
-    server.stop().await;
+        let (status, body) = api.call("DELETE", "/domains/shop.test", None).await;
+        assert!(status.is_success(), "{body}");
+        assert_eq!(key_with_hosts(&host, "*").await, key);
+
+        // A redeployment is refused because of another variable, but the domain is gone all the same.
+        let domain = json!({ "project": "shop", "service": "web", "name": "shop.test", "https": false });
+        assert!(api.call("POST", "/domains", Some(domain)).await.1["warning"].is_null());
+        let variables = json!({ "variables": { "APP_URL": "${MUSTER_NOWHERE_URL}" } });
+        assert!(api.call("PATCH", "/projects/shop/variables", Some(variables)).await.0.is_success());
+        let (status, body) = api.call("DELETE", "/domains/shop.test", None).await;
+        assert!(
+            status == 200 && body["warning"].to_string().contains("muster projects redeploy shop"),
+            "{body}"
+        );
+        server.stop().await;
+    }
 }

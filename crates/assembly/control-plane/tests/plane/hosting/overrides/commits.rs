@@ -63,36 +63,6 @@ async fn one_sync_resumes_a_removed_project_with_a_commit_that_the_source_has_no
 }
 
 #[tokio::test]
-async fn a_rename_that_was_rolled_back_stays_away_until_a_commit_fixes_it() {
-    with_shop(async |shop| {
-        let renamed = |version| web(version).replace("  web:", "  site:");
-        shop.follow(&web(1)).await;
-        shop.push_removal(&renamed(2)).await;
-        shop.change(ROLLBACK, json!({})).await;
-        sync(&shop.api, &shop.repository.commit(&[]), "superseded", "web was rolled back").await;
-        assert_eq!(shop.names().await, ["web"]);
-        shop.push_removal(&renamed(3)).await;
-        assert_eq!(shop.names().await, ["site"]);
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn the_fix_after_a_rollback_of_the_project_deploys_the_whole_commit() {
-    with_shop(async |shop| {
-        let with_cache = |version| web(version) + "  cache: {image: 'cache:1'}\n";
-        shop.follow(&web(1)).await;
-        sync(&shop.api, &shop.commit(&with_cache(2)), "synced", "").await;
-        shop.change(ROLLBACK, json!({})).await;
-        shop.change("/services/shop/web/scale", json!({ "replicas": 2 })).await;
-        assert_eq!(shop.names().await, ["web"]);
-        sync(&shop.api, &shop.commit(&with_cache(3)), "synced", "").await;
-        assert_eq!(shop.names().await, ["cache", "web"]);
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn a_count_outlasts_two_rollbacks_and_a_new_variable() {
     with_shop(async |shop| {
         for version in 1..=3 {
@@ -175,4 +145,40 @@ async fn neither_a_rollback_nor_a_later_variable_runs_an_earlier_migration() {
         );
     }
     server.stop().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_rename_that_was_rolled_back_stays_away_until_a_commit_fixes_it() {
+        with_shop(async |shop| {
+            let renamed = |version| web(version).replace("  web:", "  site:");
+            shop.follow(&web(1)).await;
+            shop.push_removal(&renamed(2)).await;
+            shop.change(ROLLBACK, json!({})).await;
+            sync(&shop.api, &shop.repository.commit(&[]), "superseded", "web was rolled back").await;
+            assert_eq!(shop.names().await, ["web"]);
+            shop.push_removal(&renamed(3)).await;
+            assert_eq!(shop.names().await, ["site"]);
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn the_fix_after_a_rollback_of_the_project_deploys_the_whole_commit() {
+        with_shop(async |shop| {
+            let with_cache = |version| web(version) + "  cache: {image: 'cache:1'}\n";
+            shop.follow(&web(1)).await;
+            sync(&shop.api, &shop.commit(&with_cache(2)), "synced", "").await;
+            shop.change(ROLLBACK, json!({})).await;
+            shop.change("/services/shop/web/scale", json!({ "replicas": 2 })).await;
+            assert_eq!(shop.names().await, ["web"]);
+            sync(&shop.api, &shop.commit(&with_cache(3)), "synced", "").await;
+            assert_eq!(shop.names().await, ["cache", "web"]);
+        })
+        .await;
+    }
 }

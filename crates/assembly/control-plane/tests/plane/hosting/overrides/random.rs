@@ -149,8 +149,13 @@ async fn play(shop: &Shop<'_>, seed: u64) {
     panic!("only these actions ever changed anything: {effective:?}");
 }
 
-#[tokio::test]
-async fn no_action_changes_what_its_plan_did_not_name_and_the_page_shows_what_runs() {
-    let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |it| it.parse().unwrap());
-    with_shop(async |shop| play(shop, seed).await).await;
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn no_action_changes_what_its_plan_did_not_name_and_the_page_shows_what_runs() {
+        let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |it| it.parse().unwrap());
+        with_shop(async |shop| play(shop, seed).await).await;
+    }
 }

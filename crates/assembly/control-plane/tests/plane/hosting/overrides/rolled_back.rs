@@ -78,26 +78,6 @@ async fn a_variable_reaches_what_runs_and_the_rolled_back_commit_stays_away() {
 }
 
 #[tokio::test]
-async fn an_addition_reaches_what_runs_and_the_rolled_back_commit_stays_away() {
-    with_shop(async |shop| {
-        shop.roll_back_commit().await;
-        let commit = shop.repository.commit(&[("README.md", "Hello")]);
-        sync(&shop.api, &commit, "failed", "rolled back").await;
-        shop.ok("POST", "/projects/shop/additions", json!({ "volumes": ["/uploads"] })).await;
-        assert_outcome(&shop.api, &commit, "waiting", "new, empty volume").await;
-        shop.ok("POST", "/sources/shop/approve", json!({ "commit": commit })).await;
-        assert_outcome(&shop.api, &commit, "superseded", "web was rolled back").await;
-        shop.until_web("web:1 0").await;
-        assert_eq!(shop.mounts().await, ["/uploads"]);
-
-        sync(&shop.api, &shop.commit(&web(3)), "synced", "").await;
-        shop.until_web("web:3 0").await;
-        assert_eq!(shop.mounts().await, ["/uploads"]);
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn a_volume_is_mounted_after_the_rollback_of_a_secret_or_else_it_is_an_error() {
     with_shop(async |shop| {
         shop.set_secret("one").await;
@@ -156,4 +136,29 @@ async fn values_that_were_rolled_back_stay_out_of_later_edits_until_a_reset() {
         assert!(shop.runs_newest_secret().await);
     })
     .await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn an_addition_reaches_what_runs_and_the_rolled_back_commit_stays_away() {
+        with_shop(async |shop| {
+            shop.roll_back_commit().await;
+            let commit = shop.repository.commit(&[("README.md", "Hello")]);
+            sync(&shop.api, &commit, "failed", "rolled back").await;
+            shop.ok("POST", "/projects/shop/additions", json!({ "volumes": ["/uploads"] })).await;
+            assert_outcome(&shop.api, &commit, "waiting", "new, empty volume").await;
+            shop.ok("POST", "/sources/shop/approve", json!({ "commit": commit })).await;
+            assert_outcome(&shop.api, &commit, "superseded", "web was rolled back").await;
+            shop.until_web("web:1 0").await;
+            assert_eq!(shop.mounts().await, ["/uploads"]);
+
+            sync(&shop.api, &shop.commit(&web(3)), "synced", "").await;
+            shop.until_web("web:3 0").await;
+            assert_eq!(shop.mounts().await, ["/uploads"]);
+        })
+        .await;
+    }
 }

@@ -27,40 +27,6 @@ async fn survives(site: &mut Site, listed: &[Value]) -> bool {
     true
 }
 
-#[tokio::test]
-async fn a_kill_at_each_step_of_a_backup_harms_no_listed_backup() {
-    let mut site = Site::start(BUCKET).await;
-    site.write("first", 20_000);
-    let mut listed = vec![site.back_up().await];
-    let mut steps = 0;
-    loop {
-        site.write(&format!("upload-{steps}"), 20_000);
-        let started = site.begin().await;
-        site.tripwire.arm(steps);
-        match site.send(&started).await {
-            Ok(outcome) if site.tripwire.allows_step() => site.agent.report(&started.task, outcome),
-            sent => assert!(site.tripwire.has_tripped(), "{sent:?}"),
-        }
-        let was_killed = survives(&mut site, &listed).await;
-        let backup = site.operator.call_ok("GET", &format!("/backups/{}", started.id), Value::Null).await;
-        if backup["state"] == "succeeded" {
-            site.assert_restores(&backup).await;
-            assert_eq!(backup["repository"], listed[0]["repository"], "a kill is no damage");
-            listed.push(backup);
-        }
-        if !was_killed {
-            break;
-        }
-        steps += 1;
-    }
-    // The host sends two packs, an index and a snapshot, and reports. The server sends those and the backup's file.
-    assert!(steps >= 10, "{steps}");
-    assert!(listed.len() >= 6, "an upload goes on after a restart");
-    let snapshots =
-        site.objects(&listed[0]).into_keys().filter(|path| path.starts_with("snapshots/")).count();
-    assert_eq!(snapshots, listed.len(), "those of failed backups are gone");
-}
-
 mod full {
     use super::*;
 
@@ -98,5 +64,40 @@ mod full {
         for backup in site.list().await {
             site.assert_restores(&backup).await;
         }
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_kill_at_each_step_of_a_backup_harms_no_listed_backup() {
+        let mut site = Site::start(BUCKET).await;
+        site.write("first", 20_000);
+        let mut listed = vec![site.back_up().await];
+        let mut steps = 0;
+        loop {
+            site.write(&format!("upload-{steps}"), 20_000);
+            let started = site.begin().await;
+            site.tripwire.arm(steps);
+            match site.send(&started).await {
+                Ok(outcome) if site.tripwire.allows_step() => site.agent.report(&started.task, outcome),
+                sent => assert!(site.tripwire.has_tripped(), "{sent:?}"),
+            }
+            let was_killed = survives(&mut site, &listed).await;
+            let backup = site.operator.call_ok("GET", &format!("/backups/{}", started.id), Value::Null).await;
+            if backup["state"] == "succeeded" {
+                site.assert_restores(&backup).await;
+                assert_eq!(backup["repository"], listed[0]["repository"], "a kill is no damage");
+                listed.push(backup);
+            }
+            if !was_killed {
+                break;
+            }
+            steps += 1;
+        }
+        // The host sends two packs, an index and a snapshot, and reports. The server sends those and the backup's file.
+        assert!(steps >= 10, "{steps}");
+        assert!(listed.len() >= 6, "an upload goes on after a restart");
+        let snapshots =
+            site.objects(&listed[0]).into_keys().filter(|path| path.starts_with("snapshots/")).count();
+        assert_eq!(snapshots, listed.len(), "those of failed backups are gone");
     }
 }

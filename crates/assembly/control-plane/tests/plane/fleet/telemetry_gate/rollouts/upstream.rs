@@ -65,11 +65,6 @@ async fn a_closed_port_stops_the_first_rollout() {
 }
 
 #[tokio::test]
-async fn a_closed_port_stops_it_also_with_one_report_a_minute() {
-    assert_first_rollout_stops(60).await;
-}
-
-#[tokio::test]
 async fn a_good_revision_is_checked_and_a_closed_port_in_the_next_is_rolled_back() {
     let mut fleet = Fleet::upstream("good", &[Bit::ReportsOwnMetrics], 10).await;
     let done = fleet.until_ended().await;
@@ -94,11 +89,6 @@ async fn collectors_that_cannot_report_metrics_finish_a_rollout_that_was_not_che
 }
 
 #[tokio::test]
-async fn collectors_whose_metrics_never_arrive_finish_a_rollout_that_was_not_checked() {
-    assert_not_checked(&[Bit::ReportsOwnMetrics]).await;
-}
-
-#[tokio::test]
 async fn a_collector_that_already_runs_its_revision_is_not_restarted_for_its_metrics() {
     let mut fleet = Fleet::upstream("good", &[], 10).await;
     fleet.until_ended().await;
@@ -107,4 +97,20 @@ async fn a_collector_that_already_runs_its_revision_is_not_restarted_for_its_met
     }
     fleet.run_for(5).await;
     assert_eq!(fleet.asked(), 0);
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn a_closed_port_stops_it_also_with_one_report_a_minute() {
+        assert_first_rollout_stops(60).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "runs in make test-full"]
+    async fn collectors_whose_metrics_never_arrive_finish_a_rollout_that_was_not_checked() {
+        assert_not_checked(&[Bit::ReportsOwnMetrics]).await;
+    }
 }
