@@ -2,6 +2,7 @@
 
 import json
 import re
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import bare_apps
@@ -75,9 +76,10 @@ class Site(OneHost):
 def deploy_in_the_repository_prints_an_address_that_serves_the_app(site):
     """Only the first app, so that its source takes over a project and the others' sources start with none."""
     code, out, err = site.plane.tool("deploy", "--yes", cwd=site.apps[0].repository, seconds=PATIENCE)
-    address = re.search(rf"web is at .*{re.escape(site.host.ip)}:(\d+)", err)
+    address = re.search(r"web is at (\S+:\d+)", err)
     check(code == 0 and address, out + err)
-    wait_for("the app at that address", lambda: site.page(int(address[1])) == "v1", pause=0.3)
+    curl = site.lab.client("curl", "-sg", "--max-time", "3", f"http://{address[1]}/")
+    wait_for(f"the app at {address[1]}", lambda: subprocess.run(curl, capture_output=True, text=True).stdout == "v1", pause=0.3)
 
 
 def one_command_takes_each_repository_to_its_url(site):
