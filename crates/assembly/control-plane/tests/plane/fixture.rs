@@ -18,6 +18,7 @@ use opamp_proto::wire::{
 };
 use server_base::simulation::Simulation;
 use server_base::tasks::Supervisor;
+use store::{DatabaseCopy, OpenOptions, Store};
 use testkit::raw::Connection;
 use testkit::{Operator, until_async, until_some, with_deadline};
 use tokio::sync::{mpsc, oneshot};
@@ -25,6 +26,8 @@ use tokio::task::JoinHandle;
 
 /// Password of users that tests create.
 pub(crate) const PASSWORD: &str = "correct horse";
+
+const VERSION: &str = "0.0.0-test";
 
 /// A running test server.
 pub(crate) struct TestServer {
@@ -41,7 +44,7 @@ pub(crate) struct TestServer {
 
 /// Returns test settings for a data directory: loopback ports and no TLS.
 pub(crate) fn settings(dir: &Path) -> RawConfig {
-    RawConfig { insecure_http: true, ..RawConfig::new(dir, "127.0.0.1:0", "127.0.0.1:0", "0.0.0-test") }
+    RawConfig { insecure_http: true, ..RawConfig::new(dir, "127.0.0.1:0", "127.0.0.1:0", VERSION) }
 }
 
 /// Validates settings and shortens the write-behind interval. `MUSTER_TEST_POSTGRES` switches the server to PostgreSQL.
@@ -134,6 +137,26 @@ fn offer_empty_agent_binary(data_dir: &Path) {
     std::fs::write(directory.join(format!("muster-{}", std::env::consts::ARCH)), "").unwrap();
 }
 
+/// Gives an empty directory a database that has its schema and has never had a server. Each build migrates it once,
+/// because the migrations take a large part of a short test's time.
+fn copy_migrated_database(data_dir: &Path) {
+    if !std::fs::read_dir(data_dir).is_ok_and(|mut entries| entries.next().is_none()) {
+        return;
+    }
+    let shared = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let template = shared.join("plane-migrated.db");
+    let modified = |path: &Path| std::fs::metadata(path).and_then(|it| it.modified()).ok();
+    if modified(&template) <= modified(&std::env::current_exe().unwrap()) {
+        std::fs::create_dir_all(shared).unwrap();
+        let scratch = tempfile::tempdir_in(shared).unwrap();
+        let [migrated, copy] = ["migrated.db", "copy.db"].map(|name| scratch.path().join(name));
+        Store::open(OpenOptions::administer(&migrated, VERSION), server_base::clock::wall()).unwrap().close();
+        DatabaseCopy::create(&migrated, &copy).unwrap();
+        std::fs::rename(copy, &template).unwrap();
+    }
+    std::fs::copy(template, data_dir.join("muster.db")).unwrap();
+}
+
 impl TestServer {
     /// Starts a server in a directory.
     pub(crate) async fn start(dir: &Path) -> Self {
@@ -146,6 +169,9 @@ impl TestServer {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let scheme = if raw.insecure_http { "http" } else { "https" };
         let data_dir = raw.data_dir.clone();
+        if raw.database_url.is_none() && !is_on_postgres() {
+            copy_migrated_database(&data_dir);
+        }
         let config = validated_config(raw);
         let listeners = Simulation::current().is_none().then(|| Listeners::open(&config, 2).unwrap());
         let app = App::build(config).await.unwrap();
