@@ -26,7 +26,7 @@ pub use control::Control;
 pub use key::Key;
 pub use node::{Entry, EntryKind};
 pub use repository::Repository;
-pub use snapshot::{Inventory, Snapshot};
+pub use snapshot::{Descent, Inventory, Snapshot};
 pub use source::{CopySqlite, SQLITE_JOURNALS, Source, is_sqlite, open_nofollow};
 pub use storage::{Hasher, Id, Kind, MAX_OBJECT, MemoryStorage, Storage};
 

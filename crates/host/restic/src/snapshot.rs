@@ -35,8 +35,8 @@ pub struct Inventory {
 }
 
 /// Whether a walk enters a directory.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Descent {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Descent {
     Enter,
     Skip,
 }
@@ -77,20 +77,9 @@ impl Snapshot {
         self.entry_of(&self.find(path)?)
     }
 
-    /// The entries of a directory, sorted by name.
-    pub fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        self.children(&self.find(path)?)?.iter().map(|node| self.entry_of(node)).collect()
-    }
-
-    /// Visits everything below a directory, parents first.
-    pub fn walk(
-        &self,
-        path: &Path,
-        visit: &mut dyn FnMut(&Path, &Entry) -> io::Result<()>,
-    ) -> io::Result<()> {
-        self.walk_nodes(path, &self.find(path)?, &mut |path, node| {
-            visit(path, &self.entry_of(node)?).map(|()| Descent::Enter)
-        })
+    /// Visits what is below a directory, in the order of the paths.
+    pub fn walk(&self, path: &Path, visit: &mut dyn FnMut(&Path, &Entry) -> Descent) -> io::Result<()> {
+        self.walk_nodes(path, &self.find(path)?, &mut |path, node| Ok(visit(path, &self.entry_of(node)?)))
     }
 
     /// Reads all trees, and fails if the index lacks a blob. It reads no file data.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use restic::{Control, EntryKind, Key, Kind, Repository, Source, Storage};
+use restic::{Control, Descent, EntryKind, Key, Kind, Repository, Source, Storage};
 
 use crate::fixture::{Faulty, Fixture, KEY, describe, open, restore, sh};
 
@@ -71,10 +71,17 @@ fn extended_attributes_and_acls_are_restored_and_not_inherited() {
 fn one_file_is_listed_read_and_restored() {
     let fixture = Fixture::new("mkdir -p a/b c; echo one > a/b/one; echo two > a/two; ln -s two a/link");
     let snapshot = fixture.repository().snapshot(&fixture.back_up(None).id).unwrap();
-    let kinds: Vec<EntryKind> =
-        snapshot.list(Path::new("a")).unwrap().iter().map(|entry| entry.kind).collect();
-    assert_eq!(kinds, [EntryKind::Directory, EntryKind::Symlink, EntryKind::File]);
-    assert!(snapshot.list(Path::new("c")).unwrap().is_empty());
+    let kinds_in = |directory: &str| {
+        let mut kinds = Vec::new();
+        let walked = snapshot.walk(Path::new(directory), &mut |_, entry| {
+            kinds.push(entry.kind);
+            Descent::Skip
+        });
+        walked.unwrap();
+        kinds
+    };
+    assert_eq!(kinds_in("a"), [EntryKind::Directory, EntryKind::Symlink, EntryKind::File]);
+    assert!(kinds_in("c").is_empty());
     let mut content: Vec<u8> = Vec::new();
     snapshot.write_file(Path::new("a/b/one"), &mut content).unwrap();
     assert_eq!(content, b"one\n");

@@ -42,10 +42,12 @@ impl Client {
         &self,
         id: &str,
         path: Option<&str>,
+        recursive: bool,
         after: Option<&str>,
     ) -> Result<BackupEntryList, ClientError> {
         let parameters = [
             ("path", path.map(str::to_owned)),
+            ("recursive", recursive.then(|| "true".to_owned())),
             ("after", after.map(str::to_owned)),
             ("limit", Some("5000".to_owned())),
         ];

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use restic::Entry;
+use restic::{Descent, Entry};
 pub(super) use routes::router;
 use server_base::http::problem::ApiError;
 
@@ -87,8 +87,8 @@ trait Contents {
     /// Fails with `NotFound` for a path that the backup lacks.
     fn entry(&self, path: &Path) -> io::Result<Entry>;
 
-    /// The entries of a directory, by name.
-    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>>;
+    /// Visits what is below a directory, in the order of the paths.
+    fn walk(&self, directory: &Path, visit: &mut dyn FnMut(&Path, &Entry) -> Descent) -> io::Result<()>;
 
     fn write_file(&self, path: &Path, output: &mut dyn Write) -> io::Result<()>;
 
@@ -101,8 +101,8 @@ impl Contents for restic::Snapshot {
         Self::entry(self, path)
     }
 
-    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
-        Self::list(self, directory)
+    fn walk(&self, directory: &Path, visit: &mut dyn FnMut(&Path, &Entry) -> Descent) -> io::Result<()> {
+        Self::walk(self, directory, visit)
     }
 
     fn write_file(&self, path: &Path, output: &mut dyn Write) -> io::Result<()> {

@@ -164,7 +164,7 @@ fn size_of_paths(snapshot: &Snapshot, paths: &[PathBuf]) -> io::Result<u64> {
         match snapshot.entry(path) {
             Ok(entry) if entry.kind == EntryKind::Directory => snapshot.walk(path, &mut |_, entry| {
                 bytes += entry.size;
-                Ok(())
+                restic::Descent::Enter
             })?,
             Ok(entry) => bytes += entry.size,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use restic::{Entry, EntryKind};
+use restic::{Descent, Entry, EntryKind};
 use server_base::http::problem::ApiError;
 use server_base::lock;
 use tar::{EntryType, Header};
@@ -96,8 +96,9 @@ impl Contents for Archive {
         self.index.entry(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn list(&self, directory: &Path) -> io::Result<Vec<Entry>> {
-        Ok(self.index.directories.get(directory).into_iter().flat_map(BTreeMap::values).cloned().collect())
+    fn walk(&self, directory: &Path, visit: &mut dyn FnMut(&Path, &Entry) -> Descent) -> io::Result<()> {
+        self.index.walk(directory, visit);
+        Ok(())
     }
 
     fn write_file(&self, path: &Path, output: &mut dyn Write) -> io::Result<()> {
@@ -160,6 +161,24 @@ impl Index {
 
     fn entry(&self, path: &Path) -> Option<&Entry> {
         self.directories.get(path.parent()?)?.get(path.file_name()?)
+    }
+
+    fn walk(&self, directory: &Path, visit: &mut dyn FnMut(&Path, &Entry) -> Descent) {
+        let Some(top) = self.directories.get(directory) else { return };
+        let mut stack = vec![(directory.to_owned(), top.values())];
+        while let Some((parent, entries)) = stack.last_mut() {
+            let Some(entry) = entries.next() else {
+                stack.pop();
+                continue;
+            };
+            let path = parent.join(&entry.name);
+            if visit(&path, entry) == Descent::Enter
+                && entry.kind == EntryKind::Directory
+                && let Some(children) = self.directories.get(&path)
+            {
+                stack.push((path, children.values()));
+            }
+        }
     }
 
     fn write_file(&self, tar: impl Read, path: &Path, output: &mut dyn Write) -> io::Result<()> {
@@ -255,6 +274,21 @@ mod tests {
         }
         builder.append_link(&mut header(EntryKind::Symlink, 0), "in/up", "../first").unwrap();
         builder.into_inner().unwrap()
+    }
+
+    #[test]
+    fn a_walk_enters_the_directories_that_it_is_told_to() {
+        let index = Index::read(&archive()[..]).unwrap();
+        let visited = |descent: Descent| {
+            let mut paths = Vec::new();
+            index.walk(Path::new(""), &mut |path, _| {
+                paths.push(path.display().to_string());
+                descent
+            });
+            paths
+        };
+        assert_eq!(visited(Descent::Skip), ["first", "in"]);
+        assert_eq!(visited(Descent::Enter), ["first", "in", "in/second", "in/third", "in/up"]);
     }
 
     #[test]

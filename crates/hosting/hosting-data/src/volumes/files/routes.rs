@@ -1,7 +1,7 @@
 //! Routes for the files of a backup. Their names and contents are production's data, so they need the role that may also
 //! run commands in its containers.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use axum::Json;
 use axum::extract::State;
@@ -12,7 +12,7 @@ use hosting::context::scope::require_no_host_access;
 use hosting_api::backup_data::{BackupEntry, BackupEntryKind, BackupEntryList, FileRestore, NewFileRestore};
 use hosting_model::service::StorageKind;
 use model::{Role, WallTime};
-use restic::{Entry, EntryKind};
+use restic::{Descent, Entry, EntryKind};
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -59,10 +59,11 @@ fn without_addresses(caller: &Caller, error: ApiError) -> ApiError {
     ApiError::conflict(detail.unwrap_or_default())
 }
 
-/// Lists one directory of a backup. Requires the operator role.
+/// Lists a directory of a backup. Requires the operator role.
 #[utoipa::path(get, path = "/backups/{id}/files", operation_id = "list_backup_files", tag = "services",
     params(("id" = String, Path, description = "The backup's ID."),
         ("path" = Option<String>, Query, description = "A directory or a file. Default: the top of the volume."),
+        ("recursive" = Option<bool>, Query, description = "Also list what is in its directories."),
         ("after" = Option<String>, Query, description = "The `next` of the previous page."),
         ("limit" = Option<u32>, Query, description = "The size of a page, up to 5000. Default: 200.")),
     responses((status = OK, description = "The entries.", body = BackupEntryList)))]
@@ -73,34 +74,51 @@ async fn list(
     query: Parameters,
 ) -> Result<Json<BackupEntryList>, ApiError> {
     let backup = find_backup(&context, &caller, &id).await?;
-    let query = query.only(&["path", "after", "limit"])?;
+    let query = query.only(&["path", "recursive", "after", "limit"])?;
+    let recursive = query.parse("recursive", "true or false", |text| text.parse::<bool>().ok())?;
+    let descent = if recursive == Some(true) { Descent::Enter } else { Descent::Skip };
     let read_limit = |text: &str| text.parse::<usize>().ok().filter(|limit| (1..=MAX_PAGE).contains(limit));
     let limit = query.parse("limit", "a number from 1 to 5000", read_limit)?.unwrap_or(DEFAULT_PAGE);
     let after = paths::decode(query.get("after").unwrap_or_default());
     let source = Source::open(&context, &backup).await.map_err(|error| without_addresses(&caller, error))?;
     let path = query.get("path").unwrap_or_default();
-    let listed = source.inspect(path, move |contents, found| page(contents, found, &after, limit)).await;
+    let listed =
+        source.inspect(path, move |contents, found| page(contents, found, descent, &after, limit)).await;
     Ok(Json(listed.map_err(|error| without_addresses(&caller, error))?))
 }
 
+/// `after` is relative to the directory that was found.
 fn page(
     contents: &dyn Contents,
     found: Found,
+    descent: Descent,
     after: &Path,
     limit: usize,
 ) -> std::io::Result<BackupEntryList> {
     if let Some(file) = found.entry.filter(|entry| entry.kind != EntryKind::Directory) {
         return Ok(BackupEntryList { items: vec![view(&found.path, &file)], next: None });
     }
-    let mut entries = contents.list(&found.path)?;
-    entries.retain(|entry| entry.name.as_os_str() > after.as_os_str());
-    entries.sort_by(|first, second| first.name.cmp(&second.name));
-    let has_more = entries.len() > limit;
-    entries.truncate(limit);
-    Ok(BackupEntryList {
-        items: entries.iter().map(|entry| view(&found.path.join(&entry.name), entry)).collect(),
-        next: entries.last().filter(|_| has_more).map(|last| paths::encode(Path::new(&last.name))),
-    })
+    let after = found.path.join(after);
+    let mut list = BackupEntryList::default();
+    let mut last = PathBuf::new();
+    let mut has_more = false;
+    contents.walk(&found.path, &mut |path, entry| {
+        if path <= after.as_path() {
+            // The previous page may have ended inside this directory.
+            return if after.starts_with(path) { descent } else { Descent::Skip };
+        }
+        if list.items.len() == limit {
+            has_more = true;
+            return Descent::Skip;
+        }
+        list.items.push(view(path, entry));
+        path.clone_into(&mut last);
+        descent
+    })?;
+    if has_more {
+        list.next = last.strip_prefix(&found.path).ok().map(paths::encode);
+    }
+    Ok(list)
 }
 
 fn view(path: &Path, entry: &Entry) -> BackupEntry {

@@ -45,7 +45,7 @@ async fn every_listed_file_can_be_downloaded_whatever_its_name() {
     let backup = site.back_up().await;
     let client = site.process.server().hosting_admin().await;
 
-    let top = client.backup_files(id_of(&backup), None, None).await.unwrap().items;
+    let top = client.backup_files(id_of(&backup), None, false, None).await.unwrap().items;
     let kinds: Vec<_> = top.iter().map(|entry| (entry.path.as_str(), entry.kind)).collect();
     assert_eq!(kinds, [("a b", BackupEntryKind::Directory), ("link", BackupEntryKind::Symlink)]);
     let mut after = String::new();
@@ -65,6 +65,28 @@ async fn every_listed_file_can_be_downloaded_whatever_its_name() {
     }
     let audit = site.operator.call_ok("GET", "/audit?action=backup.download", Value::Null).await;
     assert_eq!([&audit["total"], &audit["items"][0]["object"]], [&json!(6), &json!("volume/shop/data")]);
+}
+
+#[tokio::test]
+async fn the_pages_of_a_recursive_listing_have_every_path_once() {
+    let mut site = Site::start(DISK).await;
+    fs::create_dir_all(site.volume().join("top/a/b")).unwrap();
+    for name in ["other", "top/a/b/c", "top/a/d", "top/a.txt"] {
+        fs::write(site.volume().join(name), name).unwrap();
+    }
+    let backup = site.back_up().await;
+    for limit in [1, 2, 5] {
+        let mut listed = Vec::new();
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            let query = format!("path=top&recursive=true&limit={limit}&after={after}");
+            let path = format!("/backups/{}/files?{query}", id_of(&backup));
+            let page = site.operator.call_ok("GET", &path, Value::Null).await;
+            listed.extend(page["items"].as_array().unwrap().iter().map(|entry| entry["path"].clone()));
+            next = page["next"].as_str().map(api_base::client::percent_encode);
+        }
+        assert_eq!(json!(listed), json!(["top/a", "top/a/b", "top/a/b/c", "top/a/d", "top/a.txt"]));
+    }
 }
 
 #[tokio::test]

@@ -17,14 +17,17 @@ use crate::command::plans;
 pub(super) async fn list(client: &Client, args: &BackupsFiles) -> Result<(), Failure> {
     let id = backup_id(client, &args.backup).await?;
     let mut list = BackupEntryList::default();
-    let mut pending = vec![args.path.as_deref().map(path_text)];
-    while let Some(path) = pending.pop() {
-        let entries = directory(client, &id, path.as_deref()).await?;
-        if args.recursive {
-            let directories = entries.iter().filter(|entry| entry.kind == BackupEntryKind::Directory);
-            pending.extend(directories.map(|entry| Some(entry.path.clone())));
+    let path = args.path.as_deref().map(path_text);
+    let mut after: Option<String> = None;
+    loop {
+        let request =
+            async || client.backup_files(&id, path.as_deref(), args.recursive, after.as_deref()).await;
+        let page = retrying(request).await?;
+        list.items.extend(page.items);
+        after = page.next;
+        if after.is_none() {
+            break;
         }
-        list.items.extend(entries);
     }
     list.items.sort_by(|first, second| first.path.cmp(&second.path));
     let table = || {
@@ -36,19 +39,6 @@ pub(super) async fn list(client: &Client, args: &BackupsFiles) -> Result<(), Fai
     output::value(args.output.format, &list, table, || {
         list.items.iter().map(|entry| entry.path.clone()).collect()
     })
-}
-
-async fn directory(client: &Client, id: &str, path: Option<&str>) -> Result<Vec<BackupEntry>, Failure> {
-    let mut entries = Vec::new();
-    let mut after: Option<String> = None;
-    loop {
-        let page = retrying(async || client.backup_files(id, path, after.as_deref()).await).await?;
-        entries.extend(page.items);
-        after = page.next;
-        if after.is_none() {
-            return Ok(entries);
-        }
-    }
 }
 
 fn row(entry: &BackupEntry) -> Vec<String> {
@@ -72,7 +62,7 @@ pub(super) async fn restore(client: &Client, args: &BackupsRestoreFile) -> Resul
     let request =
         NewFileRestore { backup: backup_id(client, &args.backup).await?, path: path_text(&args.path) };
     // This waits for the index of a large tar archive.
-    retrying(async || client.backup_files(&request.backup, Some(&request.path), None).await).await?;
+    retrying(async || client.backup_files(&request.backup, Some(&request.path), false, None).await).await?;
     let change = Change::restore_file(&request);
     if !plans::confirm_change(client, &change, args.confirmation, args.output.format).await? {
         return Ok(());
