@@ -27,13 +27,14 @@ from world import World, check
 
 Json = dict[str, Any]
 PATIENCE = 900
-HEALTH = "health checks"
+MONITOR = "1 s of uptime"
 COUNTER = itertools.count(1)
 # As process 1, httpd would ignore SIGTERM, and both sides would wait for the grace period.
 WEB: Json = {
     "image": "lab/web:v1",
     "command": ["sh", "-c", "trap 'exit 0' TERM; httpd -f -p 80 -h /www & wait"],
-    "healthcheck": {"test": ["CMD", "true"], "interval": "1s"},
+    # Frequent health checks of twenty containers would keep the engine busy during every case.
+    "deploy": {"update_config": {"monitor": "1s"}},
 }
 
 
@@ -130,7 +131,7 @@ def project(b: Bench) -> Steps:
     variables = "".join(f"NAME_{n}=ROUND\n" for n in range(100 * b.scale))
     return [
         release("lab/web:v1"),
-        Case("first deploy", deploy, up, safety=HEALTH, once=True),
+        Case("first deploy", deploy, up, safety=MONITOR, once=True),
         Case("deploy, unchanged", deploy, b.compose("up --detach")),
         Case("diff", b.muster("diff"), b.compose("config")),
         *b.read("ps {name}", "/services?project={name}", b.compose("ps")),
@@ -149,14 +150,14 @@ def project(b: Bench) -> Steps:
         *b.read("domains list {name}", "/domains"),
         Case("projects export", b.muster("projects export {name}")),
         release("lab/web:v2"),
-        Case("deploy, all changed", deploy, up, safety=f"{HEALTH}, drains", once=True),
+        Case("deploy, all changed", deploy, up, safety=f"{MONITOR}, drains", once=True),
         release("lab/web:v1"),
-        Case("rollback", b.muster("rollback {name} --yes"), up, safety=f"{HEALTH}, drains", once=True),
-        Case("restart", b.muster("restart {name} --yes"), b.compose("up --wait --force-recreate"), safety=f"{HEALTH}, drains"),
-        Case("env set and deploy", b.muster("env set {name} LEVEL={round} --yes"), safety=f"{HEALTH}, drains"),
+        Case("rollback", b.muster("rollback {name} --yes"), up, safety=f"{MONITOR}, drains", once=True),
+        Case("restart", b.muster("restart {name} --yes"), b.compose("up --wait --force-recreate"), safety=f"{MONITOR}, drains"),
+        Case("env set and deploy", b.muster("env set {name} LEVEL={round} --yes"), safety=f"{MONITOR}, drains"),
         Case("stop", b.muster("services stop {name} --yes"), b.compose("stop"), safety="drains", once=True),
-        Case("start", b.muster("services start {name} --yes"), up, safety=HEALTH, once=True),
-        Case("scale up", b.muster(f"scale {{name}}/s0={1 + b.scale} --yes"), b.compose(f"up --wait --scale s0={1 + b.scale}"), safety=HEALTH, once=True),
+        Case("start", b.muster("services start {name} --yes"), up, safety=MONITOR, once=True),
+        Case("scale up", b.muster(f"scale {{name}}/s0={1 + b.scale} --yes"), b.compose(f"up --wait --scale s0={1 + b.scale}"), safety=MONITOR, once=True),
         *b.read("deployments list", "/deployments"),
         Case("projects rm", b.muster("projects rm {name} --yes"), b.compose("down"), safety="drains", once=True),
     ]
@@ -173,11 +174,11 @@ def repository(b: Bench) -> Steps:
         change,
         Case("init", b.muster("init"), before=b.shell("rm -f Dockerfile compose.yaml .dockerignore")),
         b.write("Dockerfile", "FROM lab/web:v1\nCOPY src /app/src\nCOPY index.js /app/\n"),
-        b.project({"web": {"build": ".", "command": WEB["command"], "healthcheck": WEB["healthcheck"]}}),
-        Case("first build and deploy", deploy, build, safety=HEALTH, once=True),
+        b.project({"web": {"build": ".", "command": WEB["command"], "deploy": WEB["deploy"]}}),
+        Case("first build and deploy", deploy, build, safety=MONITOR, once=True),
         Case("deploy, unchanged", deploy, b.compose("up --build --detach")),
         Case("diff", b.muster("diff"), Plain("tar", b.shell("tar c . | sha256sum"))),
-        Case("deploy, one file changed", deploy, build, before=change, safety=HEALTH),
+        Case("deploy, one file changed", deploy, build, before=change, safety=MONITOR),
         *b.read("images list", "/images"),
         Case("images prune", b.muster("images prune --yes")),
         b.compose("down").work,
@@ -220,7 +221,7 @@ def git(b: Bench) -> Steps:
     pull = Plain("git pull", lambda: b.run("git", "-C", "clone", "pull", "-q"))
     return [
         publish,
-        Case("first sync and deploy", first_sync, Plain("git clone", clone), safety=HEALTH, once=True),
+        Case("first sync and deploy", first_sync, Plain("git clone", clone), safety=MONITOR, once=True),
         Case("sources sync, nothing new", sync, pull),
         Case("sources sync, one line", sync, pull, before=commit),
         *b.read("sources list", "/sources"),
@@ -249,11 +250,11 @@ def volume(b: Bench) -> Steps:
         Case("backups download", b.muster("backups download {name}/data --to download --force"), tar("APP tar c -C /data . >copy.tar")),
         Case("backups download, one file", b.muster("backups download {name}/data d0/f1 --to f1 --force"), tar("tar xf data.tar.zst ./d0/f1")),
         Case("backups restore-file", b.muster("backups restore-file {name}/data d0/f1 --yes"), tar("tar c -C seed d0/f1 | APP tar x -C /data")),
-        Case("backups restore", b.muster("backups restore {name}/data --yes"), tar("zstd -dc data.tar.zst | APP tar x -C /tmp"), safety=HEALTH, once=True),
-        Case("backups undo", b.muster("backups undo {name} --yes"), safety=HEALTH, once=True),
+        Case("backups restore", b.muster("backups restore {name}/data --yes"), tar("zstd -dc data.tar.zst | APP tar x -C /tmp"), safety=MONITOR, once=True),
+        Case("backups undo", b.muster("backups undo {name} --yes"), safety=MONITOR, once=True),
         Case("projects rm --volumes", b.muster("projects rm {name} --volumes --yes"), once=True),
         *b.read("trash list", "/trash"),
-        Case("trash restore", b.muster("trash restore {name} --yes"), safety=HEALTH, once=True),
+        Case("trash restore", b.muster("trash restore {name} --yes"), safety=MONITOR, once=True),
         b.muster("projects rm {name} --yes"),
     ]
 
