@@ -43,8 +43,6 @@ ifdef CI
 export CARGO_INCREMENTAL ?= 0
 export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= $(shell echo $$((($$(nproc) + 1) / 2)))
 endif
-# Thousands of short processes seed from the kernel instead of measuring CPU jitter for about 50 ms each.
-check lint test e2e test-full lab interop pictures sim: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
 test: ## Run the Rust and console tests that need no root, Docker or PostgreSQL
 	@tools/bootstrap test
 	@tools/test console build start_docs unit await_docs
