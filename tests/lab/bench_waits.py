@@ -333,6 +333,8 @@ def main() -> None:
     table = Table(sys.argv[2:])
     notes = [f"{group.__name__}: {group.__doc__}." for group in GROUPS]
     with World("bench") as world:
+        # A failure must not lose the rows before it.
+        world.later(table.print)
         ground = OneHost(world, os.environ["LAB_ENGINE"])
         for part in ("disk", "data"):
             wire.run("mount", "-o", "remount,size=8g", str(ground.host.folder / part))
@@ -341,7 +343,6 @@ def main() -> None:
                 bench = Bench(ground, f"{group.__name__}-{size}", scale, notes)
                 run(table, group.__name__, size, group(bench))
                 shutil.rmtree(bench.folder)
-    table.print()
     print("", *(f"- {note}" for note in notes), sep="\n")
 
 
