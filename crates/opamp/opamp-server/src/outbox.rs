@@ -71,7 +71,10 @@ impl Outbox {
     }
 
     fn change(&self, change: impl FnOnce(&mut Commands)) {
-        change(&mut self.commands.lock().unwrap_or_else(PoisonError::into_inner));
+        // The lock covers the wake-up. A connection that took the commands first would register its waker again, and
+        // then lose it to this call without noticing.
+        let mut commands = self.commands.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut commands);
         if !self.has_commands.swap(true, Ordering::AcqRel) {
             self.waker.wake();
         }
@@ -119,7 +122,8 @@ impl Outbox {
 
     /// Takes the pending commands, if any.
     pub(crate) fn take(&self) -> Option<Commands> {
-        if !self.has_commands.swap(false, Ordering::AcqRel) {
+        // Every poll asks, and a load is cheaper than a swap.
+        if !self.has_commands.load(Ordering::Acquire) || !self.has_commands.swap(false, Ordering::AcqRel) {
             return None;
         }
         Some(std::mem::take(&mut *self.commands.lock().unwrap_or_else(PoisonError::into_inner)))
