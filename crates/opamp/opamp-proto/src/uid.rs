@@ -3,12 +3,13 @@
 //! Specification: [AgentToServer Message](https://opentelemetry.io/docs/specs/opamp/#agenttoserver-message).
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::str::FromStr;
 
 use bytes::Bytes;
 
 /// An instance_uid. Created only from 16 bytes, from text or by [`InstanceUid::generate`].
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct InstanceUid([u8; 16]);
 
 /// An invalid `instance_uid`.
@@ -48,6 +49,14 @@ impl InstanceUid {
     /// The 16 bytes as a message field.
     pub fn to_bytes(self) -> Bytes {
         Bytes::copy_from_slice(&self.0)
+    }
+}
+
+impl Hash for InstanceUid {
+    /// One write. The derived implementation would hash the array's constant length first.
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(&self.0);
     }
 }
 
