@@ -240,7 +240,7 @@ impl Rollouts {
             let is_target = |placement: &ConfigPlacement| placement.is_for(*id, *target);
             let fault = update.fault.as_deref().filter(|placement| is_target(placement));
             let is_immediate = assignment.has_implicit_grants();
-            if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.placement)) {
+            if is_immediate && !was_released && (fault.is_some() || is_target(&update.placement)) {
                 rollout.release(uid, &late_joiner_grant(*target, update.was_healthy));
             }
             if let Some(fault) = fault {
@@ -357,12 +357,14 @@ impl Rollouts {
             plan.assignment(id).is_some_and(|assignment| assignment.state == AssignmentState::Rolling)
         };
         let is_stage = is_rolling(plan) && is_rolling(&next) && !is_reordered;
+        // After lost history, the end of a rollout may release agents that keep what they run.
+        let has_same_offers = self.configs.recovery().lost_at.is_none() && keeps_offers(plan, &change);
         self.configs.install_plan(next);
         self.configs.peers.publish(if is_stage { Notice::Stage(id, version) } else { Notice::Plan });
         self.hub.assignments_changed([id]);
         if is_reordered {
             Configs::decide_all(&self.server).await;
-        } else if change.settle || change.revert {
+        } else if (change.settle && !has_same_offers) || change.revert {
             Configs::refresh_all(&self.server, id).await;
         } else {
             let granted = change.grant.iter().filter_map(|(uid, _)| self.server.agents().get(*uid));
@@ -370,4 +372,21 @@ impl Rollouts {
         }
         Ok(())
     }
+}
+
+/// Whether a change only ends a rollout that gave its revision to all agents at once.
+fn keeps_offers(plan: &Plan, change: &AssignmentChange) -> bool {
+    let after = &change.assignment;
+    // Layers and paired revisions depend on the state of other rollouts.
+    if after.slot != Slot::Config || plan.has_stacks() || plan.has_pairings() {
+        return false;
+    }
+    // A grant takes precedence over the settled revision until it is deleted.
+    if plan.grants(after.id).next().is_some() {
+        return false;
+    }
+    after.state == AssignmentState::Done
+        && plan
+            .assignment(after.id)
+            .is_some_and(|before| before.has_implicit_grants() && before.settled == after.settled)
 }

@@ -18,7 +18,7 @@ struct Answers {
 }
 
 impl Configs {
-    /// The assignment's current revision, if a rollback from `next` may return to it.
+    /// The assignment's current revision, if a rollback from `next` may return to it and that is not on record yet.
     pub(super) async fn replaced_working_revision(
         &self,
         server: &Server<Endpoint>,
@@ -31,6 +31,9 @@ impl Configs {
         }
         // A rollout to all agents at once leaves its revision settled even if a gate rejects it.
         if assignment.pause.is_some() {
+            return Ok(None);
+        }
+        if self.store.has_run(assignment.id, settled).await? {
             return Ok(None);
         }
         // The store lags behind the connected agents.

@@ -7,7 +7,7 @@ use fleet_model::assignment::delivery::Reading;
 use fleet_model::assignment::rollout::Incarnation;
 use fleet_model::assignment::slot_status::{Coupling, SlotStatus};
 use fleet_model::{Assignment, Slot};
-use model::RunningTime;
+use model::{RevisionId, RunningTime};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,7 @@ pub(crate) struct Observed {
     /// The set of its unhealthy components; `None` if it reports no components.
     pub(crate) components: Option<u64>,
     pub(crate) silent: bool,
+    /// Only set for a silent agent.
     #[serde(default)]
     pub(crate) is_behind_gateway: bool,
     /// The usual time between its polls.
@@ -73,14 +74,15 @@ impl Configs {
             Some((part.coupling, part.revision.is_some() && !part.is_applied()))
         });
         let (coupling, is_unproven) = part.unwrap_or_default();
+        let silent = data.is_silent();
         Observed {
             slot_status: self.slot_status(agent, slot),
             coupling,
             is_unproven,
             healthy: data.health(),
             components: data.unhealthy_components(),
-            silent: data.is_silent(),
-            is_behind_gateway: agent.is_behind_gateway(),
+            silent,
+            is_behind_gateway: silent && agent.is_behind_gateway(),
             gap,
             started: data.started(),
             since: data.since(),
@@ -117,4 +119,29 @@ impl Configs {
         });
         self.mirror.for_each(assignment.id, visit);
     }
+
+    /// Like [`Self::observe_all`], but may skip the agents that are already meant to run `target`.
+    pub(crate) fn observe_lacking(
+        &self,
+        server: &Server<Endpoint>,
+        assignment: &Assignment,
+        target: RevisionId,
+        mut visit: impl FnMut(InstanceUid, &Observed),
+    ) {
+        server.agents().for_each(|agent| {
+            if assignment.slot != Slot::Config || desired_base(agent) != Some(target) {
+                visit(agent.instance_uid(), &self.observe_local(agent, assignment.slot, false));
+            }
+        });
+        self.mirror.for_each(assignment.id, visit);
+    }
+}
+
+/// The revision that an agent is meant to run as its base; `None` also if it keeps what it runs.
+fn desired_base(agent: &LiveAgent) -> Option<RevisionId> {
+    if agent.data().keeps_config() {
+        return None;
+    }
+    let tracker = agent.data().config_tracker();
+    tracker.as_ref()?.desired.revision()
 }

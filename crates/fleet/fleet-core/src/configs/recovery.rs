@@ -73,6 +73,10 @@ impl Configs {
 
     /// Takes the pipelines of an agent that may differ from its report, because its stored outline predates the loss.
     pub(super) fn correct_outline(&self, agent: &LiveAgent, report: &StatusReport<'_>) {
+        // Every report comes here, and all threads share the locks of the history.
+        if report.raw(Part::EffectiveConfig).is_none() {
+            return;
+        }
         let recovery = self.recovery();
         if let Some(lost_at) = recovery.lost_at
             && !lock(&agent.data().recovered).contains(&(part(Slot::Config), lost_at))

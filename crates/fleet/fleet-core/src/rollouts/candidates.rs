@@ -45,7 +45,7 @@ impl Rollouts {
             let id = assignment.id;
             let mut found = Vec::new();
             let takes_kept = configs.recovery().answer(&assignment) == Some(Answer::Staged);
-            configs.observe_all(&server, &assignment, |uid, agent| {
+            configs.observe_lacking(&server, &assignment, target, |uid, agent| {
                 let Some(status) = &agent.slot_status else { return };
                 if agent.silent || !status.is_capable() {
                     return;

@@ -84,26 +84,25 @@ impl Rollouts {
             self.hub.changed(chunk.iter().map(|(uid, _)| *uid));
         }
         self.retained_layers = HashMap::new();
-        let due = placements.iter().filter(|(_, pending)| pending.is_due());
-        let mut due: Vec<_> = due.map(|(key, _)| *key).collect();
+        let mut due: Vec<_> = placements.extract_if(|_, pending| pending.is_due()).collect();
         // Each chunk then touches its own part of the index, instead of all of it.
-        due.sort_unstable_by_key(|(uid, _)| *uid);
+        due.sort_unstable_by_key(|((uid, _), _)| *uid);
+        let mut stored = 0;
         for chunk in due.chunks(WRITE_CHUNK) {
-            let rows: Vec<_> = chunk
-                .iter()
-                .map(|&(uid, slot)| (uid, slot, placements[&(uid, slot)].placement.clone()))
-                .collect();
+            let rows: Vec<_> =
+                chunk.iter().map(|((uid, slot), pending)| (*uid, *slot, pending.placement.clone())).collect();
             let written = match self.record_failures(&rows).await {
                 Ok(()) => self.store.put_slot_placements(rows).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
                 tracing::debug!(error = %error_chain(&error), "configuration state updates are delayed");
-                return;
+                break;
             }
-            chunk.iter().for_each(|key| drop(placements.remove(key)));
-            self.hub.changed(chunk.iter().map(|(uid, ..)| *uid));
+            stored += chunk.len();
+            self.hub.changed(chunk.iter().map(|((uid, _), _)| *uid));
         }
+        placements.extend(due.into_iter().skip(stored));
     }
 
     /// Records when agents began to fail. Failures from before startup are identified from the store.
