@@ -29,6 +29,11 @@ const OMITTED: [&str; 17] = [
     "mysqldump: ",
 ];
 const SETTINGS: [&str; 4] = ["/*!40014 SET ", "/*!40101 SET ", "/*!40103 SET ", "/*!50503 SET "];
+/// The second is HeidiSQL's.
+const LAST_SETTINGS: [&str; 2] = [
+    "/*!40101 SET COLLATION_CONNECTION=@OLD_COLLATION_CONNECTION */;",
+    "/*!40111 SET SQL_NOTES=IFNULL(@OLD_SQL_NOTES, 1) */;",
+];
 /// The lines that can name a definer or an SQL mode.
 const DEFINITIONS: [&str; 3] = ["/*!5", "CREATE DEFINER", "CREATE ALGORITHM"];
 
@@ -119,9 +124,7 @@ impl Script {
         }
         self.is_whole |= match self.ending {
             Ending::Comment => line.starts_with(b"-- Dump completed"),
-            Ending::Settings => {
-                line.starts_with(b"/*!40101 SET COLLATION_CONNECTION=@OLD_COLLATION_CONNECTION */;")
-            }
+            Ending::Settings => starts_with_any(line, &LAST_SETTINGS),
         };
     }
 
@@ -155,7 +158,7 @@ impl Script {
         // Each server lacks the other's default collation.
         line = match self.server {
             Server::MariaDb => replace(&line, "utf8mb4_0900_ai_ci", "utf8mb4_unicode_520_ci"),
-            _ => replace(&line, "utf8mb4_uca1400_ai_ci", "utf8mb4_unicode_520_ci"),
+            _ => replace(&line, "_uca1400_ai_ci", "_unicode_520_ci"),
         };
         Ok(output.write_all(&line)?)
     }

@@ -19,7 +19,7 @@ const MAX_CONTENTS_BYTES: u64 = 32 << 20;
 const CLUSTER_HEADER: &[u8] = b"-- PostgreSQL database cluster dump";
 const TABLE_STATEMENTS: [&str; 4] = ["CREATE TABLE ", "CREATE UNLOGGED TABLE ", "COPY ", "INSERT INTO "];
 /// These are about the old server, or are unknown to an older one.
-const OMITTED: [&str; 15] = [
+const OMITTED: [&str; 16] = [
     "ALTER DATABASE ",
     "ALTER TABLESPACE ",
     "COMMENT ON DATABASE ",
@@ -30,6 +30,7 @@ const OMITTED: [&str; 15] = [
     "DO $role$",
     "DROP ",
     "SECURITY LABEL ",
+    "SELECT pg_catalog.lo_unlink(",
     "SET SESSION AUTHORIZATION ",
     "SET default_tablespace ",
     "SET idle_in_transaction_session_timeout ",

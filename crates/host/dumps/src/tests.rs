@@ -12,6 +12,7 @@ SET transaction_timeout = 0;
 SET client_encoding = 'UTF8';
 ALTER TABLE ONLY public.orders DROP CONSTRAINT orders_pkey;
 DROP TABLE public.orders;
+SELECT pg_catalog.lo_unlink('16720');
 CREATE SCHEMA public;
 CREATE TABLE public.orders (
     note text
@@ -131,9 +132,15 @@ fn mongodb() -> Vec<u8> {
 fn a_postgres_dump_loses_its_owners_and_keeps_its_rows_and_functions() {
     let (contents, script) = converted(POSTGRES.as_bytes(), Server::Postgres).unwrap();
     assert_eq!(Vec::from_iter(contents.databases), [""]);
-    for gone in
-        ["restrict", "transaction_timeout", "u8heroku", "orders_pkey", "DROP TABLE public", "ROLE \"nobody"]
-    {
+    for gone in [
+        "restrict",
+        "transaction_timeout",
+        "u8heroku",
+        "orders_pkey",
+        "lo_unlink",
+        "DROP TABLE public",
+        "ROLE \"nobody",
+    ] {
         assert!(!script.contains(gone), "{gone}: {script}");
     }
     for kept in [
@@ -193,6 +200,17 @@ fn a_mysql_dump_loses_its_accounts_and_definers_and_keeps_its_rows() {
     ] {
         assert!(script.contains(kept), "{kept}: {script}");
     }
+}
+
+#[test]
+fn an_export_of_heidisql_from_mariadb_loads_into_mysql() {
+    let start = "/*!40101 SET @OLD_CHARACTER_SET_CLIENT=@@CHARACTER_SET_CLIENT */;
+CREATE TABLE `orders` (`note` text COLLATE utf8mb3_uca1400_ai_ci) COLLATE=utf8mb4_uca1400_ai_ci;
+";
+    assert!(matches!(refusal(start.as_bytes(), Server::MySql), Refusal::CutOff));
+    let whole = format!("{start}/*!40111 SET SQL_NOTES=IFNULL(@OLD_SQL_NOTES, 1) */;\n");
+    let (_, script) = converted(whole.as_bytes(), Server::MySql).unwrap();
+    assert!(script.contains("utf8mb3_unicode_520_ci) COLLATE=utf8mb4_unicode_520_ci;"), "{script}");
 }
 
 #[test]
