@@ -205,6 +205,17 @@ mod tests {
     }
 
     #[test]
+    fn tells_hibernate_that_mysqls_driver_reaches_mariadb() {
+        let dialect = Value::Fixed("org.hibernate.dialect.MariaDBDialect".to_owned());
+        for (driver, expected) in [("mysql-connector-j", Some(&dialect)), ("mariadb-java-client", None)] {
+            let pom = format!("{POM}<artifactId>spring-boot-starter-data-jpa</artifactId>{driver}");
+            let app = propose(&[("pom.xml", &pom), (SETTINGS, "")]).app;
+            let found = app.variables.iter().find(|it| it.name == "SPRING_JPA_DATABASE_PLATFORM");
+            assert_eq!(found.map(|it| &it.value), expected, "{driver}");
+        }
+    }
+
+    #[test]
     fn says_that_a_database_in_memory_is_not_kept() {
         for (scope, settings, is_lost) in [
             ("runtime", "", true),

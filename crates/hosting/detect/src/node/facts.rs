@@ -155,6 +155,7 @@ pub(super) const DRIVERS: &[(&str, Engine)] = &[
     ("pg-promise", Engine::Postgres),
     ("slonik", Engine::Postgres),
     ("@mikro-orm/postgresql", Engine::Postgres),
+    ("@prisma/orm-postgres", Engine::Postgres),
     ("mysql2", Engine::Mysql),
     ("mysql", Engine::Mysql),
     ("mariadb", Engine::Mysql),

@@ -99,6 +99,11 @@ pub(super) fn is_safe(steps: &[Step]) -> bool {
     })
 }
 
+/// From version 8, Prisma has a contract in place of a schema, no client to generate, and other commands.
+fn has_contract(package: &Package) -> bool {
+    package.has("prisma") && package.dependencies().any(|(name, _)| name.starts_with("@prisma/orm-"))
+}
+
 fn of_package(repo: &Repo<'_>, directory: &str, package: &Package) -> Option<Process> {
     let scripts = Scripts { repo, package };
     for name in facts::MIGRATION_SCRIPTS.iter().filter(|name| package.script(name).is_some()) {
@@ -117,10 +122,15 @@ fn of_package(repo: &Repo<'_>, directory: &str, package: &Package) -> Option<Pro
         || repo.find("", 4, super::source::is_source).iter().any(|path| path.contains("migrations/"));
     let (tool, command) = if let Some(prisma) = Prisma::read(repo, directory, package) {
         ("prisma", prisma.migrate(repo, package))
+    } else if has_contract(package) && has_config("prisma.config") {
+        // With nobody to ask, an update that would lose data fails.
+        let has_files = !repo.find("", 5, |name| name == "migration.json").is_empty();
+        let action = if has_files { "migrate" } else { "update" };
+        ("prisma", Command::new(["prisma", "db", action, "--no-advance-ref"]))
     } else if package.has("drizzle-kit") && has_config("drizzle.config") {
         let has_files =
             !repo.find("", 5, |name| name == "_journal.json" || name == "migration.sql").is_empty();
-        ("drizzle-kit", Command::new(["drizzle-kit", if has_files { "migrate" } else { "push" }]))
+        ("drizzle-kit", scripts.command(if has_files { "drizzle-kit migrate" } else { "drizzle-kit push" }))
     } else if package.has("knex") && has_config("knexfile") && has_migrations() {
         ("knex", Command::new(["knex", "migrate:latest"]))
     } else if package.has("sequelize-cli") && has_migrations() {

@@ -32,6 +32,9 @@ const FLAGS_WITH_VALUE: &[&str] = &[
     "--ignore-watch",
 ];
 
+/// `drizzle-kit push` exits with 0 after an error, and after a question that nobody could answer.
+const PUSH_CHECK: &str = "2>&1 | awk '1; /Changes applied|No changes detected/ { ok = 1 } END { exit !ok }'";
+
 /// One command of a script. Its words are as the script has them, with their quotes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Step {
@@ -127,7 +130,9 @@ impl Step {
 
     fn text(&self) -> String {
         let export = (self.words.is_empty()).then(|| "export".to_owned());
-        export.iter().chain(&self.assignments).chain(&self.words).cloned().collect::<Vec<_>>().join(" ")
+        let check = (self.program() == "drizzle-kit" && self.has("push")).then(|| PUSH_CHECK.to_owned());
+        let words = export.iter().chain(&self.assignments).chain(&self.words).chain(&check);
+        words.cloned().collect::<Vec<_>>().join(" ")
     }
 }
 

@@ -275,6 +275,31 @@ fn migrations_run_as_a_job_with_their_tool() {
 }
 
 #[test]
+fn prisma_8_migrates_with_its_own_commands() {
+    let manifest =
+        json!({"dependencies": {"@prisma/orm-postgres": "^8.0.1"}, "devDependencies": {"prisma": "^8.0.2"}});
+    for (file, action) in
+        [("src/prisma/contract.prisma", "update"), ("migrations/app/1/migration.json", "migrate")]
+    {
+        let proposal = app(&manifest, &[("prisma.config.ts", ""), (file, "")]);
+        assert_eq!(job(&proposal).unwrap(), format!("prisma db {action} --no-advance-ref"));
+        assert_eq!(proposal.app.databases[0].variables["DATABASE_URL"], DatabaseValue::Url);
+    }
+}
+
+#[test]
+fn a_push_of_drizzle_passes_only_if_it_says_so() {
+    let checked =
+        "drizzle-kit push 2>&1 | awk '1; /Changes applied|No changes detected/ { ok = 1 } END { exit !ok }'";
+    for scripts in [json!({}), json!({"db:migrate": "npx drizzle-kit push"})] {
+        let manifest = json!({"scripts": scripts, "devDependencies": {"drizzle-kit": "0.31"}});
+        let proposal = app(&manifest, &[("drizzle.config.ts", "")]);
+        assert_eq!(job(&proposal).unwrap(), checked);
+        assert!(stage(&proposal, "packages").contains("\"--\", \"drizzle-kit\""));
+    }
+}
+
+#[test]
 fn build_leaves_its_migration_to_the_job() {
     let manifest =
         json!({"scripts": {"build": "prisma migrate deploy && tsc"}, "devDependencies": {"prisma": "6"}});

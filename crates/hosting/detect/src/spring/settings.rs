@@ -38,6 +38,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("org.xerial:sqlite-jdbc", "SQLite"),
     (">sqlite-jdbc<", "SQLite"),
 ];
+const JPA_STARTER: &str = "spring-boot-starter-data-jpa";
 const PRODUCTION_PROFILES: &[&str] = &["prod", "production"];
 
 pub(super) fn apply(repo: &Repo<'_>, boot: &Boot, plan: &mut Plan) -> Result<(), Stop> {
@@ -62,6 +63,11 @@ pub(super) fn apply(repo: &Repo<'_>, boot: &Boot, plan: &mut Plan) -> Result<(),
 
     if let Some(driver) = driver {
         add_sql(driver, &reads, &mut plan.app);
+        // MySQL's driver cannot read MariaDB's keywords, so Hibernate fails to find the dialect by itself.
+        if driver.profiles[0] == "mysql" && boot.build.contains(JPA_STARTER) {
+            let dialect = Value::Fixed("org.hibernate.dialect.MariaDBDialect".to_owned());
+            plan.app.add_variable("SPRING_JPA_DATABASE_PLATFORM", dialect, Reason::dependency(JPA_STARTER));
+        }
     } else if let Some(source) = settings.find("jdbc:h2:file:./")
         && let Some(path) = source.text.split("jdbc:h2:file:./").nth(1).and_then(|rest| rest.lines().next())
         && let Some(directory) = join("", split(path).0).filter(|directory| !directory.is_empty())
