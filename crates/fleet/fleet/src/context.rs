@@ -30,6 +30,7 @@ pub struct Context {
     pub(crate) configs: Arc<Configs>,
     pub(crate) usage: fleet_core::usage::Usage,
     pub(crate) replays: Arc<crate::plans::Replays>,
+    pub(crate) local_effects: Arc<crate::plans::LocalEffects>,
 }
 
 impl Deref for Context {
@@ -78,6 +79,17 @@ impl Context {
         let Runtime { store, server, credentials, configs, usage, .. } = runtime.clone();
         let fleet = Arc::new(Fleet::new(store.clone(), server.clone(), configs.clone()));
         let blobs = runtime.settings.blobs.clone();
-        Self { base, store, blobs, fleet, server, credentials, configs, usage, replays: Arc::default() }
+        Self {
+            base,
+            store,
+            blobs,
+            fleet,
+            server,
+            credentials,
+            configs,
+            usage,
+            replays: Arc::default(),
+            local_effects: Arc::default(),
+        }
     }
 }

@@ -19,6 +19,7 @@ use fleet_model::states::EffectKind;
 use fleet_plan::Plan;
 use fleet_store::agents::affected::Affected;
 use fleet_store::outlines::Confirmed;
+pub(crate) use local_files::LocalEffects;
 use model::{AssignmentId, RevisionId, Role};
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{AgentRemoteConfig, Message as _};

@@ -8,7 +8,6 @@ use std::time::Duration;
 use agent_config::ConfigFiles;
 use agent_config::data_diff::{diff, volume_drop};
 use agent_config::edit::Revisions;
-use agent_config::edit::local::Overlay;
 use agent_config::effects::{Effect, unresolved};
 use fleet_api::impact::PlannedEffect;
 use fleet_core::preview::change::Survey;
@@ -23,7 +22,7 @@ use server_base::http::problem::ApiError;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::local_files::{self, Member};
+use super::local_files::{self, Edit, Member};
 use super::{MAX_EXAMPLES, display_name};
 use crate::context::Context;
 use crate::samples;
@@ -68,7 +67,7 @@ struct Group {
     witness: Option<Witness>,
     revisions: Option<Revisions>,
     /// `None` unless a revision configures a Collector.
-    overlay: Option<Overlay>,
+    edit: Option<Edit>,
     /// The agents whose local files are read.
     members: Vec<Member>,
     unresolved: Vec<Effect>,
@@ -132,10 +131,10 @@ impl Groups {
             let [current, next] = [old, new].map(|view| view.outline.clone().unwrap_or_default());
             group.unresolved = unresolved(&current, &next);
             if !current.is_empty() || !next.is_empty() {
-                group.overlay = Some(Overlay::of(old.files(before).as_ref(), new.files(plan).as_ref()));
+                group.edit = Some(Edit::new(old.files(before).as_ref(), new.files(plan).as_ref()));
             }
         }
-        if group.overlay.is_some() && (group.members.is_empty() || self.members < MAX_MEMBERS) {
+        if group.edit.is_some() && (group.members.is_empty() || self.members < MAX_MEMBERS) {
             let applied = outlines.get(&agent.uid).cloned().unwrap_or_default();
             group.members.push(Member { uid: agent.uid, name: display_name(agent), applied });
             self.members += 1;
@@ -212,8 +211,8 @@ impl DataPlan {
     /// Adds what the settings show, over the local files of those agents that have some.
     async fn add_settings(&mut self, context: &Context, group: &Group) -> Result<(), ApiError> {
         let plain = group.revisions.as_ref().map(Revisions::effects).unwrap_or_default();
-        let judged = match &group.overlay {
-            Some(overlay) => local_files::effects(context, overlay, &group.members).await?,
+        let judged = match &group.edit {
+            Some(edit) => local_files::effects(context, edit, &group.members).await?,
             None => Vec::new(),
         };
         let Some(typical) = judged.iter().flatten().next().cloned() else {
