@@ -1,7 +1,7 @@
 // The simulated agents, the simulated hosts and the browser of interop/tests/bench_waits.py. The argument is the server's
 // ready file, as JSON. Each line of input is [command, ...arguments], and gets one line of output once it is done.
 import { createInterface } from 'node:readline';
-import { Agent, ALL_CAPABILITIES } from '../sandbox/agent.mjs';
+import { Agent, ALL_CAPABILITIES, uidOf } from '../sandbox/agent.mjs';
 import { Host } from '../sandbox/host.mjs';
 import { openBrowser, openPage, signIn } from './chromium.mjs';
 
@@ -12,6 +12,18 @@ const CONNECT_AT_ONCE = 100;
 const server = JSON.parse(process.argv[2]);
 const agents = [];
 let page;
+
+/** Its heartbeats are empty, as a real agent's are. Thousands of full reports would take a core. */
+class QuietAgent extends Agent {
+  #reported = {};
+
+  update(change = {}) {
+    Object.assign(this.state, change);
+    if (Object.entries(this.state).every(([key, value]) => key === 'sequence' || value === this.#reported[key])) return this.send();
+    this.#reported = { ...this.state };
+    super.update();
+  }
+}
 
 /** A minute of ten of 200 services. Every tenth agent loses records. */
 function usageReport(n) {
@@ -24,7 +36,9 @@ function usageReport(n) {
 
 async function addAgent(n) {
   const attributes = { fleet: 'simulated', team: `team-${n % 10}` };
-  const agent = new Agent({ n, name: `edge-${n}`, token: server.enrolment_token, attributes, capabilities: CAPABILITIES, customCapabilities: [USAGE] });
+  // As under a supervisor, no two agents report the same effective configuration.
+  const localConfig = `extensions:\n  opamp:\n    instance_uid: ${uidOf(n)}\n`;
+  const agent = new QuietAgent({ n, localConfig, name: `edge-${n}`, token: server.enrolment_token, attributes, capabilities: CAPABILITIES, customCapabilities: [USAGE] });
   agents.push(agent);
   await agent.connect(server);
   agent.send({ customMessage: { capability: USAGE, type: 'report', data: Buffer.from(JSON.stringify(usageReport(n))) } });
