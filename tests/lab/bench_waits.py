@@ -288,8 +288,9 @@ def server(b: Bench) -> Steps:
     data = b.plane.data
 
     def audited() -> None:
+        # Four digits are valid base64.
         for number in range(500 * b.scale):
-            b.plane.api("PUT", f"/api/v1/projects/{b.name}/secrets/key", {"content": str(number)})
+            b.plane.api("PUT", f"/api/v1/projects/{b.name}/secrets/key", {"content": f"{number:04}"})
 
     # The server writes to its database meanwhile, for which tar exits with 1.
     pack = Plain("tar", b.shell(f"tar c -C {data} . | zstd -qfo plain.tar.zst || [ $? = 1 ]"))
