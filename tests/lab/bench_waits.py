@@ -200,6 +200,8 @@ def git(b: Bench) -> Steps:
         gitea = forge(b.ground)
         shutil.rmtree(gitea.clone)
         b.run("git", "init", "-q", gitea.clone)
+        # Searching random files for deltas would make the push take minutes.
+        b.run("git", "-C", gitea.clone, "config", "pack.window", 0)
         fill(gitea.clone / "assets", 60 * b.scale, 1 << 18)
         gitea.push({"compose.yaml": compose}, b.name)
         (b.folder / "token").write_text(gitea.token)
