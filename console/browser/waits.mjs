@@ -8,7 +8,7 @@ import { openBrowser, openPage, signIn } from './chromium.mjs';
 const USAGE = 'io.muster.supervisor.usage';
 /** The telemetry gate would wait for the metrics of an agent that can send them. */
 const CAPABILITIES = ALL_CAPABILITIES.filter((name) => !name.startsWith('ReportsOwn'));
-const CONNECT_AT_ONCE = 100;
+const CONNECT_AT_ONCE = 20;
 const server = JSON.parse(process.argv[2]);
 const agents = [];
 let page;
