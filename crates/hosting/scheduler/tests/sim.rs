@@ -25,7 +25,7 @@ use crate::world::{Behavior, Sim, spec};
 
 /// How many seeds or cases a test plays: `quick`, or `full` in `make test-full`.
 fn rounds<T>(quick: T, full: T) -> T {
-    if std::env::var_os("MUSTER_TEST_FULL").is_some() { full } else { quick }
+    if option_env!("MUSTER_TEST_FULL").is_some() { full } else { quick }
 }
 
 #[test]
