@@ -335,7 +335,7 @@ impl Facts<'_> {
         if unhealthy.agents > 0 && self.assignment.slot.is_config() {
             let condition =
                 self.unmet_on(unhealthy, Rule::AgentsUnhealthy, AGENTS_UNHEALTHY, "is unhealthy on");
-            return Some(condition.next_step("muster status"));
+            return Some(condition.next_step(self.command("agents")));
         }
         None
     }

@@ -105,7 +105,8 @@ async fn a_projects_logs_are_streamed_whole_in_time_order_and_masked() {
     start_host(&server, &api, "h2", &[FEATURE], 2).await;
     api.call("PATCH", "/projects/shop/variables", Some(json!({ "variables": { "STRIPE_KEY": SECRET } })))
         .await;
-    let web = "{image: 'app:1', healthcheck: {test: [CMD, 'true']}, deploy: {replicas: 2}}";
+    let web = "{image: 'app:1', healthcheck: {test: [CMD, 'true']}, deploy: {replicas: 2}, \
+               x-muster: {placement: {spread: host}}}";
     deploy_ok(&api, &format!("services: {{web: {web}, worker: {SERVICE}}}")).await;
     let complete = json!({ "missing": [], "incomplete": false });
 
