@@ -9,7 +9,7 @@
 //!   └── another hash ── Settled                            a new offer starts at Due
 //! ```
 //!
-//! How often an offer was sent outlives the connection: see [`CarriedOffer`].
+//! The count outlives the connection: see [`CarriedOffer`]. It only delays an offer that a restart took from the agent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +29,8 @@ pub const FIRST_PAUSE: Duration = Duration::from_secs(60);
 /// Maximum number of times an offer is repeated before it needs operator attention.
 pub const REPETITIONS: u8 = 5;
 
-/// How long after the last attempt the attempt count is retained across sessions. An agent that crashes on the offer
-/// therefore receives it a limited number of times per hour, not on every start.
+/// How long after the last attempt the attempt count is retained across sessions. An agent that crashes before it
+/// acknowledges the offer therefore receives it a limited number of times per hour, not on every start.
 pub const MEMORY: Duration = Duration::from_secs(3600);
 
 /// A configuration that is to be offered, encoded once for all agents that get it.
@@ -148,11 +148,12 @@ pub(super) struct Attempts<T> {
     offer: Arc<T>,
     times: u8,
     sent_at: Moment,
+    was_acknowledged: bool,
 }
 
 impl<T> Clone for Attempts<T> {
     fn clone(&self) -> Self {
-        Self { offer: self.offer.clone(), times: self.times, sent_at: self.sent_at }
+        Self { offer: self.offer.clone(), ..*self }
     }
 }
 
@@ -183,6 +184,8 @@ pub(super) struct OfferTracker<T = ConfigOffer> {
     pub(super) is_active: bool,
     /// When it was last sent.
     sent_at: Option<Moment>,
+    /// Whether the agent has reported its hash since then.
+    was_acknowledged: bool,
     /// The offer is held back until this time while waiting for the agent's status.
     pub(super) held_until: Option<Moment>,
 }
@@ -194,8 +197,14 @@ fn retry_delay(times: u8) -> Duration {
 
 impl<T: Hashed> OfferTracker<T> {
     pub(super) fn new(offer: Arc<T>, reported: Option<&[u8]>) -> Self {
-        let mut offering =
-            Self { offer, state: OfferState::Due, is_active: true, sent_at: None, held_until: None };
+        let mut offering = Self {
+            offer,
+            state: OfferState::Due,
+            is_active: true,
+            sent_at: None,
+            was_acknowledged: false,
+            held_until: None,
+        };
         if reported == Some(offering.offer.digest()) {
             offering.state = OfferState::Settled { times: 0 };
         }
@@ -209,21 +218,44 @@ impl<T: Hashed> OfferTracker<T> {
             OfferState::Sent { times, .. } | OfferState::Settled { times } => times,
             OfferState::GivenUp => REPETITIONS + 1,
         };
-        Some(Attempts { offer: self.offer.clone(), times, sent_at: self.sent_at? })
+        Some(Attempts {
+            offer: self.offer.clone(),
+            times,
+            sent_at: self.sent_at?,
+            was_acknowledged: self.was_acknowledged,
+        })
     }
 
     /// Resumes in a new session. The agent's hash is unknown at first, because it may have lost what it had
     /// acknowledged.
     pub(super) fn resume(now: Moment, carried: Attempts<T>) -> Self {
-        let Attempts { offer, times, sent_at } = carried;
+        let Attempts { offer, times, sent_at, was_acknowledged } = carried;
         let state =
             if times > REPETITIONS { OfferState::GivenUp } else { OfferState::Sent { times, next: now } };
-        Self { offer, state, is_active: false, sent_at: Some(sent_at), held_until: None }
+        let mut offering = Self {
+            offer,
+            state,
+            is_active: false,
+            sent_at: Some(sent_at),
+            was_acknowledged,
+            held_until: None,
+        };
+        offering.restarted();
+        offering
+    }
+
+    /// An agent that stores nothing needs the offer after each start. So if it acknowledged the last attempt, it gets
+    /// one more, after a pause.
+    pub(super) fn restarted(&mut self) {
+        if let (OfferState::GivenUp, true, Some(sent)) = (self.state, self.was_acknowledged, self.sent_at) {
+            self.state = OfferState::Sent { times: REPETITIONS, next: sent + FIRST_PAUSE };
+        }
     }
 
     /// Records the hash that the agent reported.
     pub(super) fn reported(&mut self, hash: &[u8]) {
         let same = hash == self.offer.digest();
+        self.was_acknowledged |= same;
         self.state = match self.state {
             OfferState::Due if same => OfferState::Settled { times: 0 },
             OfferState::Sent { times, .. } if same => OfferState::Settled { times },
@@ -271,6 +303,7 @@ impl<T: Hashed> OfferTracker<T> {
             _ => 1,
         };
         self.sent_at = Some(now);
+        self.was_acknowledged = false;
         self.state = OfferState::Sent { times, next: now + retry_delay(times) };
     }
 

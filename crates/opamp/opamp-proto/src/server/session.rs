@@ -165,7 +165,12 @@ impl ServerSession {
     pub fn restarted(&mut self, now: Moment) {
         use wire::AgentCapabilities as Bit;
         self.attach(now, self.transport);
+        if let Some(offering) = &mut self.offering {
+            offering.restarted();
+        }
         let Some(outgoing) = &mut self.outgoing else { return };
+        outgoing.connection.offering.iter_mut().for_each(OfferTracker::restarted);
+        outgoing.packages.offering.iter_mut().for_each(OfferTracker::restarted);
         // Without a status, only the session remembers what the agent has.
         if !self.capabilities.has(Bit::ReportsConnectionSettingsStatus) {
             outgoing.connection.reset();
@@ -352,7 +357,7 @@ impl ServerSession {
 
     /// Restores the offer attempts of the agent's previous session. Call it before the first message. They take effect
     /// once [`Self::offer_config`] sets the same configuration again: the attempt count then continues, and the offer
-    /// is due immediately unless it was given up.
+    /// is due immediately unless its attempts are used up.
     pub fn carry_in(&mut self, now: Moment, carried: CarriedOffer) {
         if let Some(attempts) = carried.config.filter(|attempts| attempts.is_recent(now)) {
             self.offering.get_or_insert_with(|| Box::new(OfferTracker::resume(now, attempts)));

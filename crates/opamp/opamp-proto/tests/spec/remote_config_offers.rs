@@ -200,6 +200,40 @@ fn agent_that_crashes_on_an_offer_gets_it_six_times_an_hour() {
 }
 
 #[test]
+fn rcfg_8_an_agent_that_stores_nothing_gets_its_configuration_after_every_restart() {
+    let restarts: [fn(&mut Server, u64); 2] = [
+        |server, second| *server = server.reconnect(second, &Report::full(0), offer("a: 1")),
+        |server, second| {
+            server.receive(&Report::full(0).config_status(b"old", Status::Applied));
+            server.session.restarted(Moment(second * 1000));
+        },
+    ];
+    let config = offer("a: 1");
+    for restart in restarts {
+        let mut server = Server::connected(Transport::WebSocket);
+        server.session.offer_config(Some(config.clone()));
+        assert_eq!(server.send(1), Some(true));
+        let applies_and_restarts = |server: &mut Server, second: u64| {
+            server.receive(&Report::bare(0).config_status(config.hash(), Status::Applied));
+            assert_eq!(server.send(second), Some(false));
+            restart(server, second);
+            server.send(second)
+        };
+        for second in 2..=6 {
+            assert_eq!(applies_and_restarts(&mut server, second), Some(true), "at {second}");
+        }
+        assert_eq!(applies_and_restarts(&mut server, 7), Some(false), "a crash loop is slowed down");
+        assert_eq!(server.session.poll_timeout(), Some(Moment(66_000)));
+        assert_eq!(server.send(66), Some(true));
+        for second in (200..2000).step_by(100) {
+            assert_eq!(applies_and_restarts(&mut server, second), Some(true), "at {second}");
+        }
+        restart(&mut server, 2000);
+        assert_eq!(server.send(2000), Some(false), "it did not acknowledge the last one");
+    }
+}
+
+#[test]
 fn new_session_offers_config_only_if_the_agent_lost_it() {
     let mut server = Server::connected(Transport::WebSocket);
     let config = offer("a: 1");
