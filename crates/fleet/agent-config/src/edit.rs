@@ -279,9 +279,16 @@ impl Revisions {
     /// State is stored under a component's ID. One that is removed without a successor is an effect by itself.
     fn abandoned(&self, section: &str) -> Vec<&str> {
         let (old, new) = (all_used(&self.old, section), all_used(&self.new, section));
+        // The file receiver names its checkpoints without the underscores of its type.
+        let is_same_reader =
+            |id: &str, other: &str| id.replace('_', "").starts_with("filelog") && is_respelling(id, other);
+        let keeps_place = |id: &str, other: &str| {
+            is_same_reader(id, other) && storage(&self.old, section, id) == storage(&self.new, section, other)
+        };
         let is_lost = |id: &&str| match storage(&self.old, section, id) {
             None => false,
             place if new.contains(id) => place != storage(&self.new, section, id),
+            _ if new.difference(&old).any(|other| keeps_place(id, other)) => false,
             _ => new
                 .difference(&old)
                 .any(|other| component_type(other) == component_type(id) || is_respelling(id, other)),

@@ -61,7 +61,8 @@ pub fn effects(current: &Outline, next: &Outline) -> Vec<Effect> {
         };
         let exporters = dropped(&before.exporters, &after.exporters);
         all.extend(exporters.map(|id| Effect::LostExporter { pipeline: name.clone(), id: id.clone() }));
-        let receivers = dropped(&before.receivers, &after.receivers);
+        let receivers = dropped(&before.receivers, &after.receivers)
+            .filter(|id| !has_moved(id, name, before, current, next));
         all.extend(receivers.map(|id| Effect::LostReceiver { pipeline: name.clone(), id: id.clone() }));
     }
     all.extend(current.layers.difference(&next.layers).cloned().map(Effect::LostLayer));
@@ -104,6 +105,17 @@ fn successor<'a>(
     // An overlay that only adds processors says nothing about the data of its pipeline.
     let is_known = !before.receivers.is_empty() && !before.exporters.is_empty();
     next.pipelines.iter().find(carries_on).map(|(_, after)| after).filter(|_| is_known)
+}
+
+/// Whether a receiver of the pipeline `name` has joined another one, which carries its signal to the same exporters.
+fn has_moved(id: &str, name: &str, before: &Pipeline, current: &Outline, next: &Outline) -> bool {
+    let takes_over = |(other, after): (&String, &Pipeline)| {
+        other.split('/').next() == name.split('/').next()
+            && after.receivers.contains_key(id)
+            && current.pipelines.get(other).is_none_or(|it| !it.receivers.contains_key(id))
+            && dropped(&before.exporters, &after.exporters).next().is_none()
+    };
+    !before.exporters.is_empty() && next.pipelines.iter().any(takes_over)
 }
 
 fn dropped<'a>(before: &'a Components, after: &'a Components) -> impl Iterator<Item = &'a String> {

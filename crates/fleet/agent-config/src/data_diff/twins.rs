@@ -13,6 +13,10 @@ use super::pairing::Pair;
 /// How far apart twins start and stop at most, in nanoseconds: a poll, and the wait for the rest of a multiline entry.
 const EDGE: u64 = 1_000_000_000;
 
+/// Two scrapes that begin within this many nanoseconds see the same series. Prometheus derives the moment of a scrape
+/// from its target and the clock, so twins that keep a target scrape it together.
+const SAME_SCRAPE: u64 = 250_000_000;
+
 /// How many characters of two lines show whether they begin alike.
 const BEGINNING: usize = 5;
 
@@ -87,6 +91,12 @@ fn observed(record: &Record) -> Option<u64> {
     record.fields.get("observed_time")?.parse().ok()
 }
 
+/// The instance that a point was scraped from, and when.
+fn scrape(point: &Record) -> Option<(&str, u64)> {
+    let instance = point.resource.get("service.instance.id").filter(|_| point.signal == "metrics")?;
+    Some((instance.as_str(), point.time.parse().ok()?))
+}
+
 /// Removes the drops that the timing of the twins explains.
 pub(super) fn remove_unread<'r>(pairs: &mut Vec<Pair<'r>>, inputs: &Inputs<'_>) {
     let is_twin = |record: &&Record| inputs.origin(record) == Origin::Twin;
@@ -96,6 +106,7 @@ pub(super) fn remove_unread<'r>(pairs: &mut Vec<Pair<'r>>, inputs: &Inputs<'_>) 
     };
     let mut counts = HashMap::<_, Count>::new();
     let mut times = Vec::new();
+    let mut new_scrapes = BTreeSet::new();
     for (old, new) in pairs.iter().map(Pair::sides) {
         if let Some(old) = old.filter(is_twin) {
             counts.entry(group(old)).or_default().before += 1;
@@ -103,6 +114,7 @@ pub(super) fn remove_unread<'r>(pairs: &mut Vec<Pair<'r>>, inputs: &Inputs<'_>) 
         }
         if let Some(new) = new.filter(is_twin) {
             counts.entry(group(new)).or_default().after += 1;
+            new_scrapes.extend(scrape(new));
         }
     }
     let start = times.iter().min().map_or(0, |first| first.saturating_add(EDGE));
@@ -125,8 +137,13 @@ pub(super) fn remove_unread<'r>(pairs: &mut Vec<Pair<'r>>, inputs: &Inputs<'_>) 
             return before >= 8 && after * 4 <= before;
         }
         if old.signal == "metrics" {
+            let is_same_scrape = scrape(old).is_some_and(|(instance, time)| {
+                let (first, last) = (time.saturating_sub(SAME_SCRAPE), time.saturating_add(SAME_SCRAPE));
+                new_scrapes.range((instance, first)..=(instance, last)).next().is_some()
+            });
             // Processes and connections come and go between two scrapes.
-            return after == 0 || (after + MIN_TWIN_RECORDS <= before && after * 5 < before * 4);
+            let exceeds_churn = after + MIN_TWIN_RECORDS <= before && after * 5 < before * 4;
+            return after == 0 || exceeds_churn || (is_same_scrape && after < before);
         }
         inside >= MIN_TWIN_RECORDS && is_inside(old)
     });

@@ -20,6 +20,7 @@ fn abandoned_state_and_removed_masking_are_effects() {
     for (from, to, ids) in [
         ("otlp_http", "otlp_http/vendor", &[exporter][..]),
         ("filelog/app", "file_log/web", &[receiver]),
+        ("filelog/app", "file_log/app", &[]),
         ("/state", "/other", &[receiver, exporter]),
         ("[attributes, batch]", "[batch]", &["lost masking/logs"]),
         ("file_storage", "file_storage/main", &[]),

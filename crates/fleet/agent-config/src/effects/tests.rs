@@ -49,6 +49,21 @@ fn renames_additions_and_new_settings_have_no_effect() {
 }
 
 #[test]
+fn a_receiver_that_moves_to_a_pipeline_with_the_same_exporters_is_not_lost() {
+    let lost = ["the pipeline logs stops receiving from zipkin"];
+    for (name, exporters, expected) in [
+        ("logs/z", "otlp/a, otlp/b", &lost[..0]),
+        ("logs/z", "otlp/a", &lost[..]),
+        ("traces", "otlp/a, otlp/b", &lost[..]),
+    ] {
+        let split =
+            format!("{name}: {{receivers: [zipkin], exporters: [{exporters}]}}, logs: {{receivers: [otlp]");
+        let next = BASE.replace("logs: {receivers: [otlp, zipkin]", &split);
+        assert_eq!(lines(&[BASE], &[&next]), expected, "{next}");
+    }
+}
+
+#[test]
 fn a_layer_that_replaces_a_list_loses_exporters_and_one_that_extends_it_does_not() {
     let layer = |list| format!("exporters: {{debug: }}\nservice::pipelines::logs::exporters: {list}");
     assert_eq!(

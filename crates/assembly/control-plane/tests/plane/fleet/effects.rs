@@ -374,6 +374,7 @@ async fn a_confirmed_rollout_covers_agents_that_were_offline_or_arrive_later() {
     fleet.until_running(2, |it| it == traces).await;
     fleet.until("/assignments/1", |it| it["progress"]["applied"] == 3).await;
     fleet.post("/assignments/1/revision", json!({ "revision": 3 })).await;
+    fleet.until(&format!("/agents/{}", uid(3)), |it| it["config"]["state"] == "offered").await;
     fleet.collectors.push(offline);
     fleet.collectors[3].agent.address = fleet.server.opamp;
     fleet.until_running(3, |it| it.contains("again")).await;

@@ -362,3 +362,26 @@ fn a_rule_for_card_numbers_may_not_take_the_numbers_of_orders() {
         assert_eq!(replacing(&log(1, "shipped", &[attribute("order.id", id)]), id, "****").len(), 1, "{id}");
     }
 }
+
+#[test]
+fn one_lost_series_is_a_finding_if_both_twins_scraped_together() {
+    let scrape = |millis: u64, codes: &[&str]| {
+        let point = |code: &&str| json!({ "timeUnixNano": millis * 1_000_000, "asInt": 1, "attributes": [attribute("code", code)] });
+        let metric =
+            json!({ "name": "requests", "gauge": { "dataPoints": Vec::from_iter(codes.iter().map(point)) } });
+        let target = json!({ "attributes": [attribute("service.instance.id", "web:9100")] });
+        json!({ "resourceMetrics": [{ "resource": target, "scopeMetrics": [{ "metrics": [metric] }] }] })
+            .to_string()
+    };
+    let before = scrape(10_000, &["200", "404", "500"]);
+    for (millis, codes, count) in [
+        (10_003, &["200", "404"][..], 1),
+        (9_997, &["xx"], 1),
+        (10_003, &["200", "404", "500"], 0),
+        (14_000, &["200", "404"], 0),
+    ] {
+        let findings = open(&twins(&before, &scrape(millis, codes), &[]));
+        assert_eq!(findings.len(), count, "{codes:?} at {millis}: {findings:?}");
+        assert!(findings.iter().all(|it| it.starts_with("drops") && it.contains("requests")), "{findings:?}");
+    }
+}
