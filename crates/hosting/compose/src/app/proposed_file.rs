@@ -49,6 +49,8 @@ impl Settings {
             let mut lines = Lines::default();
             lines.keys.push(format!("command: {}", quote(&json!(worker.command.0))));
             lines.keys.push("init: true".to_owned());
+            // Procfiles are written for Heroku, which gives a running task this long.
+            lines.keys.push("stop_grace_period: 30s".to_owned());
             // The image's check is for the web process.
             lines.keys.extend(proposed.has_health_check.then(|| "healthcheck: {disable: true}".to_owned()));
             lines.extension.push("project_variables: true".to_owned());

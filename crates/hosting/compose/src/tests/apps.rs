@@ -204,6 +204,7 @@ fn a_repositorys_text_stays_text_and_only_public_variables_reach_the_build() {
     let worker = &services["true"];
     let container = &worker.spec.container;
     assert_eq!(container.command.as_deref().unwrap(), texts);
+    assert_eq!(container.stop.grace_ms, 30_000);
     assert_eq!([container.env["FIRST"].as_str(), container.env["SECOND"].as_str()], texts);
     let arguments = &worker.build.as_ref().unwrap().recipe.args;
     assert_eq!((arguments.len(), arguments["VITE_URL"].expose()), (1, "https://shop.test"));

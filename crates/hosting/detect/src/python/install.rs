@@ -44,6 +44,9 @@ pub(super) fn write(
     }
 
     dockerfile.stage(&image, "app").apt_install(&run_packages);
+    // Celery takes a user without an account for root, and then refuses to start if it accepts pickles.
+    let account = "echo app:x:1000:1000::/tmp:/bin/sh >> /etc/passwd && echo app:x:1000: >> /etc/group";
+    dockerfile.run(&Command::new(["sh", "-c", account]));
     dockerfile.copy_from("packages", VENV, VENV).prepend_path(&format!("{VENV}/bin"));
     dockerfile.env("PYTHONUNBUFFERED", "1").env("HOME", "/tmp").env("USER", "app");
     dockerfile.comment("Trust the proxy's X-Forwarded-Proto.").env("FORWARDED_ALLOW_IPS", "*").workdir(APP);

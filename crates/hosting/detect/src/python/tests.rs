@@ -264,6 +264,12 @@ fn keeps_sqlite_and_uploads() {
 }
 
 #[test]
+fn images_user_has_an_account_and_a_group() {
+    let proposal = propose(&[NEEDS_FLASK, FLASK]);
+    assert_has(&proposal, "app:x:1000:1000::/tmp:/bin/sh >> /etc/passwd && echo app:x:1000: >> /etc/group");
+}
+
+#[test]
 fn builds_the_assets_of_a_package_json() {
     let package =
         ("package.json", r#"{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "7"}}"#);
