@@ -33,7 +33,7 @@ use crate::streams::{self, Target};
 use crate::upgrade::Upgrader;
 
 /// Clock skew above this many seconds is logged (R9).
-const MAX_SKEW_S: i64 = 5;
+const MAX_SKEW_S: i64 = 30;
 
 /// Dependencies of the link task.
 pub(crate) struct LinkDeps {

@@ -19,8 +19,9 @@ use crate::Presence;
 
 /// Maximum number of a host's failed or pending items that are listed individually.
 const MAX_LISTED_ITEMS: usize = 100;
-/// Clock skew above which a problem is reported (R9).
-const MAX_SKEW_MS: i64 = 5_000;
+/// Clock skew above which a problem is reported (R9). It includes the delay of the hello, which is seconds on a host
+/// that is booting.
+const MAX_SKEW_MS: i64 = 30_000;
 
 /// What the server knows about a host.
 #[derive(Debug, Clone)]
@@ -354,8 +355,7 @@ impl HostFacts<'_> {
     }
 
     fn clock_skew(&self) -> Option<Fault> {
-        let skew = self.skew_ms.filter(|skew| skew.abs() > MAX_SKEW_MS)?;
-        let offset = format!("{} s {}", skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
+        let offset = describe_skew(self.skew_ms?)?;
         let summary = format!("connected with its clock {offset}; correct the clock and restart its agent");
         Some(
             Fault::new("clock_skew", &summary, self.show_command())
@@ -417,5 +417,23 @@ impl HostFacts<'_> {
             }
         }
         lines
+    }
+}
+
+/// `None` if it is no problem.
+fn describe_skew(skew_ms: i64) -> Option<String> {
+    let direction = if skew_ms > 0 { "ahead" } else { "behind" };
+    (skew_ms.abs() > MAX_SKEW_MS).then(|| format!("{} s {direction}", skew_ms.abs() / 1000))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::describe_skew;
+
+    #[test]
+    fn delayed_hello_is_no_wrong_clock() {
+        assert_eq!(describe_skew(-5_150), None);
+        assert_eq!(describe_skew(-31_000).as_deref(), Some("31 s behind"));
+        assert_eq!(describe_skew(3_600_000).as_deref(), Some("3600 s ahead"));
     }
 }
