@@ -66,6 +66,8 @@ def test_a_push_to_gitea_builds_and_serves_a_broken_one_changes_nothing_and_anot
     code, out, _ = plane.tool("sources", "sync", "fleet")
     check(code == 1 and "host key" in out, out)
     plane.must(*fleet, gitea.known_hosts)
+    # The host keys are kept, like the deploy key.
+    plane.must(*fleet[:-1])
     for revision in (1, 2):
         if revision > 1:
             gitea.push({"fleet/edge.yaml": PIPELINE.replace("logs:", "traces: {receivers: [nop], exporters: [nop]}, logs:")})

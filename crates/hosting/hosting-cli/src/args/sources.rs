@@ -207,7 +207,7 @@ pub(crate) struct SourcesSet {
     /// Private deploy key for SSH, without a passphrase [default: keep the current one]
     #[arg(long, value_name = "FILE")]
     pub(crate) ssh_key: Option<PathBuf>,
-    /// Host keys of the SSH server, as ssh-keyscan prints them; required for SSH
+    /// Host keys of the SSH server, as ssh-keyscan prints them; required for SSH [default: keep the current ones]
     #[arg(long, value_name = "FILE")]
     pub(crate) known_hosts: Option<PathBuf>,
     /// Replace the secret of the push hook

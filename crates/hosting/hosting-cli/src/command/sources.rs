@@ -155,10 +155,10 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
     settings.files = args.files;
     settings.profiles = args.profile;
     settings.username = args.git_user;
-    let kept_ca =
-        old.as_ref().filter(|old| old.settings.url == settings.url).and_then(|old| old.settings.ca.clone());
+    let kept = old.as_ref().map(|old| &old.settings).filter(|old| old.url == settings.url);
+    let kept_ca = kept.and_then(|old| old.ca.clone());
     settings.ca = read(args.git_ca)?.or(kept_ca).filter(|ca| !ca.trim().is_empty());
-    settings.known_hosts = read(args.known_hosts)?;
+    settings.known_hosts = read(args.known_hosts)?.or_else(|| kept.and_then(|old| old.known_hosts.clone()));
 
     if args.configs {
         "configs".clone_into(&mut settings.kind);
