@@ -23,7 +23,7 @@ mod valkey;
 mod version;
 
 pub use app::{AppDatabase, ConnectionPart};
-pub use detect::{embeds_database, holds_database, is_auxiliary, is_client, is_database};
+pub use detect::{embeds_database, holds_database, is_auxiliary, is_backing_service, is_client, is_database};
 pub use further_mount::FurtherMount;
 use host_proto::task::masking::DumpFormat;
 pub use libc::{LibcChange, is_libc_unknown, may_change_libc};

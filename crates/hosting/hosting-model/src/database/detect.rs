@@ -26,6 +26,24 @@ const OTHER_IMAGES: &[&str] = &[
     "scylla",
     "surrealdb",
 ];
+/// The images of message brokers and caches that are no databases.
+const BROKER_IMAGES: &[&str] = &[
+    "activemq",
+    "activemq-artemis",
+    "activemq-classic",
+    "beanstalkd",
+    "cp-kafka",
+    "eclipse-mosquitto",
+    "emqx",
+    "kafka",
+    "lavinmq",
+    "memcached",
+    "nats",
+    "pulsar",
+    "rabbitmq",
+    "redpanda",
+    "zookeeper",
+];
 const OTHER_DATA_ROOTS: &[&str] = &["/var/lib/cassandra", "/var/opt/mssql"];
 const APPS_WITH_DATABASE: &[&str] =
     &["filebrowser", "meilisearch", "portainer-ce", "portainer-ee", "prometheus", "solr", "typesense"];
@@ -80,6 +98,12 @@ pub fn embeds_database(container: &ContainerSpec) -> bool {
 /// Whether a container runs a database server of any kind.
 pub fn is_database(container: &ContainerSpec) -> bool {
     Database::of(container).is_some() || holds_database(&container.image.to_string(), "/")
+}
+
+/// Whether a service is a database server or a broker, to which other services hold connections.
+pub fn is_backing_service(spec: &ServiceSpec) -> bool {
+    let is_broker = BROKER_IMAGES.contains(&last_segment(spec.container.image.repository()));
+    is_broker || (is_database(&spec.container) && !is_client(spec))
 }
 
 /// Whether an image or a directory is for something other than a database's files.

@@ -12,7 +12,8 @@ use super::projects::deployment_response;
 use crate::context::Context;
 use crate::context::plans::{DryRun, preview, retry_on_conflict};
 
-/// Replaces the replicas of every service that is neither stopped nor completed. Requires the operator role.
+/// Replaces the replicas of every service that is neither stopped nor completed. Running databases and brokers are left
+/// alone, unless the project runs nothing else. Requires the operator role.
 #[utoipa::path(post, path = "/projects/{project}/restart", operation_id = "restart_project", tag = "services",
     params(("project" = String, Path, description = "The project's name.")),
     responses((status = CREATED, description = "The deployment has started.",

@@ -197,6 +197,34 @@ async fn a_project_restarts_stops_and_starts_in_one_deployment_each() {
 }
 
 #[tokio::test]
+async fn a_project_restart_leaves_databases_and_brokers_running_unless_nothing_else_runs() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    let backing = "cache: {image: 'valkey/valkey:9'}, queue: {image: 'rabbitmq:4'}";
+    let restarted = async || {
+        let (status, body) = api.call("POST", "/projects/shop/restart", None).await;
+        assert_eq!(status, StatusCode::CREATED, "{body}");
+        let outcome = api.outcome(&body["id"]).await;
+        assert_eq!(outcome.state, "done", "{outcome:?}");
+        outcome.services.into_iter().map(|service| service.name).collect::<Vec<_>>()
+    };
+    deploy_ok(&api, &format!("services: {{{backing}}}")).await;
+    assert_eq!(restarted().await, ["cache", "queue"]);
+
+    deploy_ok(&api, &format!("services: {{{backing}, web: {{image: 'web:1'}}}}")).await;
+    let plan = api.call("POST", "/projects/shop/restart/plan", None).await.1.to_string();
+    assert!(
+        plan.contains("muster restart shop/cache") && plan.contains("muster restart shop/queue"),
+        "{plan}"
+    );
+    assert_eq!(restarted().await, ["web"]);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn replicas_that_already_shared_a_volume_start_again_after_a_stop() {
     simulate();
     let dir = tempfile::tempdir().unwrap();

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use host_proto::id::ServiceId;
+use hosting_model::database::is_backing_service;
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::image_update::TrackedImage;
 use hosting_model::service::{ANY_HOST, MAX_REPLICAS, Scale, ServiceSpec};
@@ -13,9 +14,10 @@ use super::ids::IdGenerator;
 use super::overrides::Decision;
 use super::plan::{Draft, Target};
 use super::releases::{
-    Diff, ReleaseHistory, active_replicas, current_release, force_new_containers, is_being_deployed,
-    is_deployed, is_stopped, replaces_running,
+    Diff, ReleaseHistory, active_replicas, current_release, force_new_containers, has_failed,
+    is_being_deployed, is_deployed, is_stopped, replaces_running,
 };
+use super::warning::PlanWarning;
 use super::{Change, DeployError, DeploymentPlan, PlanRefusal, ServicePlan};
 
 /// A service that has a current release.
@@ -95,7 +97,7 @@ pub enum ProjectAction {
 }
 
 impl ProjectAction {
-    /// The services that it changes, each with its current release.
+    /// The services that it applies to, each with its current release.
     pub(crate) fn services(self, snapshot: &ProjectSnapshot) -> Vec<(&Service, &Release)> {
         let mut services = Vec::new();
         for service in &snapshot.services {
@@ -121,7 +123,17 @@ impl ProjectAction {
     ) -> Result<Draft, StoreError> {
         let no_history = ReleaseHistory::default();
         let mut planned = Vec::new();
-        for (service, current) in self.services(&snapshot) {
+        let mut warnings = Vec::new();
+        let services = self.services(&snapshot);
+        let restarts_app =
+            self == Self::Restart && services.iter().any(|(_, current)| !is_backing_service(&current.spec));
+        for (service, current) in services {
+            // The app would fail requests and lose tasks meanwhile.
+            if restarts_app && is_backing_service(&current.spec) && !has_failed(&snapshot, service) {
+                let (project, service) = (snapshot.project.name.clone(), service.name.clone());
+                warnings.push(PlanWarning::NotRestarted { project, service });
+                continue;
+            }
             planned.push(match self {
                 Self::Restart => restarted(&snapshot, service, current, ids)?,
                 Self::Stop => rescaled(&snapshot, service, current, Scale::Replicas { count: 0 }, ids)?,
@@ -132,7 +144,7 @@ impl ProjectAction {
             });
         }
         let decision = (self != Self::Restart).then_some(Decision::Scale);
-        let plan = DeploymentPlan { decision, ..DeploymentPlan::new(&snapshot, planned) };
+        let plan = DeploymentPlan { decision, warnings, ..DeploymentPlan::new(&snapshot, planned) };
         Ok(Draft::action(plan, snapshot))
     }
 }

@@ -93,6 +93,10 @@ pub enum PlanWarning {
     CredentialNotGranted { project: String, service: String, registry: String, host: String },
 
     // Data
+    #[error(
+        "{service} keeps running, because it is a database or a broker; to restart it: muster restart {project}/{service}"
+    )]
+    NotRestarted { project: String, service: String },
     #[error("{0}")]
     Storage(StorageWarning),
     #[error("{0}")]
