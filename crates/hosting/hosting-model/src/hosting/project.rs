@@ -58,6 +58,23 @@ pub struct Release {
     pub created_at: RunningTime,
 }
 
+impl Release {
+    /// Gives it a container hash of its own, which records that it only restarts the release before it.
+    pub fn mark_as_restart(&mut self) {
+        self.container_hash = self.restart_hash();
+    }
+
+    /// A copy that inherits the hash is not a restart.
+    pub fn is_restart(&self) -> bool {
+        self.container_hash == self.restart_hash()
+    }
+
+    fn restart_hash(&self) -> String {
+        let content = self.container_hash.split('-').next().unwrap_or_default();
+        format!("{content}-restart-{}", self.id)
+    }
+}
+
 /// Serializes a release's files as a list, because the keys of a JSON object must be strings.
 mod pairs {
     use serde::{Deserialize, Deserializer, Serializer};

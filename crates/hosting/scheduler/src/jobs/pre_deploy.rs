@@ -161,10 +161,10 @@ pub(crate) fn is_required(
         return false;
     }
     let Some(current) = current else { return true };
-    if current.container_hash != release.container_hash {
+    if current.container_hash != release.container_hash && !release.is_restart() {
         return true;
     }
-    // A release that only scales or reroutes the running one runs only new or changed jobs.
+    // A release that only restarts, scales or reroutes the running one runs only new or changed jobs.
     let Some(previous) = current.spec.jobs.get(name) else { return true };
     !previous.pre_deploy || previous.command != job.command
 }

@@ -237,3 +237,22 @@ fn a_failed_pre_deploy_job_rolls_back_and_a_rollback_runs_none() {
     jobs.deployed.extend(jobs.runs.pop().unwrap().details.release_id);
     assert_eq!((jobs.held().len(), jobs.runs.len()), (0, 0));
 }
+
+#[test]
+fn a_restart_runs_no_pre_deploy_job() {
+    for is_restart in [false, true] {
+        let mut jobs = Jobs::new();
+        jobs.add_to_deployment("api", true, None, true);
+        let snapshot = &mut jobs.fleet.snapshot;
+        let item = snapshot.deployment.as_ref().unwrap().items[0].clone();
+        let new = snapshot.releases.get_mut(&item.to.unwrap()).unwrap();
+        new.container_hash = "other".to_owned();
+        if is_restart {
+            new.mark_as_restart();
+        }
+        let declared = new.spec.jobs.clone();
+        snapshot.releases.get_mut(&item.from.unwrap()).unwrap().spec.jobs = declared;
+        jobs.settle(1);
+        assert_eq!(jobs.runs.is_empty(), is_restart);
+    }
+}

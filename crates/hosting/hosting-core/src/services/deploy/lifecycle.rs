@@ -160,7 +160,8 @@ fn restarted(
     current: &Release,
     ids: &mut IdGenerator,
 ) -> Result<ServicePlan, StoreError> {
-    let release = replacement(snapshot, current, ids)?;
+    let mut release = replacement(snapshot, current, ids)?;
+    release.mark_as_restart();
     let diff = Diff { change: Change::Changed, lines: vec!["restart".to_owned()] };
     Ok(ServicePlan::new(snapshot, service, Target::New(release), diff))
 }
