@@ -26,6 +26,19 @@ pub struct PastReplica {
 }
 
 impl Store {
+    /// Returns the names of the services that have past replicas, in order.
+    pub async fn past_services(&self, project: ProjectId) -> Result<Vec<String>, StoreError> {
+        self.read(move |reader| {
+            let sql = "SELECT DISTINCT service FROM past_replica WHERE project_id = ?1 ORDER BY service";
+            let row = |row: &Row<'_>| {
+                let name: String = row.get(0)?;
+                Ok(name)
+            };
+            json::rows(&mut reader.conn.prepare_cached(sql)?, [project.as_str()], row)
+        })
+        .await
+    }
+
     /// Returns the past replicas of a service, newest first. The service may have been removed.
     pub async fn past_replicas(
         &self,

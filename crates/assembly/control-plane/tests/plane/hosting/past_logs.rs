@@ -51,6 +51,13 @@ async fn logs_of_removed_containers_are_found_only_through_their_own_project() {
 
     deploy_ok(&api, &service("renamed", 1)).await;
     assert_eq!(releases(&api, "").await, [1, 2], "after the service was removed");
+    let token = crate::fleet::first_admin(&server).await.token().to_owned();
+    for (query, has_removed) in [("", false), ("?since=1970-01-01T00:00:00Z", true)] {
+        let url = format!("{}/api/v1/projects/shop/logs{query}", server.url());
+        let response = reqwest::Client::new().get(url).bearer_auth(&token).send().await.unwrap();
+        let lines = response.text().await.unwrap();
+        assert_eq!(lines.contains(r#""replica":"web-"#), has_removed, "{query}: {lines}");
+    }
     super::trash::remove_shop(&api, "?volumes=true").await;
     deploy_ok(&api, &service("web", 3)).await;
     assert_eq!(releases(&api, "").await, [1]);

@@ -40,7 +40,10 @@ pub(super) async fn print_tail(
     count: u32,
     printer: &mut Printer,
 ) -> Result<(), Failure> {
+    let has_period = target.query.since.is_some() || target.query.until.is_some();
     let mut logs = match count {
+        // Only the server knows which services the project had in a period.
+        1.. if has_period && target.service.is_none() => stream_tail(client, target, count).await?,
         0..=MAX_QUERY_LINES => query_tail(client, target).await?,
         _ => stream_tail(client, target, count).await?,
     };

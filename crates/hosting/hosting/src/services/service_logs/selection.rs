@@ -40,6 +40,7 @@ impl Selection {
 }
 
 /// Selects the containers of a service. Without one, it takes the services of the requested deployment, or all.
+/// A period also has those that were renamed or removed.
 pub(super) async fn select(
     context: &Context,
     caller: &Caller,
@@ -52,7 +53,15 @@ pub(super) async fn select(
     let services: Vec<String> = match (service, &filter.deployment) {
         (Some(name), _) => vec![name.to_owned()],
         (None, Some(deployment)) => deployment.items.iter().map(|item| item.service_name.clone()).collect(),
-        (None, None) => snapshot.services.iter().map(|service| service.name.clone()).collect(),
+        (None, None) => {
+            let mut names: Vec<String> =
+                snapshot.services.iter().map(|service| service.name.clone()).collect();
+            if parameters.get("since").is_some() || parameters.get("until").is_some() {
+                let past = context.store.past_services(snapshot.project.id.clone()).await?;
+                names.extend(past.into_iter().filter(|name| snapshot.service(name).is_none()));
+            }
+            names
+        }
     };
     let mut replicas = Vec::new();
     let mut absent = Vec::new();
