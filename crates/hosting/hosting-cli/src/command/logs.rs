@@ -51,9 +51,7 @@ pub fn logs(args: &LogsArgs, global: &Global) -> Result<(), Failure> {
             output::warning(&format!("--follow starts with at most {MAX_QUERY_LINES} lines of each replica"));
         }
         match line_count(args) {
-            count if args.follow => {
-                follow::follow(&client, target, count.unwrap_or(MAX_QUERY_LINES), &mut printer).await
-            }
+            count if args.follow => follow::follow(&client, target, count, &mut printer).await,
             Some(count) => past::print_tail(&client, &target, count, &mut printer).await,
             None => past::print_all(&client, &target, &mut printer).await,
         }

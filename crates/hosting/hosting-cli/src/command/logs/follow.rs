@@ -41,16 +41,16 @@ enum Event {
     Ended(String),
 }
 
-/// Prints lines until the command is interrupted.
+/// Prints lines until the command is interrupted. Without a `tail`, it begins with all past lines of the query.
 pub(super) async fn follow(
     client: &Client,
     target: LogTarget<'_>,
-    tail: u32,
+    tail: Option<u32>,
     printer: &mut Printer,
 ) -> Result<(), Failure> {
     let started_at = parse_time("since", "0s", SystemTime::now())?;
     // With `--tail 0`, show only lines logged from here on.
-    let since = if tail == 0 { Some(started_at.clone()) } else { target.query.since.clone() };
+    let since = if tail == Some(0) { Some(started_at.clone()) } else { target.query.since.clone() };
     let initial_query = LogQuery { since: since.clone(), ..target.query.clone() };
     let replay_query = LogQuery {
         limit: Some(MAX_REPLAYED_LINES),
@@ -67,6 +67,11 @@ pub(super) async fn follow(
     let changed = Arc::new(Notify::new());
     let listener = AbortOnDrop(tokio::spawn(listen(client.clone(), changed.clone())));
     let mut printed = Deduplicator::default();
+    // The streams are open already, so no line falls between the past ones and theirs.
+    let past = match tail {
+        Some(_) => PastLines::default(),
+        None => print_past(client, &target, printer).await?,
+    };
     let mut refresh_at = None;
     loop {
         let refresh = async {
@@ -77,7 +82,7 @@ pub(super) async fn follow(
         };
         tokio::select! {
             Some(event) = events.recv() => match event {
-                Event::Line(line, number) => if printed.is_new(&line, number) { printer.line(&line)? },
+                Event::Line(line, number) => if !past.covers(&line) && printed.is_new(&line, number) { printer.line(&line)? },
                 Event::Note(text) => printed.note(&text),
                 Event::Ended(service) => {
                     streams.open.remove(&service);
@@ -97,6 +102,38 @@ pub(super) async fn follow(
                 }
             }
         }
+    }
+}
+
+async fn print_past(
+    client: &Client,
+    target: &LogTarget<'_>,
+    printer: &mut Printer,
+) -> Result<PastLines, Failure> {
+    let mut logs = client.read_logs(target.project, target.service, None, &target.query).await?;
+    let mut past = PastLines::default();
+    while let Some(lines) = logs.next_batch().await {
+        for line in lines {
+            printer.line(&line)?;
+            past.add(line);
+        }
+    }
+    logs.into_end().missing.iter().for_each(|text| output::warning(&sanitize(text)));
+    Ok(past)
+}
+
+/// The time of the last past line that was printed, by host, replica and release.
+#[derive(Default)]
+struct PastLines(BTreeMap<(String, String, Option<u32>), String>);
+
+impl PastLines {
+    fn add(&mut self, line: LogLine) {
+        self.0.insert((line.host, line.replica, line.release), line.at);
+    }
+
+    fn covers(&self, line: &LogLine) -> bool {
+        let last = self.0.get(&(line.host.clone(), line.replica.clone(), line.release));
+        last.is_some_and(|last| line.at <= *last)
     }
 }
 
@@ -268,6 +305,16 @@ mod tests {
                 && !printed.is_new(&line("1", "a"), 1)
                 && !printed.is_new(&line("2", "a"), 0)
         );
+    }
+
+    #[test]
+    fn past_lines_cover_only_their_own_container_up_to_their_time() {
+        let mut past = PastLines::default();
+        past.add(line("1", "a"));
+        past.add(line("2", "b"));
+        assert!(past.covers(&line("1", "a")) && past.covers(&line("2", "b")));
+        assert!(!past.covers(&line("3", "c")));
+        assert!(!past.covers(&LogLine { release: Some(2), ..line("1", "a") }));
     }
 
     #[test]
