@@ -24,8 +24,7 @@ const PAGE_SIZE: u32 = 500;
 pub fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
     let AuditArgs { actor, action, object, since, until, limit, export, output, connection } = args;
     let now = SystemTime::now();
-    let since = since.map(|text| parse_time("since", &text, now)).transpose()?;
-    let until = until.map(|text| parse_time("until", &text, now)).transpose()?;
+    let (since, until) = parse_period(since.as_deref(), until.as_deref(), now)?;
     let filter = AuditFilter { actor, action, object, since, until };
     let client = client(&connection, global)?;
     runtime()?.block_on(async {
@@ -48,7 +47,36 @@ pub fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
     })
 }
 
-/// Converts a duration before now, or any time of [`time_flag`], to an RFC 3339 timestamp.
+/// Reads `--since` and `--until` as RFC 3339 timestamps.
+pub fn parse_period(
+    since: Option<&str>,
+    until: Option<&str>,
+    now: SystemTime,
+) -> Result<(Option<String>, Option<String>), Failure> {
+    let since = since.map(|text| parse_time("since", text, now)).transpose()?;
+    let until = until.map(|text| parse_time("until", text, now)).transpose()?;
+    let instant = |text: Option<&str>| text?.parse::<Timestamp>().ok();
+    if let (Some(start), Some(end)) = (instant(since.as_deref()), instant(until.as_deref()))
+        && end < start
+    {
+        return Err(Failure::usage(format!("the period ends ({end}) before it begins ({start})"))
+            .hint("Give --since the earlier time."));
+    }
+    Ok((since, until))
+}
+
+/// The midnight at which a period begins or ends, so that it includes the day.
+fn day_boundary(flag: &str, text: &str) -> Option<String> {
+    if flag == "since" && matches!(text, "today" | "yesterday") {
+        return Some(format!("{text} 00:00"));
+    }
+    // The date parser would ignore a time.
+    let date = text.parse::<jiff::civil::Date>().ok().filter(|date| date.to_string() == text)?;
+    let day = if flag == "since" { date } else { date.tomorrow().ok()? };
+    Some(format!("{day} 00:00"))
+}
+
+/// Converts a duration before now, a date, or any time of [`time_flag`], to an RFC 3339 timestamp.
 pub fn parse_time(flag: &str, text: &str, now: SystemTime) -> Result<String, Failure> {
     if let Some(ago) = model::duration::parse_duration(text) {
         let then = now.checked_sub(ago).and_then(|then| Timestamp::try_from(then).ok());
@@ -58,12 +86,12 @@ pub fn parse_time(flag: &str, text: &str, now: SystemTime) -> Result<String, Fai
     if let Ok(at) = text.parse::<Timestamp>() {
         return Ok(at.to_string());
     }
-    let start_of_day =
-        (flag == "since" && matches!(text, "today" | "yesterday")).then(|| format!("{text} 00:00"));
-    match time_flag::resolve(start_of_day.as_deref().unwrap_or(text), now) {
+    match time_flag::resolve(day_boundary(flag, text).as_deref().unwrap_or(text), now) {
         Some(resolved) => Ok(resolved.utc),
-        None => Err(Failure::usage(format!("--{flag}: invalid time {text:?}"))
-            .hint(format!("Use a duration (30m, 2h, 7d) or a time such as {}.", time_flag::EXAMPLES))),
+        None => Err(Failure::usage(format!("--{flag}: invalid time {text:?}")).hint(format!(
+            "Use a duration (30m, 2h, 7d), a date or a time such as {}.",
+            time_flag::EXAMPLES
+        ))),
     }
 }
 
@@ -190,6 +218,17 @@ mod tests {
         let after = serde_json::json!({"name": "ann", "role": "admin", "rules": [{"path": "/"}]});
         let expected = "role: viewer -> admin; rules.1.path: none -> /; scope.projects: a, b -> none";
         assert_eq!(changes(Some(&before), Some(&after)), expected);
+    }
+
+    #[test]
+    fn a_period_includes_its_dates_and_cannot_end_before_it_begins() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(10 * 86_400);
+        let read = |since, until| parse_period(Some(since), Some(until), now).map_err(|it| it.to_string());
+        assert_eq!(day_boundary("since", "2027-01-31").as_deref(), Some("2027-01-31 00:00"));
+        assert_eq!(day_boundary("until", "2027-01-31").as_deref(), Some("2027-02-01 00:00"));
+        assert_eq!(day_boundary("since", "2027-01-31 14:05"), None);
+        assert!(read("5m", "1m").is_ok() && read("1m", "1m").is_ok());
+        assert!(read("1m", "5m").unwrap_err().contains("before it begins"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use bytesize::ByteSize;
 use cli_base::args::{Format, Global};
-use cli_base::command::audit::parse_time;
+use cli_base::command::audit::parse_period;
 use cli_base::failure::Failure;
 use cli_base::output::{self, sanitize};
 use cli_base::runtime::runtime;
@@ -26,8 +26,7 @@ pub fn usage(args: UsageArgs, global: &Global) -> Result<(), Failure> {
     let UsageArgs { selector, since, until, by, signal, source, loss, agent, limit, output, connection } =
         args;
     let now = SystemTime::now();
-    let since = since.map(|text| parse_time("since", &text, now)).transpose()?;
-    let until = until.map(|text| parse_time("until", &text, now)).transpose()?;
+    let (since, until) = parse_period(since.as_deref(), until.as_deref(), now)?;
     let is_filtered = [&selector, &until, &signal, &source].iter().any(|flag| flag.is_some());
     let names_hosts = source.is_some();
     let (client, runtime) = (client(&connection, global)?, runtime()?);

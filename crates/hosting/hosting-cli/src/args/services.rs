@@ -179,10 +179,10 @@ pub struct LogsArgs {
     /// Number of most recent lines to show per service [default: 100, or all with --since]
     #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(0..=1_000_000))]
     pub(crate) tail: Option<u32>,
-    /// Show logs since a relative time (10m, 2h, 7d), local time ('yesterday 14:00') or timestamp (2026-11-30T03:04:05Z)
+    /// Show logs since a relative time (10m, 2h, 7d), date, local time ('yesterday 14:00') or timestamp (2026-11-30T03:04:05Z)
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
-    /// Show logs up to this time, in the formats of --since
+    /// Show logs up to this time or through this date, in the formats of --since
     #[arg(long, value_name = "TIME", conflicts_with = "follow")]
     pub(crate) until: Option<String>,
     /// Filter by replica number

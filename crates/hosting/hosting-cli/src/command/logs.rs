@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use api_base::ClientError;
 use cli_base::args::Global;
-use cli_base::command::audit::parse_time;
+use cli_base::command::audit::parse_period;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -68,7 +68,7 @@ fn parse_target<'a>(
     Target { project, service }: Target<'a>,
 ) -> Result<LogTarget<'a>, Failure> {
     let now = std::time::SystemTime::now();
-    let since = args.since.as_deref().map(|text| parse_time("since", text, now)).transpose()?;
+    let (since, until) = parse_period(args.since.as_deref(), args.until.as_deref(), now)?;
     let limit = Some(line_count(args).unwrap_or(MAX_QUERY_LINES).clamp(1, MAX_QUERY_LINES));
     Ok(LogTarget {
         project,
@@ -77,7 +77,7 @@ fn parse_target<'a>(
             replica: args.replica,
             limit,
             since,
-            until: args.until.as_deref().map(|text| parse_time("until", text, now)).transpose()?,
+            until,
             contains: args.contains.clone(),
             release: args.release,
             deployment: args.deployment.map(|it| it.to_string()),
