@@ -79,7 +79,12 @@ pub(super) async fn show(args: &TaskShow, global: &Global) -> Result<(), Failure
 }
 
 pub(super) async fn logs(args: &TaskLogs, global: &Global) -> Result<(), Failure> {
-    let task = read_log(&client(&args.connection, global)?, &args.id, args.follow, output::line).await?;
+    let client = client(&args.connection, global)?;
+    if args.follow {
+        // A server that never answered is an error, not an outage to wait for.
+        client.task(&args.id).await?;
+    }
+    let task = read_log(&client, &args.id, args.follow, output::line).await?;
     if args.follow { require_success(&task) } else { Ok(()) }
 }
 
@@ -103,7 +108,7 @@ pub(super) async fn follow_with_prefix(client: &Client, id: &str, prefix: &str) 
 }
 
 /// Prints a task's log line by line, without terminal control characters. When following, retries during a server
-/// outage once some of the log has been read.
+/// outage, because the task goes on.
 pub(super) async fn read_log(
     client: &Client,
     id: &str,
@@ -114,7 +119,7 @@ pub(super) async fn read_log(
     let started = Instant::now();
     loop {
         let log = match client.task_log(id, offset).await {
-            Err(error) if error.is_outage() && follow && offset > 0 => {
+            Err(error) if error.is_outage() && follow => {
                 if !std::mem::replace(&mut unreachable, true) {
                     output::warning(&format!("{error}; retrying"));
                 }
