@@ -130,7 +130,7 @@ impl Example {
                 continue;
             }
             if let Some(path) = upload_directory(setting, workdir) {
-                app.add_volume(&path, Reason::Setting { name: name.clone(), file: self.file.clone() });
+                app.add_uploads(&path, Reason::Setting { name: name.clone(), file: self.file.clone() });
                 app.add_variable(name, Value::Fixed(value.clone()), reason.clone());
             } else if let Some(value) = self.production_value(setting, uses.get(name).copied()) {
                 app.add_variable(name, value, reason.clone());

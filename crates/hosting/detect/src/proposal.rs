@@ -87,6 +87,9 @@ pub struct Volume {
     /// A directory in the container. The image's user owns it.
     pub path: String,
     pub reason: Reason,
+    /// Whether it holds nothing but uploads, which several containers can write at once.
+    #[serde(default)]
+    pub only_uploads: bool,
 }
 
 /// A default for a variable. The project's own value wins.
@@ -157,6 +160,30 @@ impl fmt::Display for Reason {
     }
 }
 
+impl Process {
+    /// Whether it starts tasks by the clock, so that a second one would start each twice.
+    pub fn is_scheduler(&self, name: &str) -> bool {
+        const WORDS: &[&str] = &[
+            "apscheduler",
+            "beat",
+            "celerybeat",
+            "clock",
+            "cron",
+            "crond",
+            "huey",
+            "qcluster",
+            "rqscheduler",
+            "runapscheduler",
+            "schedule",
+            "scheduler",
+            "supercronic",
+        ];
+        let line = format!("{name} {}", self.command.0.join(" "));
+        let embeds_beat = line.contains("celery") && line.split(' ').any(|word| word == "-B");
+        embeds_beat || line.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| WORDS.contains(&word))
+    }
+}
+
 impl Engine {
     /// Its name for `--database`.
     pub fn name(self) -> &'static str {
@@ -212,18 +239,30 @@ impl App {
         }
     }
 
-    /// Adds a volume at an absolute path, unless another contains it.
+    /// Adds a volume for data that tolerates only one writer.
     pub(crate) fn add_volume(&mut self, path: &str, reason: Reason) {
+        self.insert_volume(path, reason, false);
+    }
+
+    pub(crate) fn add_uploads(&mut self, path: &str, reason: Reason) {
+        self.insert_volume(path, reason, true);
+    }
+
+    /// Adds a volume at an absolute path, unless another contains it.
+    fn insert_volume(&mut self, path: &str, reason: Reason, is_uploads: bool) {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-@".contains(c);
         let contains = |outer: &str, inner: &str| format!("{inner}/").starts_with(&format!("{outer}/"));
         if !path.starts_with('/') || !path.chars().all(is_plain) {
             return;
         }
-        if self.volumes.iter().any(|volume| contains(&volume.path, path)) {
+        if let Some(outer) = self.volumes.iter_mut().find(|volume| contains(&volume.path, path)) {
+            outer.only_uploads &= is_uploads;
             return;
         }
+        let only_uploads = is_uploads
+            && self.volumes.iter().all(|volume| volume.only_uploads || !contains(path, &volume.path));
         self.volumes.retain(|volume| !contains(path, &volume.path));
-        self.volumes.push(Volume { path: path.to_owned(), reason });
+        self.volumes.push(Volume { path: path.to_owned(), reason, only_uploads });
     }
 }
 

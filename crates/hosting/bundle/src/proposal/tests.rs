@@ -95,6 +95,27 @@ fn a_project_variable_with_a_sqlite_file_brings_its_volume() {
 }
 
 #[test]
+fn uploads_are_shared_a_scheduler_stays_single_and_sqlite_ends_the_sharing() {
+    let procfile = "web: node server.js\nworker: node worker.js\nclock: node tick.js\n";
+    let example = (".env.example", "UPLOAD_DIR=./uploads\n");
+    let mut site = Site::new(&[("package.json", WITHOUT_DRIVER), ("Procfile", procfile), example]);
+    let first = site.deploy().unwrap();
+    // A record from before volumes had a kind.
+    site.edit_record(|record| record.proposed.app.volumes[0].only_uploads = false);
+    let deployed = site.deploy().unwrap();
+    for (name, is_single) in [("web", false), ("worker", false), ("clock", true)] {
+        let spec = &deployed.services[name].spec;
+        assert!(spec.placement.share_volumes, "{name}");
+        assert_eq!(spec.scale == hosting_model::service::Scale::Singleton, is_single, "{name}");
+        assert_eq!(spec.update.order == hosting_model::service::Order::StopFirst, is_single, "{name}");
+        assert_eq!(spec.volumes().collect::<Vec<_>>(), ["web-app-uploads"]);
+        assert_eq!(spec.container, first.services[name].spec.container);
+    }
+    site.variables.insert("DATABASE_URL".to_owned(), "file:/data/app.db".to_owned());
+    assert!(!site.deploy().unwrap().services["web"].spec.placement.share_volumes);
+}
+
+#[test]
 fn a_package_and_a_procfile_become_web_worker_job_and_database_from_one_build() {
     let deployed = Site::new(&[("package.json", PACKAGE), ("Procfile", PROCFILE)]).deploy().unwrap();
     assert_eq!(names(&deployed), ["postgres", "web", "worker"]);
@@ -152,7 +173,11 @@ fn a_database_and_a_volume_outlast_the_commit_that_no_longer_asks_for_them() {
     site.deploy().unwrap();
     let reason = detect::Reason::File("server.js".to_owned());
     site.edit_record(|record| {
-        record.proposed.app.volumes.push(detect::Volume { path: "/app/old".to_owned(), reason })
+        record.proposed.app.volumes.push(detect::Volume {
+            path: "/app/old".to_owned(),
+            reason,
+            only_uploads: false,
+        })
     });
     site.write("package.json", WITHOUT_DRIVER);
     // Nor does the project's own Dockerfile take them.

@@ -145,12 +145,24 @@ impl Proposed {
             }
             let inside = format!("{}/", volume.path);
             let count = self.app.volumes.len();
+            let only_uploads = volume.only_uploads
+                && self
+                    .app
+                    .volumes
+                    .iter()
+                    .all(|found| found.only_uploads || !found.path.starts_with(&inside));
             // An empty volume there would hide files of the old one.
             self.app.volumes.retain(|found| !found.path.starts_with(&inside));
             if self.app.volumes.len() == count {
                 warnings.push(stays(&format!("the volume at {}", volume.path)));
             }
-            self.app.volumes.push(volume.clone());
+            self.app.volumes.push(Volume { only_uploads, ..volume.clone() });
+        }
+        for (name, value) in project.variables {
+            let Some(address) = SqliteAddress::of(name, value) else { continue };
+            for volume in &mut self.app.volumes {
+                volume.only_uploads &= !address.is_in(&volume.path);
+            }
         }
         self.app.volumes.sort_by(|first, second| first.path.cmp(&second.path));
         self.keep_variables(&project.earlier.app);
@@ -173,7 +185,7 @@ impl Proposed {
             if SqliteAddress::of(name, value).is_some_and(|address| address.is_in(path)) {
                 let reason =
                     Reason::Setting { name: name.clone(), file: "the project's variables".to_owned() };
-                self.app.volumes.push(Volume { path: path.to_owned(), reason });
+                self.app.volumes.push(Volume { path: path.to_owned(), reason, only_uploads: false });
                 self.app.unkept_data = None;
                 return;
             }

@@ -64,7 +64,15 @@ impl Settings {
         let environment = self.environment(proposed, purpose);
         let build = self.build_line(proposed, purpose);
         let paths = self.volume_paths(proposed, purpose);
-        for (_, lines) in &mut services {
+        let shares_volumes = self.has_only_uploads(proposed);
+        for (name, lines) in &mut services {
+            if shares_volumes {
+                lines.extension.push("share_volumes: true".to_owned());
+                let process = app.workers.get(*name).or(app.web.as_ref());
+                if process.is_some_and(|process| process.is_scheduler(name)) {
+                    lines.extension.push("singleton: true".to_owned());
+                }
+            }
             lines.keys.insert(0, build.clone());
             lines.environment.extend_from_slice(&environment);
             lines.mount_volumes(web, paths.iter().copied());
@@ -92,6 +100,16 @@ impl Settings {
             defined.extend(&self.databases);
         }
         defined.into_iter().collect()
+    }
+
+    /// Whether the app has volumes, and all are known to hold only uploads.
+    fn has_only_uploads(&self, proposed: &Proposed) -> bool {
+        let found = &proposed.app.volumes;
+        let is_found = |path: &String| found.iter().any(|volume| volume.path == *path);
+        !found.is_empty()
+            && found.iter().all(|volume| volume.only_uploads)
+            && proposed.app.unkept_data.is_none()
+            && self.volumes.iter().chain(&proposed.image_volumes).all(is_found)
     }
 
     fn volume_paths<'a>(&'a self, proposed: &'a Proposed, purpose: Purpose<'_>) -> BTreeSet<&'a String> {

@@ -69,8 +69,14 @@ pub(crate) fn keep_written(repo: &Repo<'_>, plan: &mut Plan, sources: &Sources) 
         let is_for_uploads = directory.contains("upload") || line.has_any(UPLOAD_SETTINGS);
         let has_code = sources.0.iter().any(|source| source.path.starts_with(&format!("{directory}/")));
         // A volume would hide later commits' changes to what the repository has there.
-        if !has_code && (is_for_uploads || !has_files(repo, &directory)) && directory != "static" {
-            plan.app.add_volume(&format!("{APP}/{directory}"), line.reason(repo));
+        if has_code || directory == "static" {
+            continue;
+        }
+        let path = format!("{APP}/{directory}");
+        if is_for_uploads {
+            plan.app.add_uploads(&path, line.reason(repo));
+        } else if !has_files(repo, &directory) {
+            plan.app.add_volume(&path, line.reason(repo));
         }
     }
     for source in &sources.0 {

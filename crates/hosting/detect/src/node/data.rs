@@ -202,7 +202,7 @@ impl Project {
         for (path, file) in sources.paths(|path| UPLOAD_DIRECTORIES.contains(&split(path).1)) {
             // A volume would keep the first version of the code in it.
             if repo.find(&path, 2, source::is_source).is_empty() {
-                app.add_volume(&format!("{}/{path}", self.workdir()), Reason::file(repo.path(file)));
+                app.add_uploads(&format!("{}/{path}", self.workdir()), Reason::file(repo.path(file)));
             }
         }
     }

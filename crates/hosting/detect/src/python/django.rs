@@ -260,7 +260,7 @@ impl Django {
             |path: &String| sources.0.iter().any(|source| source.path.starts_with(&format!("{path}/")));
         let stated = stated.filter(|path| is_plain(path) && !path.is_empty() && !has_code(path));
         let path = format!("{APP}/{}", stated.as_deref().unwrap_or("media"));
-        plan.app.add_volume(&path, self.reason(repo, "MEDIA_ROOT"));
+        plan.app.add_uploads(&path, self.reason(repo, "MEDIA_ROOT"));
         // The app's code may use it as a `Path`.
         let mut text = format!("MEDIA_ROOT = type(globals().get(\"MEDIA_ROOT\") or \"\")(\"{path}\")\n");
         // The project makes its uploads public, by a helper that does nothing without DEBUG.
