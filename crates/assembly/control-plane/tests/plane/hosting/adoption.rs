@@ -144,6 +144,29 @@ async fn service_is_placed_with_its_volume_or_plan_explains_why_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_same_upload_deletes_nothing_after_a_failed_first_deployment() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
+    let (_, _, live) = api.live_host("h1").await;
+    let image = "docker.io/library/app:1".to_owned();
+    live.observed.lock().unwrap().image_behaviors.insert(image, testkit::ImageBehavior::Crashes);
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
+    header.set_size(0);
+    archive.append_data(&mut header, "root/kept.txt", std::io::empty()).unwrap();
+    let archive = archive.into_inner().unwrap();
+    let hash = hex::encode(Sha256::digest(&archive));
+    admin.put_blob(&hash, archive).await.unwrap();
+    let mut files = request("services: {app: {image: 'app:1', volumes: ['./files:/files']}}");
+    files["uploads"] = json!({"./files": {"chunks": [hash], "files": 1, "size_bytes": 0}});
+    assert_ne!(deploy(&api, files.clone()).await.state, "done");
+    let again = plan(&api, files).await;
+    assert_eq!(again["destructive"], json!([]), "{again}");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plan_lists_empty_volumes_and_deleted_files_first() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;

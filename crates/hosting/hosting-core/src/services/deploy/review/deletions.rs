@@ -94,11 +94,17 @@ pub(crate) fn last_upload(
     if let Some(archive) = merged_uploads(deployed.into_iter()).remove(path) {
         return Some(archive.clone());
     }
-    has_had_no_upload(snapshot, history, path).then(Archive::default)
+    if !has_all_releases(snapshot, history, path) {
+        return None;
+    }
+    // No upload was deployed, but a first deployment that failed may have left its own.
+    let mut attempted: Vec<_> = history.releases.values().collect();
+    attempted.sort_by_key(|release| (release.created_at, release.number));
+    Some(merged_uploads(attempted.into_iter()).remove(path).cloned().unwrap_or_default())
 }
 
-/// Whether the releases of all services that have used a directory prove that nothing was uploaded into it.
-fn has_had_no_upload(snapshot: &ProjectSnapshot, history: &ProjectHistory, path: &str) -> bool {
+/// Whether the history has every release of the services that have used a directory.
+fn has_all_releases(snapshot: &ProjectSnapshot, history: &ProjectHistory, path: &str) -> bool {
     for owner in owners(snapshot, path) {
         let mut services =
             snapshot.services.iter().chain(history.removed.iter().map(|removed| &removed.service));
@@ -111,7 +117,7 @@ fn has_had_no_upload(snapshot: &ProjectSnapshot, history: &ProjectHistory, path:
             return false;
         }
     }
-    !merged_uploads(history.releases.values()).contains_key(path)
+    true
 }
 
 /// The names of the services that have had data in a directory.
