@@ -242,6 +242,9 @@ pub(super) fn describe(sources: &Sources, caller: &Caller, source: &StoredSource
     if caller.role() >= Role::Operator {
         let outage = source.suspension().or(source.attempts.unreachable.clone());
         response.reasons = outage.map_or(attempt.reasons(), |reason| vec![reason]);
+        if source.attempts.unreachable.is_some() {
+            response.reasons.extend(crate::settings::port_hint(&source.settings.url));
+        }
         response.reasons.extend(source.running.differences(name));
         response.proposal = attempt.proposal.clone();
         response.warnings = attempt.warnings.clone();

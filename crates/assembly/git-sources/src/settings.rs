@@ -161,6 +161,15 @@ pub(super) fn parse_url(text: &str) -> Option<Url> {
     Url::parse(&format!("ssh://{authority}/{path}")).ok()
 }
 
+/// For `USER@HOST:2222/PATH`, in which Git reads the number as a directory.
+pub(super) fn port_hint(url: &str) -> Option<String> {
+    let (authority, path) = url.split_once(':')?;
+    let port: u16 = path.split_once('/')?.0.parse().ok()?;
+    Some(format!(
+        "in this form of URL, {port} is a directory; if it is the port, use ssh://{authority}:{path}"
+    ))
+}
+
 /// Validates a repository URL and returns whether it uses SSH rather than HTTP(S). Other schemes are rejected.
 fn is_ssh(text: &str) -> Result<bool, ApiError> {
     const FORMS: &str = "use https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH";
@@ -193,6 +202,16 @@ fn is_ssh(text: &str) -> Result<bool, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_in_the_short_ssh_form_gets_a_hint() {
+        assert!(
+            port_hint("git@git.test:2222/a/b.git").unwrap().ends_with(" ssh://git@git.test:2222/a/b.git")
+        );
+        for url in ["git@git.test:a/b.git", "ssh://git@git.test:2222/a/b", "https://git.test:443/a"] {
+            assert_eq!(port_hint(url), None, "{url}");
+        }
+    }
 
     #[test]
     fn only_urls_that_git_reads_as_https_or_ssh_are_accepted() {

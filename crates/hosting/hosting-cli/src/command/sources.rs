@@ -469,7 +469,13 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
         lines.extend(source.reasons.iter().map(|it| ("reason", sanitize(it))));
         lines.extend(source.warnings.iter().map(|it| ("warning", sanitize(it))));
         let proposal = source.proposal.iter().map(|line| sanitize(line)).collect();
-        [vec![key_value_lines(&lines)], proposal, conditions::lines(&source.conditions)].concat().join("\n")
+        let own = format!("muster sources show {}", source.name);
+        let instead = match &source.deployment {
+            Some(id) => format!("muster deployments show {id}"),
+            None => format!("muster sources sync {}", source.name),
+        };
+        let shown = conditions::shown_by(&source.conditions, &own, &instead);
+        [vec![key_value_lines(&lines)], proposal, conditions::lines(&shown)].concat().join("\n")
     };
     output::value(format, source, text, || vec![source.name.clone()])
 }
