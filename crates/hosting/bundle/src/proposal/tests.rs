@@ -108,7 +108,7 @@ fn uploads_are_shared_a_scheduler_stays_single_and_sqlite_ends_the_sharing() {
         assert!(spec.placement.share_volumes, "{name}");
         assert_eq!(spec.scale == hosting_model::service::Scale::Singleton, is_single, "{name}");
         assert_eq!(spec.update.order == hosting_model::service::Order::StopFirst, is_single, "{name}");
-        assert_eq!(spec.volumes().collect::<Vec<_>>(), ["web-app-uploads"]);
+        assert_eq!(Vec::from_iter(spec.volumes()), ["web-app-uploads"]);
         assert_eq!(spec.container, first.services[name].spec.container);
     }
     site.variables.insert("DATABASE_URL".to_owned(), "file:/data/app.db".to_owned());

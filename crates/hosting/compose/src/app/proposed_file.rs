@@ -71,6 +71,8 @@ impl Settings {
                 let process = app.workers.get(*name).or(app.web.as_ref());
                 if process.is_some_and(|process| process.is_scheduler(name)) {
                     lines.extension.push("singleton: true".to_owned());
+                } else {
+                    lines.keys.push("deploy: {update_config: {order: start-first}}".to_owned());
                 }
             }
             lines.keys.insert(0, build.clone());
