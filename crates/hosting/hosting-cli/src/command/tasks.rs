@@ -172,6 +172,28 @@ pub(super) fn require_success(task: &Task) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    #[test]
+    fn following_outlasts_an_outage_before_the_first_line() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for (status, detail) in [(503, "during the outage"), (404, "after the outage")] {
+                let (mut stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                let body = serde_json::json!({"type": "about:blank", "title": "", "status": status, "detail": detail});
+                write!(stream, "HTTP/1.1 {status} Error\r\nconnection: close\r\n\r\n{body}").unwrap();
+            }
+        });
+        let trust = api_base::Trust::Pinned([0; 32]);
+        let client = super::Client::from(api_base::Client::new(&url, &trust, None).unwrap());
+        let read = super::read_log(&client, "run", true, |_| Ok(()));
+        let failure = cli_base::runtime::runtime().unwrap().block_on(read).unwrap_err();
+        assert!(failure.to_string().contains("after the outage"), "{failure}");
+    }
+
     #[test]
     fn colours_and_progress_bars_become_plain_text() {
         assert_eq!(super::printable("\u{1b}[1;31mred\u{1b}[0m\tx"), "red\tx");

@@ -150,7 +150,7 @@ async fn the_same_upload_deletes_nothing_after_a_failed_first_deployment() {
     let (api, admin) = (Api::admin(&server).await, server.hosting_admin().await);
     let (_, _, live) = api.live_host("h1").await;
     let image = "docker.io/library/app:1".to_owned();
-    live.observed.lock().unwrap().image_behaviors.insert(image, testkit::ImageBehavior::Crashes);
+    live.observed.lock().unwrap().image_behaviors.insert(image, ImageBehavior::Crashes);
     let mut archive = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_size(0);

@@ -40,7 +40,6 @@ impl Selection {
 }
 
 /// Selects the containers of a service. Without one, it takes the services of the requested deployment, or all.
-/// A period also has those that were renamed or removed.
 pub(super) async fn select(
     context: &Context,
     caller: &Caller,
@@ -53,15 +52,7 @@ pub(super) async fn select(
     let services: Vec<String> = match (service, &filter.deployment) {
         (Some(name), _) => vec![name.to_owned()],
         (None, Some(deployment)) => deployment.items.iter().map(|item| item.service_name.clone()).collect(),
-        (None, None) => {
-            let mut names: Vec<String> =
-                snapshot.services.iter().map(|service| service.name.clone()).collect();
-            if parameters.get("since").is_some() || parameters.get("until").is_some() {
-                let past = context.store.past_services(snapshot.project.id.clone()).await?;
-                names.extend(past.into_iter().filter(|name| snapshot.service(name).is_none()));
-            }
-            names
-        }
+        (None, None) => project_services(context, &snapshot, parameters).await?,
     };
     let mut replicas = Vec::new();
     let mut absent = Vec::new();
@@ -124,6 +115,20 @@ pub(super) async fn select(
         all.replicas.entry(replica.host_id).or_default().push(id);
     }
     Ok(Selection { all, existing, unreadable, absent })
+}
+
+/// The names of a project's services. A period also has those that were renamed or removed.
+async fn project_services(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    parameters: &Parameters,
+) -> Result<Vec<String>, ApiError> {
+    let mut names: Vec<String> = snapshot.services.iter().map(|service| service.name.clone()).collect();
+    if parameters.get("since").is_some() || parameters.get("until").is_some() {
+        let past = context.store.past_services(snapshot.project.id.clone()).await?;
+        names.extend(past.into_iter().filter(|name| snapshot.service(name).is_none()));
+    }
+    Ok(names)
 }
 
 /// A service's replicas, and then the removed ones whose logs have not expired.
