@@ -223,7 +223,7 @@ impl Worker {
                     self.advance().await;
                 }
                 Ok(()) = health.changed() => self.due = true,
-                () = self.early_checker.passed() => self.due = true,
+                () = self.early_checker.changed() => self.due = true,
                 () = self.port_checker.changed() => self.due = true,
                 () = self.domain_prober.changed() => self.due = true,
                 () = tokio::time::sleep_until(wake) => self.due = true,

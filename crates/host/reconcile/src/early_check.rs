@@ -1,15 +1,19 @@
-//! The engine first runs a container's health check a whole interval after its start. The first replica of a release
-//! waits for that, which also shows that it stays up so long. A later one on the same host is checked by the agent, as
-//! soon as it listens on the ports that a healthy one does: a check such as `pgrep` passes before the app serves.
-//! A pass counts until the engine has a verdict of its own, and a failure counts for nothing. `host-drivers` performs
-//! the I/O.
+//! The engine first runs a container's health check a whole interval after its start. The agent runs it sooner in two
+//! cases, and only once the container listens: a check such as `pgrep` passes before the app serves.
+//!
+//! - Beside a healthy replica of the same release. A pass makes it healthy.
+//! - While nothing of its service is ready on this host. A pass makes it ready, but it is reported as having no health
+//!   check, so the control plane sends it traffic and still waits for it to stay up.
+//!
+//! Any other replica waits for the engine. A pass counts until the engine has a verdict of its own, and a failure
+//! counts for nothing. `host-drivers` performs the I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use host_proto::id::ReplicaId;
-use host_proto::probe::is_own_listener;
+use host_proto::probe::{is_own_listener, open_ports};
 use host_proto::report::HealthState;
 
 use crate::actual::{Actual, Container, ContainerState, Observed};
@@ -18,6 +22,10 @@ use crate::actual::{Actual, Container, ContainerState, Observed};
 const PORT_RETRY_DELAY: Duration = Duration::from_millis(25);
 /// The least delay before a failed check runs again. It costs far more than reading the ports.
 const CHECK_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_PORT_RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_CHECK_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Up to this interval, the engine's verdict comes about as soon as an unproven replica could show that it stays up.
+const SHORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One run of a container.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,56 +47,101 @@ impl ContainerRun {
 pub struct EarlyCheck {
     pub replica_id: ReplicaId,
     pub run: ContainerRun,
-    /// A replica of the same release that the engine has found healthy.
-    pub proven: ContainerRun,
+    /// A replica of the same release that the engine has found healthy, if there is one.
+    pub proven: Option<ContainerRun>,
 }
 
-/// The containers on which the engine has no verdict yet, and whether each has passed an early check.
+impl EarlyCheck {
+    /// Whether it gains anything on an engine that checks at this interval.
+    pub fn is_worthwhile(&self, interval: Duration) -> bool {
+        self.proven.is_some() || interval > SHORT_INTERVAL
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    LeftToEngine,
+    Checking { is_proven: bool },
+    Passed { is_proven: bool },
+    Lapsed,
+}
+
+/// The containers on which the engine has no verdict yet, and how far each one's early check has come.
 #[derive(Debug, Default)]
 pub struct EarlyChecks {
-    has_passed: BTreeMap<ContainerRun, bool>,
+    runs: BTreeMap<ContainerRun, Progress>,
 }
 
 impl EarlyChecks {
-    /// Takes the engine's view, and returns the checks to begin. A run is considered once, when it is first seen:
-    /// replicas that start together get the engine's verdicts together.
+    /// Takes the engine's view, and returns the checks to begin. A sibling counts as proof only when a run is first
+    /// seen: replicas that start together get the engine's verdicts together.
     pub fn observe(&mut self, actual: &Actual) -> Vec<EarlyCheck> {
         let Some(containers) = actual.containers.known() else { return Vec::new() };
-        let before = std::mem::take(&mut self.has_passed);
+        let before = std::mem::take(&mut self.runs);
         let mut checks = Vec::new();
         for container in containers.iter().filter(|container| container.health == HealthState::Starting) {
             let Some(run) = ContainerRun::of(container) else { continue };
             let known = before.get(&run).copied();
-            if known.is_none()
-                && let Some(proven) = proven_sibling(container, containers)
-            {
-                checks.push(EarlyCheck {
-                    replica_id: container.replica_id.clone(),
-                    run: run.clone(),
-                    proven,
-                });
+            let mut progress = known.unwrap_or(Progress::LeftToEngine);
+            // In a shared network namespace, the ports may be another program's.
+            let has_own_ports = container.networks.values().any(Option::is_some);
+            if progress == Progress::LeftToEngine && has_own_ports {
+                let proven = if known.is_none() { proven_sibling(container, containers) } else { None };
+                if proven.is_some() || is_service_down(container, containers) {
+                    progress = Progress::Checking { is_proven: proven.is_some() };
+                    checks.push(EarlyCheck {
+                        replica_id: container.replica_id.clone(),
+                        run: run.clone(),
+                        proven,
+                    });
+                }
             }
-            self.has_passed.insert(run, known.unwrap_or(false));
+            self.runs.insert(run, progress);
         }
         checks
     }
 
+    /// Whether a run still lacks the engine's verdict.
+    pub fn is_undecided(&self, run: &ContainerRun) -> bool {
+        self.runs.contains_key(run)
+    }
+
     /// Returns whether the pass still matters.
     pub fn record_pass(&mut self, run: &ContainerRun) -> bool {
-        let Some(has_passed) = self.has_passed.get_mut(run) else { return false };
-        *has_passed = true;
+        let Some(progress) = self.runs.get_mut(run) else { return false };
+        let Progress::Checking { is_proven } = *progress else { return false };
+        *progress = Progress::Passed { is_proven };
         true
     }
 
-    /// Marks the containers that have passed as healthy, in the state that was last observed.
+    /// Records that a pass has outlived [`pass_lifetime`]. Returns whether that still matters.
+    pub fn record_lapse(&mut self, run: &ContainerRun) -> bool {
+        let Some(progress) = self.runs.get_mut(run) else { return false };
+        *progress = Progress::Lapsed;
+        true
+    }
+
+    /// Sets the health of the containers that have passed, in the state that was last observed.
     pub fn apply(&self, actual: &mut Actual) {
         let Observed::Known(containers) = &mut actual.containers else { return };
         for container in containers {
-            if ContainerRun::of(container).is_some_and(|run| self.has_passed.get(&run) == Some(&true)) {
-                container.health = HealthState::Healthy;
-            }
+            container.health = match ContainerRun::of(container).and_then(|run| self.runs.get(&run).copied())
+            {
+                Some(Progress::Passed { is_proven: true }) => HealthState::Healthy,
+                Some(Progress::Passed { is_proven: false }) => HealthState::None,
+                Some(Progress::Lapsed) => HealthState::Unhealthy,
+                Some(Progress::LeftToEngine | Progress::Checking { .. }) | None => continue,
+            };
         }
     }
+}
+
+fn is_service_down(container: &Container, containers: &[Container]) -> bool {
+    !containers.iter().any(|other| {
+        other.service_id == container.service_id
+            && other.state == ContainerState::Running
+            && matches!(other.health, HealthState::None | HealthState::Healthy)
+    })
 }
 
 fn proven_sibling(container: &Container, containers: &[Container]) -> Option<ContainerRun> {
@@ -96,17 +149,19 @@ fn proven_sibling(container: &Container, containers: &[Container]) -> Option<Con
     if container.details.as_ref()?.restarts > 0 {
         return None;
     }
-    // In a shared network namespace, the ports may be another program's.
-    if container.networks.values().all(Option::is_none) {
-        return None;
-    }
     let siblings = containers.iter().filter(|other| other.release_id == container.release_id);
     siblings.filter(|other| other.health == HealthState::Healthy).find_map(ContainerRun::of)
 }
 
+/// Whether a container listens as one that has started does. `proven` has the sockets of its proven sibling.
+pub fn is_listening(listeners: &BTreeSet<SocketAddr>, proven: Option<&BTreeSet<SocketAddr>>) -> bool {
+    // The temporary server that initializes a database passes its check, but only on loopback or a Unix socket.
+    proven.map_or_else(|| !open_ports(listeners).is_empty(), |proven| listens_like(listeners, proven))
+}
+
 /// Whether a container has opened the sockets of a proven one. Those on loopback count too, since a proxy may open its
 /// port before the app behind it does.
-pub fn listens_like(listeners: &BTreeSet<SocketAddr>, proven: &BTreeSet<SocketAddr>) -> bool {
+fn listens_like(listeners: &BTreeSet<SocketAddr>, proven: &BTreeSet<SocketAddr>) -> bool {
     // Each replica has an address of its own.
     let ports = |sockets: &BTreeSet<SocketAddr>| -> BTreeSet<(bool, u16)> {
         let own = sockets.iter().copied().filter(is_own_listener);
@@ -124,14 +179,19 @@ pub enum Miss {
     CheckFailed,
 }
 
-/// The delay before the next attempt; `None` if the engine's first check, after `interval`, comes sooner.
+/// The delay before the next attempt; `None` if the engine, which checks at `interval`, is as quick.
 pub fn retry_delay(miss: Miss, elapsed: Duration, interval: Duration) -> Option<Duration> {
-    let least = match miss {
-        Miss::PortClosed => PORT_RETRY_DELAY,
-        Miss::CheckFailed => CHECK_RETRY_DELAY,
+    let delay = match miss {
+        Miss::PortClosed => (elapsed / 4).clamp(PORT_RETRY_DELAY, MAX_PORT_RETRY_DELAY),
+        Miss::CheckFailed => (elapsed / 4).clamp(CHECK_RETRY_DELAY, MAX_CHECK_RETRY_DELAY),
     };
-    let delay = least.max(elapsed / 4);
-    (elapsed + delay < interval).then_some(delay)
+    (delay < interval).then_some(delay)
+}
+
+/// How long a pass counts. In a start period, the engine ignores failures until it has seen a pass itself. If it has no
+/// verdict after this time, `retries` of its checks in a row have failed.
+pub const fn pass_lifetime(interval: Duration, timeout: Duration, retries: u32) -> Duration {
+    interval.saturating_add(timeout).saturating_mul(retries)
 }
 
 #[cfg(test)]
@@ -179,7 +239,8 @@ mod tests {
         let mut checks = EarlyChecks::default();
         let actual = beside_proven(container(2, "rel_2", Starting));
         let due = checks.observe(&actual);
-        let pids: Vec<_> = due.iter().map(|check| (check.run.pid, check.proven.pid)).collect();
+        let pids: Vec<_> =
+            due.iter().map(|check| (check.run.pid, check.proven.as_ref().unwrap().pid)).collect();
         assert_eq!(pids, [(2, 1)]);
         assert!(checks.observe(&actual).is_empty());
     }
@@ -191,7 +252,11 @@ mod tests {
         let on_host_network = BTreeMap::from([("host".to_owned(), None)]);
         for (case, actual) in [
             ("the first of its release", beside_proven(container(2, "rel_3", Starting))),
-            ("an unhealthy sibling", host(vec![container(1, "rel_2", Unhealthy), later()])),
+            ("beside one without a check", host(vec![container(1, "rel_1", HealthState::None), later()])),
+            (
+                "alone on the host's network",
+                host(vec![Container { networks: on_host_network.clone(), ..later() }]),
+            ),
             ("crashed", beside_proven(Container { details: crashed, ..later() })),
             ("the host's network", beside_proven(Container { networks: on_host_network, ..later() })),
             ("exited", beside_proven(Container { state: ContainerState::Exited, ..later() })),
@@ -201,11 +266,76 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_start_together_wait_for_the_engine() {
+    fn replicas_that_start_together_beside_an_old_one_wait_for_the_engine() {
         let mut checks = EarlyChecks::default();
         for first in [Starting, Healthy] {
-            let actual = host(vec![container(1, "rel_2", first), container(2, "rel_2", Starting)]);
+            let old = container(3, "rel_1", Healthy);
+            let actual = host(vec![container(1, "rel_2", first), container(2, "rel_2", Starting), old]);
             assert!(checks.observe(&actual).is_empty());
+        }
+    }
+
+    #[test]
+    fn replica_of_a_service_that_is_down_is_ready_after_a_pass_but_not_yet_healthy() {
+        let new = || container(2, "rel_2", Starting);
+        let old = |health| container(1, "rel_1", health);
+        let crashed = Some(Details { pid: Some(2), restarts: 1, ..Details::default() });
+        for (case, containers) in [
+            ("alone", vec![new()]),
+            ("crashed", vec![Container { details: crashed, ..new() }]),
+            (
+                "a stopped predecessor",
+                vec![new(), Container { state: ContainerState::Exited, ..old(HealthState::None) }],
+            ),
+            ("an unhealthy sibling", vec![new(), container(1, "rel_2", Unhealthy)]),
+            (
+                "another service",
+                vec![new(), Container { service_id: "svc_db".parse().unwrap(), ..old(Healthy) }],
+            ),
+        ] {
+            let (mut checks, mut actual) = (EarlyChecks::default(), host(containers));
+            let check = checks.observe(&actual).remove(0);
+            assert_eq!((check.run.pid, &check.proven), (2, &None), "{case}");
+            assert!(checks.record_pass(&check.run), "{case}");
+            assert!(checks.observe(&actual).is_empty(), "{case}");
+            checks.apply(&mut actual);
+            assert_eq!(actual.containers.known().unwrap()[0].health, HealthState::None, "{case}");
+        }
+    }
+
+    #[test]
+    fn waiting_replica_is_checked_once_the_last_ready_one_is_gone() {
+        let mut checks = EarlyChecks::default();
+        let new = || container(2, "rel_3", Starting);
+        assert!(checks.observe(&beside_proven(new())).is_empty());
+        let check = checks.observe(&host(vec![new()])).remove(0);
+        assert!(check.is_worthwhile(Duration::from_secs(30)));
+        assert!(!check.is_worthwhile(SHORT_INTERVAL));
+    }
+
+    #[test]
+    fn pass_that_the_engine_never_confirms_lapses() {
+        let seconds = Duration::from_secs;
+        assert_eq!(pass_lifetime(seconds(30), seconds(5), 3), seconds(105));
+        let later = |health| container(2, "rel_2", health);
+        let mut checks = EarlyChecks::default();
+        let run = checks.observe(&beside_proven(later(Starting))).remove(0).run;
+        assert!(checks.record_pass(&run));
+        assert!(checks.record_lapse(&run));
+        assert_eq!(reported_health(&mut checks, later(Starting)), Unhealthy);
+        assert_eq!(reported_health(&mut checks, later(Healthy)), Healthy);
+        assert!(!checks.is_undecided(&run));
+    }
+
+    #[test]
+    fn temporary_server_of_a_database_does_not_count_as_listening() {
+        for (socket, expected) in [
+            ("127.0.0.11:4001", false),
+            ("127.0.0.1:27017", false),
+            ("[::1]:5432", false),
+            ("0.0.0.0:5432", true),
+        ] {
+            assert_eq!(is_listening(&BTreeSet::from([socket.parse().unwrap()]), None), expected, "{socket}");
         }
     }
 
@@ -245,12 +375,13 @@ mod tests {
     }
 
     #[test]
-    fn attempts_slow_down_and_end_before_the_engines_first_check() {
+    fn attempts_slow_down_and_end_if_the_engine_is_as_quick() {
         let seconds = Duration::from_secs;
         assert_eq!(retry_delay(Miss::PortClosed, seconds(0), seconds(1)), Some(PORT_RETRY_DELAY));
         assert_eq!(retry_delay(Miss::CheckFailed, seconds(0), seconds(1)), None);
         assert_eq!(retry_delay(Miss::CheckFailed, seconds(0), seconds(30)), Some(seconds(1)));
         assert_eq!(retry_delay(Miss::CheckFailed, seconds(20), seconds(30)), Some(seconds(5)));
-        assert_eq!(retry_delay(Miss::PortClosed, seconds(24), seconds(30)), None);
+        assert_eq!(retry_delay(Miss::PortClosed, seconds(40), seconds(30)), Some(seconds(1)));
+        assert_eq!(retry_delay(Miss::PortClosed, seconds(4), seconds(1)), None);
     }
 }

@@ -10,9 +10,11 @@ use bollard::query_parameters::InspectContainerOptions;
 use futures_util::StreamExt as _;
 use host_proto::stream::ExecOpen;
 use reconcile::Actual;
-use reconcile::early_check::{ContainerRun, EarlyCheck, EarlyChecks, Miss, listens_like, retry_delay};
+use reconcile::early_check::{
+    ContainerRun, EarlyCheck, EarlyChecks, Miss, is_listening, pass_lifetime, retry_delay,
+};
 use tokio::io::AsyncWriteExt as _;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Engine;
@@ -23,40 +25,72 @@ use crate::listeners;
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The engine's default for both the interval and the timeout of a check.
 const ENGINE_DEFAULT: Duration = Duration::from_secs(30);
+const ENGINE_DEFAULT_START_INTERVAL: Duration = Duration::from_secs(5);
+const ENGINE_DEFAULT_RETRIES: u32 = 3;
 
 /// Runs the early checks of a host, and remembers those that have passed.
 #[derive(Debug, Default)]
 pub struct EarlyChecker {
     checks: EarlyChecks,
-    /// Each returns its container if that has passed.
-    tasks: JoinSet<Option<ContainerRun>>,
+    tasks: JoinSet<Option<Event>>,
+    /// The latest task of each run.
+    handles: BTreeMap<ContainerRun, AbortHandle>,
+}
+
+#[derive(Debug)]
+enum Event {
+    Passed { run: ContainerRun, lifetime: Duration },
+    Lapsed(ContainerRun),
 }
 
 impl EarlyChecker {
-    /// Begins the checks that are due, and marks the containers that have passed as healthy. `actual` must have the
+    /// Begins the checks that are due, and sets the health of the containers that have passed. `actual` must have the
     /// engine's own verdicts.
     pub fn update(&mut self, engine: &Arc<Engine>, actual: &mut Actual) {
         for check in self.checks.observe(actual) {
-            self.tasks.spawn(run_until_passed(Arc::clone(engine), check));
+            let run = check.run.clone();
+            self.handles.insert(run, self.tasks.spawn(run_until_passed(Arc::clone(engine), check)));
+        }
+        for (_, handle) in self.handles.extract_if(.., |run, _| !self.checks.is_undecided(run)) {
+            handle.abort();
         }
         while let Some(ended) = self.tasks.try_join_next() {
-            if let Ok(Some(run)) = ended {
-                self.checks.record_pass(&run);
+            if let Ok(Some(event)) = ended {
+                self.record(event);
             }
         }
         self.checks.apply(actual);
     }
 
-    /// Waits until a container passes. Cancel safe.
-    pub async fn passed(&mut self) {
+    /// Waits until a container passes, or its pass lapses. Cancel safe.
+    pub async fn changed(&mut self) {
         while let Some(ended) = self.tasks.join_next().await {
-            if let Ok(Some(run)) = ended
-                && self.checks.record_pass(&run)
+            if let Ok(Some(event)) = ended
+                && self.record(event)
             {
                 return;
             }
         }
         std::future::pending::<()>().await;
+    }
+
+    /// Returns whether it changes a container's health.
+    fn record(&mut self, event: Event) -> bool {
+        match event {
+            Event::Passed { run, lifetime } => {
+                if !self.checks.record_pass(&run) {
+                    return false;
+                }
+                let lapse = Event::Lapsed(run.clone());
+                let handle = self.tasks.spawn(async move {
+                    sleep(lifetime).await;
+                    Some(lapse)
+                });
+                self.handles.insert(run, handle);
+                true
+            }
+            Event::Lapsed(run) => self.checks.record_lapse(&run),
+        }
     }
 }
 
@@ -64,17 +98,21 @@ impl EarlyChecker {
 #[derive(Debug, PartialEq, Eq)]
 struct HealthCommand {
     argv: Vec<String>,
+    /// The longest time between two of the engine's checks.
     interval: Duration,
     timeout: Duration,
+    retries: u32,
 }
 
 impl HealthCommand {
-    /// `None` if only the engine may run it.
+    /// `None` if it has none.
     fn of(config: ContainerConfig) -> Option<Self> {
         let health = config.healthcheck?;
-        // The engine ignores failures in that period until it has seen a pass, so ours would hide them.
+        let retries = health.retries.and_then(|retries| u32::try_from(retries).ok());
+        let mut interval = duration(health.interval).unwrap_or(ENGINE_DEFAULT);
+        // From Docker 25, a start period has an interval of its own.
         if duration(health.start_period).is_some() {
-            return None;
+            interval = interval.max(duration(health.start_interval).unwrap_or(ENGINE_DEFAULT_START_INTERVAL));
         }
         let test = health.test?;
         let (kind, words) = test.split_first().filter(|(_, words)| !words.is_empty())?;
@@ -87,8 +125,9 @@ impl HealthCommand {
         argv.extend_from_slice(words);
         Some(Self {
             argv,
-            interval: duration(health.interval).unwrap_or(ENGINE_DEFAULT),
+            interval,
             timeout: duration(health.timeout).unwrap_or(ENGINE_DEFAULT),
+            retries: retries.filter(|retries| *retries > 0).unwrap_or(ENGINE_DEFAULT_RETRIES),
         })
     }
 }
@@ -99,19 +138,23 @@ fn duration(nanos: Option<i64>) -> Option<Duration> {
 }
 
 /// Returns `None` once the verdict is left to the engine.
-async fn run_until_passed(engine: Arc<Engine>, check: EarlyCheck) -> Option<ContainerRun> {
+async fn run_until_passed(engine: Arc<Engine>, check: EarlyCheck) -> Option<Event> {
     let began = Instant::now();
     let call = engine.docker.inspect_container(&check.run.container_id, None::<InspectContainerOptions>);
     let found = with_timeout(INSPECT_TIMEOUT, "inspect", call).await.ok()?;
-    let command = HealthCommand::of(found.config?)?;
-    let proven = read_listeners(check.proven.clone()).await?;
+    let command = HealthCommand::of(found.config?).filter(|command| check.is_worthwhile(command.interval))?;
+    let proven = match check.proven.clone() {
+        Some(sibling) => Some(read_listeners(sibling).await?),
+        None => None,
+    };
     loop {
         let own = read_listeners(check.run.clone()).await?;
-        let miss = if listens_like(&own, &proven) {
+        let miss = if is_listening(&own, proven.as_ref()) {
             let code = timeout(command.timeout, exit_code(&engine, &check, command.argv.clone())).await;
             if matches!(code, Ok(Some(0))) {
                 tracing::debug!("{} has passed its health check ahead of the engine", check.replica_id);
-                return Some(check.run);
+                let lifetime = pass_lifetime(command.interval, command.timeout, command.retries);
+                return Some(Event::Passed { run: check.run, lifetime });
             }
             Miss::CheckFailed
         } else {
@@ -168,13 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn unset_durations_are_the_engines_and_a_start_period_leaves_the_check_to_it() {
-        let with_start_period = |nanos: i64| {
+    fn unset_values_are_the_engines_with_or_without_a_start_period() {
+        for (nanos, seconds) in [(0, 1), (1_000_000_000, 5)] {
             let health = json!({"Test": ["CMD", "true"], "Interval": 1_000_000_000, "Timeout": 0, "StartPeriod": nanos});
-            command(json!({"Healthcheck": health}))
-        };
-        let found = with_start_period(0).unwrap();
-        assert_eq!((found.interval, found.timeout), (Duration::from_secs(1), ENGINE_DEFAULT));
-        assert_eq!(with_start_period(1_000_000_000), None);
+            let found = command(json!({"Healthcheck": health})).unwrap();
+            assert_eq!(
+                (found.interval, found.timeout, found.retries),
+                (Duration::from_secs(seconds), ENGINE_DEFAULT, 3)
+            );
+        }
     }
 }
