@@ -11,6 +11,8 @@ use crate::states::EffectKind;
 pub const MAX_FINDINGS: usize = 64;
 /// The subject of a drop that takes a share of the records, and of no group all.
 pub const SOME: &str = "some";
+/// Stands in an ID for the subject of a finding that counters show only for a whole signal.
+const TOTAL: &str = "total";
 const MAX_LISTED: usize = 3;
 /// However few records showed a drop, accepting it accepts at most this many percentage points more.
 const MAX_ACCEPTED_MARGIN: u32 = 25;
@@ -100,6 +102,7 @@ fn is_case_of(id: &str, general: &str) -> bool {
 pub fn is_declared(declared: &[String], id: &str) -> bool {
     declared.iter().any(|pattern| match pattern.strip_suffix('*') {
         Some(start) => id.starts_with(start),
+        None if pattern.ends_with('/') && id.strip_prefix(pattern.as_str()) == Some(TOTAL) => true,
         None => is_case_of(id, pattern),
     })
 }
@@ -147,7 +150,8 @@ impl Finding {
 
     /// Identifies it, whatever its size and wording.
     pub fn id(&self) -> String {
-        format!("{}/{}/{}", self.change.as_str(), self.signal.as_str(), self.subject)
+        let subject = if self.subject.is_empty() { TOTAL } else { self.subject.as_str() };
+        format!("{}/{}/{subject}", self.change.as_str(), self.signal.as_str())
     }
 
     /// Whether `other` is this change again. Two measurements never agree exactly.
@@ -390,6 +394,16 @@ pub fn describe_rates(what: &str, before: f64, after: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_finding_without_a_subject_has_a_whole_id() {
+        let id = Finding::new(Change::Dropped, Signal::Logs, String::new()).id();
+        assert_eq!(id, "dropped/logs/total");
+        for pattern in ["dropped/logs/total", "dropped/logs/*", "dropped/logs/"] {
+            assert!(is_declared(&[pattern.to_owned()], &id), "{pattern}");
+        }
+        assert!(!is_declared(&["dropped/logs/".to_owned()], "dropped/logs/some"));
+    }
 
     fn logs(change: Change, percent: u32) -> Finding {
         Finding { percent, ..Finding::new(change, Signal::Logs, String::new()) }

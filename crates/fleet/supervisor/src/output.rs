@@ -60,7 +60,11 @@ impl Tail {
 
     /// Appends the newest lines that fit, with secrets masked.
     pub(crate) fn explain(&self, reason: &str) -> String {
-        let lines = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        // Without a final error, they show how far the agent got.
+        if lines.back().is_some_and(|line| !is_routine(line)) {
+            lines.retain(|line| !is_routine(line));
+        }
         let show = |line: &String| {
             format!("\n{}", abbreviate(&redact_message(&without_resource(line)), TAIL_BYTES / 2 - 1))
         };
@@ -80,6 +84,15 @@ impl Tail {
 /// Go prints the cause of a crash first, followed by a long stack trace.
 fn is_panic(line: &str) -> bool {
     line.starts_with("panic: ") || line.starts_with("fatal error: ")
+}
+
+/// Whether the Collector logged a line at the level info or debug, as JSON or for the console.
+fn is_routine(line: &str) -> bool {
+    let level = match line.strip_prefix(r#"{"level":""#) {
+        Some(rest) => rest.split('"').next(),
+        None => line.split('\t').nth(1),
+    };
+    matches!(level, Some("info" | "debug"))
 }
 
 /// Drops the attributes that the Collector repeats in every JSON log line.
@@ -165,6 +178,16 @@ mod tests {
             text.starts_with("exited; last output:\npanic: nil map\n{\"msg\":\"m\",\"id\":1}\n"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn the_tail_omits_info_lines_before_an_error() {
+        let tail = Tail::default();
+        tail.push(r#"{"level":"info","msg":"Starting"}"#);
+        tail.push("2027-01-10T12:00:00.000Z\tinfo\tservice.go:1\tStarting");
+        assert_eq!(tail.explain("not ready").lines().count(), 3);
+        tail.push("Error: address already in use");
+        assert_eq!(tail.explain("exited"), "exited; last output:\nError: address already in use");
     }
 
     #[test]
