@@ -108,7 +108,8 @@ impl Ledger {
     fn present_verdict(&self, series: &Series, silence: &Episode, now: Now) -> Option<EpisodeVerdict> {
         let age = now.wall.since(silence.since);
         let is_intended =
-            self.mark(silence.rollout).is_some_and(|mark| mark.intends(&series.source, silence));
+            self.mark(silence.rollout).is_some_and(|mark| mark.intends(&series.source, silence))
+                || self.marks.has_undone(series, silence.since);
         let is_stale = silence.verdict == EpisodeVerdict::Notice && age > NOTICE_LIFETIME;
         let verdict = if is_intended || is_stale { EpisodeVerdict::Usual } else { silence.verdict };
         (age <= RETIRED_AFTER).then_some(verdict)

@@ -246,6 +246,22 @@ impl Marks {
         series.touch_in(span).find(can_affect)
     }
 
+    /// Whether a series began with a rollout and ended with its rollback, like a name that only that revision made.
+    pub(super) fn has_undone(&self, series: &Series, last_record: WallTime) -> bool {
+        // Reports are spread over their time.
+        let spans = |rollout: &Rollout, at: WallTime| {
+            rollout.started_at <= at.after(MINUTES.step)
+                && rollout.ended_at.is_none_or(|end| at <= end.after(BLUR))
+        };
+        let rollouts =
+            || self.all.values().filter(|mark| mark.groups.contains(&series.group)).map(|mark| &mark.rollout);
+        rollouts().filter(|origin| spans(origin, series.first_seen)).any(|origin| {
+            let is_rollback = |other: &Rollout| other.started_at > origin.started_at && other.undoes(origin);
+            (origin.is_rolled_back && spans(origin, last_record))
+                || rollouts().any(|other| is_rollback(other) && spans(other, last_record))
+        })
+    }
+
     /// The latest rollout that changed a group's scrape job when one of its targets went down.
     pub(super) fn cause_of_outage(&self, group: GroupId, job: &str, since: WallTime) -> Option<u32> {
         let can_be_cause = |(_, mark): &(&u32, &Mark)| {

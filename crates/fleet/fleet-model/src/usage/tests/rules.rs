@@ -156,6 +156,24 @@ fn a_new_source_that_stops_gets_only_a_notice() {
 }
 
 #[test]
+fn a_name_that_only_a_rolled_back_revision_made_is_not_silent() {
+    for is_rolled_back in [true, false] {
+        let mut world = steady();
+        world.run(20, both);
+        world.start_rollout(2, &[]);
+        world.run(40, |world| {
+            both(world);
+            world.send(2, "shop", Severity::Info, 500);
+        });
+        world.end_rollout();
+        world.rollouts[0].is_rolled_back = is_rolled_back;
+        world.run(10, cart);
+        assert!(only_problem(&world, Rule::SourceSilent).contains("billing"), "it is older than the rollout");
+        assert_eq!(world.subjects().len(), if is_rolled_back { 1 } else { 2 });
+    }
+}
+
+#[test]
 fn a_silence_names_its_rollout_unless_somebody_accepted_the_cut() {
     for (cut, is_intended) in [
         ("dropped/logs/service billing", true),
