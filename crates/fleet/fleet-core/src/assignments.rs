@@ -25,7 +25,7 @@ use super::preview::Proposal;
 use crate::configs::Configs;
 use crate::configs::error::{ChangeError, Refusal};
 use crate::configs::live::live_agents;
-use crate::configs::offers::retry_package;
+use crate::configs::offers::{retry_package, retry_unanswered};
 use crate::opamp::Endpoint;
 use crate::peers::{Notice, Uid, route, wrap};
 
@@ -175,7 +175,7 @@ impl Configs {
         self.change_and_retry(server, &plan, change, &retried, audit).await
     }
 
-    /// The agents that have rejected a revision, and would not be offered it again by themselves.
+    /// The agents that have rejected a revision or never answered it, and would not be offered it again by themselves.
     async fn agents_to_retry(
         &self,
         server: &Server<Endpoint>,
@@ -184,12 +184,13 @@ impl Configs {
         revision: RevisionId,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         let Assignment { id, slot, .. } = *assignment;
-        if matches!(slot, Slot::Package(_)) {
+        let mut agents = Vec::new();
+        // Another revision is a new offer, whose attempts start by themselves.
+        if matches!(slot, Slot::Package(_)) || assignment.goal() == Some(revision) {
             let remote = self.peers.call_reachable::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
             let remote = remote.into_iter().flatten().map(|uid| uid.0);
-            return Ok(remote.chain(self.retry_packages(server, id, revision)).collect());
+            agents.extend(remote.chain(self.retry_offers(server, id, revision)));
         }
-        let mut agents = Vec::new();
         // A composed offer has its own hash, so only the placement tells which revision was rejected.
         if slot.is_config() && plan.has_stacks() {
             for (uid, placement) in self.store.slot_placements(slot, self.rejections.all()).await? {
@@ -517,16 +518,17 @@ impl Configs {
         }
     }
 
-    /// Offers a version again to this server's agents that failed to install it, and returns them.
-    pub(crate) fn retry_packages(
+    /// Offers a revision again to this server's agents that failed to install it or never answered, and returns them.
+    pub(crate) fn retry_offers(
         &self,
         server: &Server<Endpoint>,
         id: AssignmentId,
         revision: RevisionId,
     ) -> Vec<InstanceUid> {
         let plan = self.plan();
-        let failed =
-            live_agents(server).into_iter().filter(|agent| retry_package(agent, &plan, id, revision));
+        let failed = live_agents(server)
+            .into_iter()
+            .filter(|agent| retry_package(agent, &plan, id, revision) || retry_unanswered(agent, id));
         failed.map(|agent| agent.instance_uid()).collect()
     }
 

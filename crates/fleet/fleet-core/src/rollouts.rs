@@ -9,6 +9,7 @@ mod decision;
 mod departures;
 mod drift;
 mod lifecycle;
+mod missed;
 mod pairings;
 mod placements;
 mod rejection;
@@ -94,6 +95,7 @@ pub(crate) struct Rollouts {
     former: HashMap<AssignmentId, HashSet<InstanceUid>>,
     departures: HashMap<AssignmentId, departures::Departures>,
     arrivals: arrivals::Arrivals,
+    sweep: missed::Sweep,
     validations: validation::Validations,
     /// The last sample of each rollout's chart.
     sampled: HashMap<AssignmentId, RolloutSample>,
@@ -138,6 +140,7 @@ impl Rollouts {
             former: HashMap::new(),
             departures: HashMap::new(),
             arrivals: arrivals::Arrivals::default(),
+            sweep: missed::Sweep::default(),
             validations: HashMap::new(),
             sampled: HashMap::new(),
             faults: HashMap::new(),
@@ -167,6 +170,7 @@ impl Rollouts {
                 self.record(&mut placements).await;
                 // The leader has been told, and a new one searches the store.
                 self.arrivals = arrivals::Arrivals::default();
+                self.sweep = missed::Sweep::default();
                 continue;
             }
             // Create the state machines first, so that no update is lost.
@@ -181,6 +185,9 @@ impl Rollouts {
                 tracing::warn!(error = %error_chain(&error), "rollouts are waiting for the database");
             }
             self.publish().await;
+            if let Err(error) = self.review_offline_agents().await {
+                tracing::debug!(error = %error_chain(&error), "the states of offline agents are delayed");
+            }
         }
     }
 

@@ -345,6 +345,9 @@ impl Agent {
             (ConfigState::Offered, Some(since)) if can_answer => {
                 unmet("unanswered", "has not started to apply its configuration").since(since)
             }
+            (ConfigState::Offered, None) if can_answer && config.cause == ReasonKind::Unanswered => {
+                unmet("unanswered", "has not started to apply its configuration")
+            }
             (ConfigState::Applying, Some(since)) => {
                 unmet("stuck", "has not finished applying its configuration").since(since)
             }

@@ -3,12 +3,14 @@
 mod baselines;
 mod grants;
 mod history;
+mod missed;
 mod reasons;
 mod timeline;
 
 pub use baselines::AgentBaseline;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
 use fleet_model::{Assignment, Grant, Slot};
+pub use missed::OfflinePlacement;
 use model::alert::event::Event;
 use model::{AssignmentId, ConfigId, RevisionId, RunningTime, Selector};
 use opamp_proto::InstanceUid;

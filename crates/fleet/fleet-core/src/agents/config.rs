@@ -32,11 +32,6 @@ pub(super) fn current(
 pub(super) fn to_api(plan: &Plan, uid: InstanceUid, placement: ConfigPlacement) -> AgentConfig {
     let ConfigPlacement { state, assignment, revision, reason, cause, .. } = placement;
     let revision_info = revision.and_then(|id| plan.revision(id));
-    // An agent that was away for a whole rollout still has the placement of its last report.
-    let is_outdated = revision.is_some()
-        && revision_info.is_none()
-        && assignment.is_some_and(|id| plan.assignment(id).is_some());
-    let state = if is_outdated && state == ConfigState::InSync { ConfigState::Offered } else { state };
     AgentConfig {
         state: state.as_str().to_owned(),
         config: revision_info.map(|revision_info| revision_info.config.clone()),

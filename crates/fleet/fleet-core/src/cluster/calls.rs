@@ -119,5 +119,5 @@ async fn retry(
     State(server): ServerState,
     Json((id, revision)): Json<(AssignmentId, RevisionId)>,
 ) -> Json<Vec<Uid>> {
-    Json(wrap(server.handler().configs.retry_packages(&server, id, revision)))
+    Json(wrap(server.handler().configs.retry_offers(&server, id, revision)))
 }

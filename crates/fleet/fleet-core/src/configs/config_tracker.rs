@@ -360,7 +360,7 @@ impl ConfigTracker {
                 "it is stopped: neither the revision nor its local files give it anything to run".into()
             }
             (ConfigState::Drifted, _) => "its effective configuration differs".into(),
-            (ConfigState::Offered, _) if retries_exhausted => "no response after six offers".into(),
+            (ConfigState::Offered, _) if retries_exhausted => ReasonKind::Unanswered.saying("no response after six offers"),
             (ConfigState::NotConfigurable, _) => Slot::Config.unsupported(),
             (ConfigState::Unmanaged, Desired::Clear(_)) if is_emptied => {
                 "it has the empty configuration; a supervised Collector may be stopped".into()

@@ -15,7 +15,7 @@ use fleet_model::{ConfigState, Slot};
 use fleet_plan::OfferedCredential;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::Part;
-use opamp_proto::server::{ConnectionOffer, PackagesOffer};
+use opamp_proto::server::{ConnectionOffer, OfferState, PackagesOffer};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::StatusReport;
 use store::StoreError;
@@ -267,6 +267,37 @@ pub(crate) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, re
         agent.retry_packages();
     }
     failed
+}
+
+/// If the session has given up the offer that carries this assignment, starts its attempts again.
+pub(crate) fn retry_unanswered(agent: &LiveAgent, id: AssignmentId) -> bool {
+    if agent.read(|session| matches!(session.offered(), Some((_, OfferState::GivenUp)))) {
+        let sources = agent.data().config_tracker().as_ref().map(|tracker| tracker.sources());
+        if sources.unwrap_or_default().into_iter().any(|desired| desired.assignment() == Some(id)) {
+            pair::resend_config(agent);
+            return true;
+        }
+    }
+    let guard = agent.data().offers();
+    let Some(assigned) = guard.iter().flat_map(|offers| &offers.slots).find(|it| it.winner == id) else {
+        return false;
+    };
+    if matches!(assigned.slot, Slot::Package(_)) {
+        let is_given_up =
+            agent.read(|session| matches!(session.offered_packages(), Some((_, OfferState::GivenUp))));
+        if is_given_up {
+            agent.retry_packages();
+        }
+        return is_given_up;
+    }
+    let given_up = agent.read(|session| {
+        let (offer, state) = session.offered_connection_settings()?;
+        matches!(state, OfferState::GivenUp).then(|| offer.clone())
+    });
+    let Some(offer) = given_up else { return false };
+    agent.offer_connection_settings(None);
+    agent.offer_connection_settings(Some(offer));
+    true
 }
 
 /// Whether a supervisor runs another executable than the one that it should.

@@ -256,7 +256,7 @@ impl Configs {
 }
 
 /// The session would repeat the offer too, but only after a pause, and only a few times.
-fn resend_config(agent: &LiveAgent) {
+pub(super) fn resend_config(agent: &LiveAgent) {
     let _tracker = agent.data().config_tracker();
     let offer = agent.read(|session| {
         let (offer, _) = session.offered()?;

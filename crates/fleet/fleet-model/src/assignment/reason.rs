@@ -12,6 +12,10 @@ pub enum ReasonKind {
     /// It keeps what it runs, because the database lost changes.
     Kept,
     AwaitsBatch,
+    /// It was in sync when it went offline, and its assignment has since moved to another revision.
+    Missed,
+    /// The server has stopped repeating its offer.
+    Unanswered,
     /// It lacks a capability.
     Unsupported,
     /// A layer has no base to go on.
@@ -30,6 +34,8 @@ impl ReasonKind {
             "held" => Self::Held,
             "kept" => Self::Kept,
             "batch" => Self::AwaitsBatch,
+            "missed" => Self::Missed,
+            "unanswered" => Self::Unanswered,
             "unsupported" => Self::Unsupported,
             "base" => Self::NoBase,
             "attribute" => Self::MissingAttribute,
@@ -54,6 +60,8 @@ impl fmt::Display for ReasonKind {
             Self::Held => "held",
             Self::Kept => "kept",
             Self::AwaitsBatch => "batch",
+            Self::Missed => "missed",
+            Self::Unanswered => "unanswered",
             Self::Unsupported => "unsupported",
             Self::NoBase => "base",
             Self::MissingAttribute => "attribute",

@@ -153,6 +153,8 @@ fn a_running_agent_without_its_configuration_is_not_configured() {
     let overdue = Findings { unapplied_since: Some(START), ..Findings::default() };
     let offered = Agent { config: config(ConfigState::Offered, ""), findings: overdue, ..working() };
     assert_eq!(untrue(&offered), "Configured warning unanswered");
+    let given_up = ConfigPlacement { cause: ReasonKind::Unanswered, ..offered.config.clone() };
+    assert_eq!(untrue(&Agent { config: given_up, ..working() }), "Configured warning unanswered");
     assert_eq!(
         untrue(&Agent { config: config(ConfigState::Applying, ""), ..offered }),
         "Configured warning stuck"

@@ -139,7 +139,7 @@ fn visit_suspects(
                  OR (a.healthy IS NULL AND (a.capabilities & {reports_health}) <> 0)
              ELSE a.replaced_by IS NULL AND (a.departed = 0
                  OR a.credential_id IN (SELECT id FROM credential WHERE agent_expiry IS NULL)) END
-         UNION SELECT agent_id FROM agent_config WHERE state > {in_sync}
+         UNION SELECT agent_id FROM agent_config WHERE state > {in_sync} AND cause <> '{missed}'
          UNION SELECT agent_id FROM agent_slot WHERE state = {refused} AND slot LIKE 'layer/%'
          UNION SELECT agent_id FROM agent_finding WHERE is_adverse = 1
          UNION SELECT a.id FROM agent_trust t JOIN agent a ON a.uid = t.uid WHERE t.approval = 'pending'
@@ -147,6 +147,7 @@ fn visit_suspects(
         connected = connected(&live),
         reports_health = Bit::ReportsHealth as u64,
         in_sync = ConfigState::InSync.number(),
+        missed = fleet_model::ReasonKind::Missed,
         refused = ConfigState::NotConfigurable.number(),
         waiting = if with_waiting { &waiting[..] } else { "" },
     ))?;

@@ -1,13 +1,17 @@
 //! Accuracy of rollout status: failures, their causes, unhealthy agents, totals and batch sizes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use fleet_model::ConfigState;
 use opamp_proto::wire::RemoteConfigStatuses::{self, Applied, Failed};
 use opamp_proto::wire::{AgentCapabilities as Bit, AgentToServer, RemoteConfigStatus};
 use serde_json::{Value, json};
-use testkit::Operator;
 use testkit::raw::Connection;
+use testkit::{Operator, until_some};
 
-use super::configs::{GOOD, assign, config, fleet, revise};
+use super::configs::{GOOD, assign, config, fleet, revise, until_config_state};
+use super::rollout_gates::{apply, poller};
 use crate::fixture::{TestServer, bearer, full_report, simulate, uid};
 use crate::fleet::{first_admin, operator as log_in};
 
@@ -162,4 +166,56 @@ async fn a_rollout_reports_and_keeps_its_own_batch_size() {
             one["state"] == "paused" && one["progress"]["released"] == 2
         })
         .await;
+}
+
+#[tokio::test]
+async fn an_offline_agent_is_in_sync_only_while_its_revision_is_the_assigned_one() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut agents = fleet(&server, &operator, &server.token(), 2).await;
+    config(&operator, GOOD).await;
+    assign(&operator, json!({ "strategy": { "soak_seconds": 0 } })).await;
+    operator.poll_until("the end", ASSIGNMENT, |one| one["state"] == "done").await;
+    let until_in_sync = async |count: u64| {
+        let is_reached = async || {
+            let counts = server.store.config_counts().await.unwrap();
+            let of = |state: ConfigState| counts.get(&state).copied().unwrap_or(0);
+            ([ConfigState::InSync, ConfigState::Offered].map(of) == [count, 2 - count]).then_some(())
+        };
+        until_some("the stored states", is_reached).await;
+    };
+    until_in_sync(2).await;
+    agents.pop();
+    operator.poll_until("one to leave", "/overview", |body| body["agents"]["connected"] == 1).await;
+    revise(&operator, &format!("{GOOD}# again\n")).await;
+    for (revision, in_sync, state) in [(2, 1, "offered"), (1, 2, "in sync")] {
+        operator.call_ok("POST", "/assignments/1/revision", json!({ "revision": revision })).await;
+        operator.poll_until("the end", ASSIGNMENT, |one| one["state"] == "done").await;
+        until_config_state(&operator, 2, state).await;
+        until_in_sync(in_sync).await;
+    }
+}
+
+#[tokio::test]
+async fn a_retry_offers_again_what_an_agent_never_answered() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut agent = poller(&server, 1, &[]).await;
+    operator.poll_until("the agent", "/overview", |body| body["agents"]["connected"] == 1).await;
+    config(&operator, GOOD).await;
+    assign(&operator, json!({})).await;
+    let mut offers = 0;
+    // The pause after the sixth offer ends 63 minutes after the first.
+    for _ in 0..140 {
+        offers += u32::from(agent.poll().await.remote_config.is_some());
+        tokio::time::sleep(Duration::from_secs(30)).await;
+    }
+    assert_eq!((offers, agent.poll().await.remote_config), (6, None));
+    operator.call_ok("POST", "/assignments/1/retry", json!({})).await;
+    apply(&mut agent).await;
+    operator.poll_until("the end", ASSIGNMENT, |one| one["state"] == "done").await;
 }
