@@ -65,6 +65,7 @@ impl Rollouts {
             Step::Wait(_) => None,
             Step::Stop(fault) => Some(self.stop(plan, assignment, fault, now).await?),
             Step::AskApproval => Some(ask_approval(plan, assignment, now)),
+            Step::Release(_) if plan.awaits_proof(assignment, now) => None,
             Step::Release(size) => match self.validation(assignment, &candidates) {
                 Outcome::Pending => None,
                 Outcome::Rejected(fault) => Some(self.stop(plan, assignment, fault, now).await?),

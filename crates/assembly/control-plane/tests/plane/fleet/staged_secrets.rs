@@ -108,6 +108,18 @@ async fn a_value_that_fails_in_one_rollout_leaves_those_that_it_passed_and_a_ret
 }
 
 #[tokio::test]
+async fn one_rollout_tries_a_value_before_the_others_start() {
+    let fixture = Fixture::start(3, &["host.name=host-1", "host.name=host-2", "host.name=host-3"]).await;
+    fixture.set("second").await;
+    let_stages_pass().await;
+    assert!(fixture.all_run("second"));
+    for rollout in &fixture.set("broken").await {
+        until_state(&fixture.operator, rollout, "rolled back").await;
+    }
+    assert_eq!(reached(&fixture.agents, "broken"), 1);
+}
+
+#[tokio::test]
 async fn removing_one_rollout_of_a_value_removes_all() {
     let fixture = Fixture::start(3, &["host.name", ""]).await;
     let rollouts = fixture.set("second").await;
