@@ -406,8 +406,10 @@ impl StoredSource {
         let failed = (SourceState::Failed, SourcePhase::Failed);
         let is_unreachable = self.attempts.unreachable.is_some();
         let state = match self.attempts.state() {
-            // It still serves, and its parent reports the outage.
-            synced @ (SourceState::Synced, _) if is_unreachable && self.is_preview() => synced,
+            // It still serves or waits, and its parent reports the outage.
+            kept @ (SourceState::Synced | SourceState::Waiting, _) if is_unreachable && self.is_preview() => {
+                kept
+            }
             _ if is_unreachable => failed,
             _ if self.has_new_variables => (SourceState::Syncing, SourcePhase::Fetching),
             (SourceState::Synced, _) if !self.running.differences(&self.name).is_empty() => {

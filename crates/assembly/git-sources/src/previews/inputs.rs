@@ -18,7 +18,7 @@ use super::PLACEHOLDER;
 use crate::calls::temporary;
 use crate::follow::SourceTask;
 use crate::follow::attempt::Work;
-use crate::{Sources, SyncError};
+use crate::{Sources, StoredSource, SyncError};
 
 /// The author of the secrets that a preview has from the set of all previews.
 const SHARED_AUTHOR: &str = "all previews";
@@ -81,6 +81,13 @@ impl Sources {
         let mut secrets = self.secrets(preview).await?;
         secrets.retain(|secret| secret.created_by == SHARED_AUTHOR);
         Ok(versions(secrets))
+    }
+
+    /// A keyed hash of the settings, variables and secrets with which production would deploy a commit.
+    pub(super) async fn production_inputs(&self, parent: &StoredSource) -> Result<String, StoreError> {
+        let mut values = self.variables(parent.project().to_owned()).await?;
+        values.extend(versions(self.secrets(parent.project()).await?));
+        Ok(self.keyed_hash("merge-inputs", &serde_json::json!([parent.version, values])))
     }
 
     async fn secrets(&self, project: &str) -> Result<Vec<FileVersion>, StoreError> {

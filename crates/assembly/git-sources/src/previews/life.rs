@@ -91,8 +91,16 @@ async fn check(task: &SourceTask) -> Result<(), ApiError> {
     let advice = match lack {
         Some(lack) => advice(NEEDED, lack, production),
         None if has_failed => {
-            let variables = sources.missing_preview_variables(production).await?;
-            advice(SUSPECTED, &Lack { variables, ..Lack::default() }, production)
+            let mut text = match &source.attempts.current.deployment {
+                Some(id) => format!("To see why, run `muster deployments show {id}`.\n\n"),
+                None => format!("To see why, run `muster previews show {name}`.\n\n"),
+            };
+            // An earlier commit that ran without those variables makes them an unlikely cause.
+            if source.attempts.synced_commit().is_none() {
+                let variables = sources.missing_preview_variables(production).await?;
+                text.push_str(&advice(SUSPECTED, &Lack { variables, ..Lack::default() }, production));
+            }
+            text
         }
         None => String::new(),
     };

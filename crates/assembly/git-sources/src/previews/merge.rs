@@ -14,6 +14,9 @@ use crate::{StoredSource, SyncError, project};
 pub(super) struct MergePlan {
     /// The preview's commit, and the one that production ran.
     commits: [Option<String>; 2],
+    /// A keyed hash of production's settings, variables and secrets.
+    #[serde(default)]
+    inputs: String,
     lines: Vec<String>,
     #[serde(default)]
     is_undeployable: bool,
@@ -30,7 +33,8 @@ impl MergePlan {
     }
 }
 
-/// Plans again if either side has another commit. It runs beside the preview's deployment, and does not delay it.
+/// Plans again if either side has another commit, or production has other values. It runs beside the preview's deployment,
+/// and does not delay it.
 pub(super) async fn update_plan(task: &SourceTask) -> Result<(), SyncError> {
     let (sources, name) = (&task.sources, &task.source.name);
     let Some(source) = sources.find(name).await? else { return Ok(()) };
@@ -40,7 +44,8 @@ pub(super) async fn update_plan(task: &SourceTask) -> Result<(), SyncError> {
     // A plan reads the files with production's variables, so a fork's commit must have been approved.
     let is_trusted = !preview.is_fork || source.attempts.runs();
     let Some(commit) = &source.attempts.current.commit else { return Ok(()) };
-    if !is_trusted || commits == preview.merge_plan.commits {
+    let inputs = sources.production_inputs(&parent).await?;
+    if !is_trusted || (commits == preview.merge_plan.commits && inputs == preview.merge_plan.inputs) {
         return Ok(());
     }
     let (lines, is_undeployable) = match plan(task, commit, &parent).await {
@@ -49,7 +54,7 @@ pub(super) async fn update_plan(task: &SourceTask) -> Result<(), SyncError> {
         }
         planned => (planned?, false),
     };
-    let plan = MergePlan { commits, lines, is_undeployable };
+    let plan = MergePlan { commits, inputs, lines, is_undeployable };
     let stored = sources.change_preview(name, None, |preview| preview.merge_plan = plan);
     stored.await.map_err(|error| temporary(error.detail()))
 }

@@ -120,10 +120,13 @@ async fn life_of_a_request(forge: Forge) {
         .insert("docker.io/library/web:3".to_owned(), ImageBehavior::Crashes);
     forge.push_request(1, false, &[("compose.yaml", &app(3, ""))]);
     until_comment(&forge, "has failed: https://pr-1.shop.test (it still runs").await;
+    until_comment(&forge, "To see why, run `muster deployments show ").await;
     assert!(forge.state().statuses.iter().all(|job| job["name"] != "muster/shop/preview"), "a job on GitLab");
     forge.push_request(1, false, &[("compose.yaml", &app(4, "command: '${NEW:?}',"))]);
     until_comment(&forge, "**Production could not deploy it.**").await;
     until_comment(&forge, "muster env set shop --previews NEW=VALUE").await;
+    set_variable(&api, "NEW", "serve").await;
+    until_plan(&api, |plan| plan.contains("web:4") && !plan.contains("could not deploy")).await;
     until_status(&api, &[]).await;
 
     forge.state().outage = Some(refuse(502));
@@ -168,6 +171,17 @@ async fn a_bots_request_waits_for_approval_and_takes_no_place_of_a_person() {
     forge.state().outage = None;
     forge.push_request(2, false, &[("compose.yaml", &app(3, ""))]);
     until_previews(&api, &["1 waiting for approval", "2 synced"]).await;
+
+    // Neither has failed only because its commit cannot be read.
+    for number in [1, 2] {
+        forge.repository.git(&["update-ref", "-d", &format!("refs/pull/{number}/head")]);
+    }
+    let notices = async || {
+        let reasons = api.call("GET", "/sources/shop--preview-1", None).await.1["reasons"].to_string();
+        (!reasons.contains("from a fork")).then_some(())
+    };
+    testkit::within(Duration::from_mins(15), "the outage", poll_slowly(notices)).await;
+    until_previews(&api, &["1 waiting for approval", "2 synced"]).await;
     server.stop().await;
 }
 
@@ -209,6 +223,7 @@ async fn a_fork_waits_for_each_commit_and_no_branch_gets_productions_resources()
                 .to_string();
         assert!(reasons.contains(reason), "{reasons}");
     }
+    until_comment(&forge, "To see why, run `muster previews show shop--preview-2`").await;
     assert_eq!(api.call("DELETE", "/sources/shop", None).await.0, StatusCode::NO_CONTENT);
     until_previews(&api, &[]).await;
     assert_eq!(api.service("web").await.ready, 1);
