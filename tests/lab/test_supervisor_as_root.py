@@ -89,7 +89,9 @@ def test_supervisor_install_command_starts_a_unit_that_survives_a_kill_and_a_sec
     before = wait_for("the Collector's output in the journal", starts)
     host.kill_unit("muster-supervisor")
     wait_for("the Collector to run again", lambda: starts() > before, pause=0.3)
+    host.run("sh", "-c", "echo BACKEND_KEY=key >> /etc/muster-supervisor/environment")
     check("Kept /etc/muster-supervisor/supervisor.yaml" in join_with(host, command), "a second install keeps the file")
+    check("BACKEND_KEY=key" in host.run("cat", "/etc/muster-supervisor/environment")[1], "a second install keeps added variables")
     equal([it["instance_uid"] for it in plane.agents()], [agent["instance_uid"]], "agents")
 
     other = plane.api("POST", "/api/v1/tokens", {"label": "other"})["token"]

@@ -79,7 +79,13 @@ impl Install {
         if let Some(ca) = &self.ca_pem {
             steps.push(self.write(CA, &format!("{}\n", ca.trim_end()), 0o644, None)?);
         }
-        steps.push(self.write(ENVIRONMENT, &self.environment(), 0o600, None)?);
+        let earlier = fs::read_to_string(self.path(ENVIRONMENT)).unwrap_or_default();
+        steps.push(self.write(
+            ENVIRONMENT,
+            &with_other_variables(&self.environment(), &earlier),
+            0o600,
+            None,
+        )?);
         steps.push(self.write(UNIT, &unit(&program), 0o644, None)?);
         if account.is_some() {
             execute("systemctl", &["daemon-reload"])?;
@@ -89,6 +95,7 @@ impl Install {
                 None => execute("systemctl", &["restart", NAME])?,
             }
             steps.push(format!("Started {NAME}.service; follow it with: journalctl -fu {NAME}"));
+            steps.extend(running_collector_note());
         }
         Ok(steps)
     }
@@ -205,6 +212,27 @@ storage:
         write().map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         Ok(format!("Wrote {}", path.display()))
     }
+}
+
+/// Appends the lines of the `earlier` environment file that `own` does not set, because configurations refer to them.
+fn with_other_variables(own: &str, earlier: &str) -> String {
+    fn name(line: &str) -> Option<&str> {
+        line.split_once('=').map(|(name, _)| name.trim())
+    }
+    let set: Vec<&str> = own.lines().filter_map(name).collect();
+    let kept = earlier.lines().filter(|line| name(line).is_none_or(|name| !set.contains(&name)));
+    own.lines().chain(kept).flat_map(|line| [line, "\n"]).collect()
+}
+
+/// The Collector's own unit is not stopped here, because the supervisor has no configuration to run in its place yet.
+fn running_collector_note() -> Option<String> {
+    let is_running = |unit: &&str| execute("systemctl", &["is-active", "--quiet", *unit]).is_ok();
+    let unit = ["otelcol-contrib", "otelcol"].into_iter().find(is_running)?;
+    Some(format!(
+        "{unit}.service still runs, and holds the ports that the supervisor's Collector needs. Add the variables that its \
+         configuration uses to {ENVIRONMENT}. Then, just before the first rollout, run: \
+         systemctl restart {NAME} && systemctl disable --now {unit}"
+    ))
 }
 
 /// An agent is bound to its token, and only the server knows whether it may change to another one.
@@ -325,6 +353,14 @@ WantedBy=multi-user.target
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn installing_again_keeps_the_variables_that_were_added() {
+        let earlier = "OPAMP_TOKEN=\"old\"\n# The backend\nBACKEND_KEY=k=1";
+        let text = with_other_variables("OPAMP_TOKEN=\"new\"\n", earlier);
+        assert_eq!(text, "OPAMP_TOKEN=\"new\"\n# The backend\nBACKEND_KEY=k=1\n");
+        assert_eq!(with_other_variables("OPAMP_TOKEN=\"new\"\n", &text), text);
+    }
 
     #[test]
     fn missing_collector_components_are_reported() {
