@@ -242,6 +242,23 @@ fn rollback_skips_a_rejected_revision_and_asks_when_no_earlier_one_ran() {
 }
 
 #[test]
+fn creating_a_rolled_back_rollout_again_leaves_one_rollout() {
+    let sandbox = Sandbox::new();
+    let (server, _) = start_with_demo_agent(&sandbox);
+    let create = ["rollouts", "create", "otel", "--all", "--soak=0s", "--yes", "--wait"];
+    for (exporter, code) in [("nosuch", 5), ("debug", 0)] {
+        write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("debug", exporter));
+        run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
+        assert_eq!(run(&sandbox, &create).0, code, "{exporter}");
+    }
+    assert_eq!(run_ok(&sandbox, &["rollouts", "list", "-o", "name"]).trim(), "1");
+    // A rollout that another with its selector outranks is no choice.
+    run_ok(&sandbox, &["rollouts", "create", "otel", "--all", "--yes"]);
+    assert_eq!(json(&sandbox, &["configs", "rollout", "otel", "--yes"])["id"], "1");
+    server.stop();
+}
+
+#[test]
 fn waiting_fails_if_no_agent_can_take_the_change_but_not_if_none_matches() {
     let sandbox = Sandbox::new();
     let (server, _) = start_with_demo_agent(&sandbox);

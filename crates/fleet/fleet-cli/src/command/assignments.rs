@@ -18,7 +18,7 @@ use fleet_model::assignment::slot::LAYER_PREFIX;
 use super::assign::TargetRevision;
 use super::configs::ensure_config_exists;
 use super::selection::selector_text;
-use super::{assign, impact, rollout, rollout_control, selection};
+use super::{assign, impact, resources, rollout, rollout_control, selection};
 use crate::args::assignments::{
     AssignmentsAgents, AssignmentsArgs, AssignmentsList, AssignmentsPreview, AssignmentsShow,
     AssignmentsVerb, Target,
@@ -35,7 +35,7 @@ pub fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure
         AssignmentsVerb::Show(args) => runtime.block_on(show(args, global)),
         AssignmentsVerb::Agents(args) => runtime.block_on(agents(args, global)),
         AssignmentsVerb::Preview(args) => runtime.block_on(preview(args, global)),
-        AssignmentsVerb::Create(args) => runtime.block_on(assign::create(args, &Default::default(), global)),
+        AssignmentsVerb::Create(args) => runtime.block_on(resources::create_or_retry(args, global)),
         AssignmentsVerb::SetRevision(args) => runtime.block_on(assign::set_revision(
             args.rollout,
             TargetRevision::Number(args.revision),

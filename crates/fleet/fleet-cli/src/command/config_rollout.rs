@@ -85,7 +85,12 @@ async fn show_plan(
 fn only_selector(name: &str, assignments: &[Assignment]) -> Result<SelectorArgs, Failure> {
     let name = sanitize(name);
     match assignments {
-        [only] => Ok(SelectorArgs { selector: Some(only.selector.clone()), all: only.selector.is_empty() }),
+        // Of several with one selector, the first takes precedence.
+        [first, others @ ..]
+            if others.iter().all(|other| assign::is_same_selector(&first.selector, &other.selector)) =>
+        {
+            Ok(SelectorArgs { selector: Some(first.selector.clone()), all: first.selector.is_empty() })
+        }
         [] => Err(Failure::usage(format!("{name} is not assigned to any agents"))
             .hint("Choose them with --selector, or --all for every agent.")),
         several => {

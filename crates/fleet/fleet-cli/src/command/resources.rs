@@ -5,6 +5,7 @@ use cli_base::conditions;
 use cli_base::failure::Failure;
 use fleet_api::Client;
 use fleet_api::assignments::{Assignment, AssignmentQuery};
+use fleet_model::AssignmentState;
 
 use super::assign::{self, TargetRevision};
 use super::{rollout, selection};
@@ -95,6 +96,33 @@ pub(super) async fn roll_out_with(
         connection,
     };
     assign::set_revision_with(args, TargetRevision::Number(revision), upgrade, global).await
+}
+
+/// `muster rollouts create`. The same command after a rollback tries that rollout again, because a second one would leave
+/// the first with its warning.
+pub(super) async fn create_or_retry(args: AssignmentsCreate, global: &Global) -> Result<(), Failure> {
+    // Invalid flags are reported without a server.
+    rollout::wait_timeout(&args.waiting)?;
+    selection::selector(&args.target.selector_args)?;
+    let api = client(&args.connection, global)?;
+    let all = assignments(&api, &args.target.config).await?;
+    let existing = with_selector(&all, &args.target.selector_args, Some(args.target.priority.unwrap_or(0)))?;
+    // Packages and connection profiles, whose names have a prefix, have their own commands for that.
+    let failed = existing.filter(|it| {
+        it.state == AssignmentState::RolledBack.as_str()
+            && it.layer == args.target.layer
+            && !args.target.config.contains('/')
+    });
+    let Some(failed) = failed else { return assign::create(args, &UpgradeArgs::default(), global).await };
+    let AssignmentsCreate { target, confirmation, waiting, output, connection } = args;
+    let Target { config, revision, batch_percent, strategy, .. } = target;
+    let revision = match revision {
+        Some(revision) => revision,
+        None => api.config(&config).await?.value.summary.revision,
+    };
+    let id = failed.id.clone();
+    let args = RolloutArgs { id, batch_percent, strategy, confirmation, waiting, output, connection };
+    assign::set_revision(args, TargetRevision::Number(revision), global).await
 }
 
 /// The progress of each of the resource's assignments.
