@@ -70,6 +70,13 @@ pub fn sanitize_line(text: &mut String, max: usize) {
     }
 }
 
+/// The end of a failed program's output. A stack trace keeps only its first frame, so that its message stays in view.
+pub fn failure_excerpt(mut lines: Vec<String>) -> Vec<String> {
+    let is_frame = |line: &str| line.starts_with([' ', '\t']) && line.trim_start().starts_with("at ");
+    lines.dedup_by(|line, previous| is_frame(line.as_str()) && is_frame(previous.as_str()));
+    lines.split_off(lines.len().saturating_sub(crate::limits::MAX_LAST_LINES))
+}
+
 /// Like `sanitize_line`, for an optional string.
 fn sanitize_optional(text: &mut Option<String>, max: usize) {
     if let Some(text) = text {
@@ -114,6 +121,16 @@ fn is_unsafe_char(c: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_excerpt_has_the_message_above_a_long_stack_trace() {
+        let mut lines = vec!["starting".to_owned(); 20];
+        lines.push("Error: Cannot find module 'left-pad'".to_owned());
+        lines.extend((0..30).map(|number| format!("    at frame{number}")));
+        lines.push("Node.js v24".to_owned());
+        let excerpt = failure_excerpt(lines);
+        assert_eq!(excerpt[7..], ["Error: Cannot find module 'left-pad'", "    at frame0", "Node.js v24"]);
+    }
 
     #[test]
     fn truncates_at_a_character_boundary_with_an_ellipsis() {

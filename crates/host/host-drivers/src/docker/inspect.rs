@@ -6,6 +6,7 @@ use std::time::Duration;
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum};
 use bollard::query_parameters::InspectContainerOptions;
 use host_proto::report::{HealthState, latest_oom_kills};
+use host_proto::trim::failure_excerpt;
 use reconcile::{Container, ContainerState, Details, StepError};
 
 use super::Engine;
@@ -13,8 +14,8 @@ use super::errors::with_timeout;
 use super::lifecycle::{Exit, Lifecycle};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of log lines reported for a failed container.
-const LAST_LINES: usize = 10;
+/// Number of log lines that a failed container's excerpt is taken from.
+const LAST_LINES: usize = 200;
 /// Maximum length of each line, in characters.
 const MAX_LINE_CHARS: usize = 500;
 
@@ -43,8 +44,10 @@ impl Engine {
                 .last_lines(&container.id, LAST_LINES)
                 .await
                 .unwrap_or_else(|| before.map(|it| it.last_log_lines.clone()).unwrap_or_default());
-            details.last_log_lines =
-                lines.iter().map(|line| line.chars().take(MAX_LINE_CHARS).collect()).collect();
+            details.last_log_lines = failure_excerpt(lines)
+                .iter()
+                .map(|line| line.chars().take(MAX_LINE_CHARS).collect())
+                .collect();
         }
         Ok((details, live_health, reference))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use host_proto::id::{ReleaseId, TaskId};
-use host_proto::limits::{MAX_LAST_LINES, MAX_TEXT_CHARS};
+use host_proto::limits::MAX_TEXT_CHARS;
 use host_proto::task::{JOBS, Job, JobKind, Outcome};
 use hosting_model::hosting::{Deployment, JobContainer, Phase, ProjectSnapshot, Task, TaskKind};
 use hosting_store::ProjectWrite;
@@ -113,9 +113,9 @@ impl Services {
         let size = self.store.task(id.clone()).await?.map_or(0, |task| task.log_size);
         let bytes = self.store.task_log(id.clone(), size.saturating_sub(4096)).await?;
         let text = String::from_utf8_lossy(&bytes);
-        let mut lines: Vec<String> = text.lines().rev().take(MAX_LAST_LINES).map(str::to_owned).collect();
+        let mut lines = host_proto::trim::failure_excerpt(text.lines().map(str::to_owned).collect());
         lines.iter_mut().for_each(|line| host_proto::trim::sanitize_line(line, MAX_TEXT_CHARS));
-        Ok(lines.iter().rev().flat_map(|line| ["\n  ", line]).collect())
+        Ok(lines.iter().flat_map(|line| ["\n  ", line]).collect())
     }
 
     /// Drops hosts whose agent cannot run jobs. A reconnecting host has not announced its features yet, so it is
