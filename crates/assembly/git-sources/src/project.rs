@@ -94,6 +94,7 @@ async fn choices(
     }
     // A source adds only what its own settings name.
     choices.added_databases.clear();
+    choices.added_domain = None;
     Ok(choices)
 }
 

@@ -422,6 +422,13 @@ pub fn defines(text: &str, database: AppDatabase) -> bool {
     text.contains(&password_secret(database))
 }
 
+/// The domain that a file adds, if it is an override file that was written here.
+pub fn added_domain(name: &str, text: &str) -> Option<String> {
+    let line = text.lines().find_map(|line| line.trim_start().strip_prefix("domains: "));
+    let domains: Value = serde_json::from_str(line.filter(|_| name == OVERRIDE_FILE)?).ok()?;
+    Some(domains.as_array()?.last()?.get("name")?.as_str()?.to_owned())
+}
+
 fn password_secret(database: AppDatabase) -> String {
     format!("  {}-password: {{environment: {}}}\n", database.name(), database.password_variable())
 }

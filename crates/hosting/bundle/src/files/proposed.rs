@@ -45,7 +45,10 @@ impl Project<'_> {
             return Ok(None);
         };
         self.require_variables(&proposal)?;
-        let generated = self.options.app.proposed_file(&proposal.record.proposed, Purpose::Deployment);
+        // The server keeps the domain that was added there, and that replaces the published port.
+        let mut settings = self.options.app.clone();
+        settings.domain = settings.domain.or_else(|| self.choices.added_domain.clone());
+        let generated = settings.proposed_file(&proposal.record.proposed, Purpose::Deployment);
         let generated = generated.map_err(|text| Error::new(Kind::Content, text))?;
         self.name = self.name();
         self.files = vec![TextFile { name: GENERATED_FILE.to_owned(), text: generated.text }];

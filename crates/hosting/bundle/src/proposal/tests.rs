@@ -268,6 +268,18 @@ fn a_database_that_a_user_adds_is_defined_once_and_reaches_the_workers() {
 }
 
 #[test]
+fn a_directory_publishes_no_port_beside_the_domain_that_its_source_added() {
+    let mut site = Site::new(&[("package.json", PACKAGE), ("Procfile", PROCFILE)]);
+    assert!(!site.deploy().unwrap().services["web"].spec.ports.is_empty());
+    site.options.app.domain = Some("shop.example.com".to_owned());
+    let files = site.deploy().unwrap().request.files;
+    site.choices.added_domain =
+        files.iter().find_map(|file| compose::app::added_domain(&file.name, &file.text));
+    assert_eq!(site.choices.added_domain, site.options.app.domain.take());
+    assert!(site.deploy().unwrap().services["web"].spec.ports.is_empty());
+}
+
+#[test]
 fn the_file_to_keep_has_the_same_services_and_neither_takes_a_developers_values() {
     let mut site =
         Site::new(&[("package.json", PACKAGE), ("Procfile", PROCFILE), (".env", "SESSION_SECRET=dev")]);

@@ -43,6 +43,10 @@ pub struct StoredChoices {
     pub proposal: Option<String>,
     /// The databases that were added to its files on the server.
     pub added_databases: Vec<String>,
+    /// The domain that was added to its files on the server.
+    #[serde(default)]
+    #[schema(required)]
+    pub added_domain: Option<String>,
 }
 
 /// Deploys a project's stored source instead of uploaded files, with its uploads, built images and host access.

@@ -182,6 +182,7 @@ fn with_input<T>(
 /// named them would not outlast their removal.
 fn with_connected_workers(request: Deploy, databases: &[AppDatabase]) -> Result<Vec<TextFile>, String> {
     let mut files = request.files;
+    let domain = files.iter().find_map(|file| compose::app::added_domain(&file.name, &file.text));
     let generated = files.iter_mut().find(|file| file.name == GENERATED_FILE);
     let (Some(file), Some(record)) = (generated, &request.proposal) else { return Ok(files) };
     let mut proposed = Record::parse(record)?.proposed;
@@ -193,7 +194,8 @@ fn with_connected_workers(request: Deploy, databases: &[AppDatabase]) -> Result<
     let earlier =
         AppDatabase::all().filter(|it| file.text.contains(&it.connection()) && !defines(&file.text, *it));
     proposed.added.extend(earlier.chain(new.into_iter().copied()).map(|database| database.name().to_owned()));
-    file.text = Settings::default().proposed_file(&proposed, Purpose::Deployment)?.text;
+    let settings = Settings { domain, ..Settings::default() };
+    file.text = settings.proposed_file(&proposed, Purpose::Deployment)?.text;
     Ok(files)
 }
 

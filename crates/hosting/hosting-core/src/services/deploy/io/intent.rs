@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use compose::app::{GENERATED_FILE, OVERRIDE_FILE, defines};
+use compose::app::{GENERATED_FILE, OVERRIDE_FILE, added_domain, defines};
 use compose::variables::manual_domains_value;
 use host_proto::id::ProjectId;
 use hosting_api::services::Deploy;
@@ -55,6 +55,7 @@ pub async fn stored_choices(store: &Store, project: &str) -> Result<StoredChoice
             .filter(is_added)
             .map(|database| database.name().to_owned())
             .collect(),
+        added_domain: request.files.iter().find_map(|file| added_domain(&file.name, &file.text)),
     })
 }
 
