@@ -25,6 +25,9 @@
 <style>
   .row { display: flex; align-items: center; gap: 6px; }
   .kind { flex: 1; }
+  /* A box has a fixed height, so a long state must not wrap. */
+  .row :global(.mark) { min-width: 0; }
+  .row :global(.word) { overflow: hidden; text-overflow: ellipsis; white-space: nowrap; }
   .cut { display: block; overflow: hidden; text-overflow: ellipsis; white-space: nowrap; }
   a.name:hover { text-decoration-line: underline; }
   .name { text-decoration-line: none; color: var(--text); font-size: var(--size-body); line-height: 20px; font-weight: 600; }

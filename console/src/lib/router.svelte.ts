@@ -57,6 +57,7 @@ const PLAIN: Record<string, Route> = {
   'new-assignment': { page: 'new-assignment' },
   hosts: { page: 'hosts' },
   services: { page: 'services' },
+  projects: { page: 'services' },
   logs: { page: 'logs' },
   'new-project': { page: 'new-project' },
   deploy: { page: 'deploy' },

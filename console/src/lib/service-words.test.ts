@@ -9,6 +9,7 @@ test('how many services are as they should, and which are not, the worst first',
   expect(servicesSentence([])).toBe('No services yet');
   expect(servicesSentence([good])).toBe('1 service is in its desired state.');
   expect(servicesSentence([good, service({ state: 'stopped', wanted: 0 })])).toBe('All 2 services are in their desired state.');
+  expect(servicesSentence([service({ state: 'updating' })])).toBe('0 of 1 service is in its desired state; shop/web is being updated.');
   expect(servicesSentence([good, service({ state: 'updating' })])).toBe('1 of 2 services is in its desired state; shop/web is being updated.');
   const many = [good, service({ name: 'a', state: 'updating' }), service({ name: 'b', state: 'degraded' }), service({ name: 'c', state: 'failed' })];
   expect(servicesSentence(many)).toBe('1 of 4 services is in its desired state; shop/c is down, shop/b is degraded, and 1 more.');

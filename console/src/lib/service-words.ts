@@ -44,7 +44,7 @@ export function servicesSentence(all: Service[]): string {
   const told = other.slice(0, 2).map((one) => `${fullName(one)} ${SHORT[one.state] ?? 'needs attention'}`);
   const more = other.length > 2 ? `, and ${number(other.length - 2)} more` : '';
   const good = all.length - other.length;
-  return `${number(good)} of ${count(all.length, 'service')} ${good === 1 ? 'is in its desired state' : 'are in their desired state'}; ${told.join(', ')}${more}.`;
+  return `${number(good)} of ${count(all.length, 'service')} ${good === 1 || all.length === 1 ? 'is in its desired state' : 'are in their desired state'}; ${told.join(', ')}${more}.`;
 }
 
 function urgency(service: Service): number {

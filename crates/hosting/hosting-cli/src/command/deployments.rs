@@ -323,6 +323,10 @@ fn service_line(service: &DeployedService, deployment: &str) -> String {
         (None, None) => "is removed".to_owned(),
     };
     let counts = match (from, to) {
+        // The counts are of today's replicas.
+        (_, Some(_)) if deployment == "done" && *ready == 0 && *old_ready > 0 => {
+            ", since replaced".to_owned()
+        }
         (Some(from), Some(to)) if from != to && *old_ready > 0 => {
             format!(", old release {from} serving, {ready} of {wanted} new ready")
         }
@@ -415,6 +419,8 @@ mod tests {
             "web: waiting, release 3 to 4, old release 3 serving, 0 of 2 new ready"
         );
         assert_eq!(super::service_line(&serving, "rolled back"), "web: unchanged, release 3");
+        let earlier = DeployedService { state: "done".to_owned(), ..serving.clone() };
+        assert_eq!(super::service_line(&earlier, "done"), "web: done, release 3 to 4, since replaced");
         let new = DeployedService { from: None, ..serving };
         assert_eq!(super::service_line(&new, "superseded"), "web: superseded, not deployed");
         let failed = DeployedService {

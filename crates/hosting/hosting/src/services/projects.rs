@@ -524,6 +524,9 @@ async fn deployment_json(
             wanted: target.map_or(0, |release| snapshot.replica_count(release)),
         });
     }
+    // Values that are written in the Compose files are not saved.
+    let has_other_variables = has_other_variables
+        && !context.store.project_variables(snapshot.project.name.clone()).await?.is_empty();
     Ok(DeploymentJson {
         id: deployment.id.0.to_string(),
         project: snapshot.project.name.clone(),

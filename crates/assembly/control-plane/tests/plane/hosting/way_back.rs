@@ -102,6 +102,10 @@ async fn a_failure_lists_what_differs_from_the_last_good_state_without_values() 
     deploy_ok(&api, &file("web:1", "calm")).await;
     api.outcome(&api.deploy(&file("web:2", "hunter2")).await.1["id"]).await;
     let (_, failed) = api.call("GET", "/deployments/2", None).await;
+    assert!(failed["next_step"].is_null(), "the value is in the file: {failed}");
+    let variables = serde_json::json!({ "variables": { "MODE": "hunter2" } });
+    api.call("PATCH", "/projects/shop/variables", Some(variables)).await;
+    let (_, failed) = api.call("GET", "/deployments/2", None).await;
     assert!(failed["next_step"].to_string().contains("muster env list shop"), "{failed}");
     let changes = failed["services"][0]["changes"].to_string();
     assert!(
