@@ -1,4 +1,4 @@
-"""What a person waits for with apps, through the CLI and the API, beside the plain tools. Run by `tests/lab/bench waits [WORD...]`.
+"""What a person waits for with apps, through the CLI and the API, beside the plain tools. Run by `tests/lab/bench app_waits [WORD...]`.
 
 Each group runs on a small input, and later on one ten times larger. Times are those of whole commands, and each API request
 opens a TLS connection. The server keeps what the groups leave, which is the input of the last group."""
