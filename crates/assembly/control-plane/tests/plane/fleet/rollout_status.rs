@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fleet_model::ConfigState;
 use opamp_proto::wire::RemoteConfigStatuses::{self, Applied, Failed};
 use opamp_proto::wire::{AgentCapabilities as Bit, AgentToServer, RemoteConfigStatus};
 use serde_json::{Value, json};
+use testkit::Operator;
 use testkit::raw::Connection;
-use testkit::{Operator, until_some};
 
 use super::configs::{GOOD, assign, config, fleet, revise, until_config_state};
 use super::rollout_gates::{apply, poller};
@@ -179,12 +178,10 @@ async fn an_offline_agent_is_in_sync_only_while_its_revision_is_the_assigned_one
     assign(&operator, json!({ "strategy": { "soak_seconds": 0 } })).await;
     operator.poll_until("the end", ASSIGNMENT, |one| one["state"] == "done").await;
     let until_in_sync = async |count: u64| {
-        let is_reached = async || {
-            let counts = server.store.config_counts().await.unwrap();
-            let of = |state: ConfigState| counts.get(&state).copied().unwrap_or(0);
-            ([ConfigState::InSync, ConfigState::Offered].map(of) == [count, 2 - count]).then_some(())
-        };
-        until_some("the stored states", is_reached).await;
+        for (state, agents) in [("in%20sync", count), ("offered", 2 - count)] {
+            let path = format!("/agents?config_state={state}");
+            operator.poll_until("the stored states", &path, |page| page["total"] == agents).await;
+        }
     };
     until_in_sync(2).await;
     agents.pop();
