@@ -3417,9 +3417,18 @@ export interface components {
          *     (`application/x-ndjson`).
          */
         Logs: {
+            /** @description Whether lines that may exist could not be read. */
+            incomplete?: boolean;
             /** @description In chronological order. */
             items: components["schemas"]["LogLine"][];
-            /** @description Hosts that could not be queried, with the reason. */
+            /** @description Why lines are missing, or why there are none. */
+            missing: string[];
+        };
+        /** @description The last object of `GET /projects/{project}/logs`. */
+        LogsEnd: {
+            /** @description Whether lines that may exist could not be read. */
+            incomplete: boolean;
+            /** @description Why lines are missing, or why there are none. */
             missing: string[];
         };
         /** @description What became of records in a range. */

@@ -6,6 +6,7 @@ mod streamed;
 use host_proto::id::ReplicaId;
 use host_proto::message::{EndReason, LOG_ARCHIVE, LogLine, LogLines, LogStream, LogsEnded, LogsResult};
 use host_proto::{ToAgent, ToServer};
+use hosting_api::client::hosting::LogQuery;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until_async};
@@ -51,12 +52,15 @@ async fn logs_of_removed_containers_are_found_only_through_their_own_project() {
 
     deploy_ok(&api, &service("renamed", 1)).await;
     assert_eq!(releases(&api, "").await, [1, 2], "after the service was removed");
-    let token = crate::fleet::first_admin(&server).await.token().to_owned();
-    for (query, has_removed) in [("", false), ("?since=1970-01-01T00:00:00Z", true)] {
-        let url = format!("{}/api/v1/projects/shop/logs{query}", server.url());
-        let response = reqwest::Client::new().get(url).bearer_auth(&token).send().await.unwrap();
-        let lines = response.text().await.unwrap();
-        assert_eq!(lines.contains(r#""replica":"web-"#), has_removed, "{query}: {lines}");
+    let client = server.hosting_admin().await;
+    for (since, has_removed) in [(None, false), (Some("1970-01-01T00:00:00Z".to_owned()), true)] {
+        let query = LogQuery { since, ..LogQuery::default() };
+        let mut logs = client.read_logs("shop", None, None, &query).await.unwrap();
+        let mut lines = Vec::new();
+        while let Some(batch) = logs.next_batch().await {
+            lines.extend(batch);
+        }
+        assert_eq!(lines.iter().any(|line| line.replica.starts_with("web-")), has_removed, "{lines:?}");
     }
     super::trash::remove_shop(&api, "?volumes=true").await;
     deploy_ok(&api, &service("web", 3)).await;
