@@ -6548,6 +6548,8 @@ export interface components {
         StoredChoices: {
             /** @description The databases that were added to its files on the server. */
             added_databases: string[];
+            /** @description The domain that was added to its files on the server. */
+            added_domain: string | null;
             /** @description Whether a deployment of it has taken effect. */
             is_deployed: boolean;
             /** @description The `proposal` of the request that it runs. */
