@@ -292,7 +292,7 @@ fn a_push_of_drizzle_passes_only_if_it_says_so() {
     let checked =
         "drizzle-kit push 2>&1 | awk '1; /Changes applied|No changes detected/ { ok = 1 } END { exit !ok }'";
     for scripts in [json!({}), json!({"db:migrate": "npx drizzle-kit push"})] {
-        let manifest = json!({"scripts": scripts, "devDependencies": {"drizzle-kit": "0.31"}});
+        let manifest = json!({"scripts": scripts, "devDependencies": {"drizzle-kit": "0.31", "jest": "30"}});
         let proposal = app(&manifest, &[("drizzle.config.ts", "")]);
         assert_eq!(job(&proposal).unwrap(), checked);
         assert!(stage(&proposal, "packages").contains("\"--\", \"drizzle-kit\""));
