@@ -52,6 +52,28 @@ async fn logs_of_removed_containers_are_found_only_through_their_own_project() {
 
     deploy_ok(&api, &service("renamed", 1)).await;
     assert_eq!(releases(&api, "").await, [1, 2], "after the service was removed");
+    super::trash::remove_shop(&api, "?volumes=true").await;
+    deploy_ok(&api, &service("web", 3)).await;
+    assert_eq!(releases(&api, "").await, [1]);
+    assert_eq!(releases(&api, "?release=2").await, [0; 0]);
+    let path = format!("/services/shop/web/logs{by_deployment}");
+    assert_eq!(api.call("GET", &path, None).await.0, StatusCode::NOT_FOUND);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_projects_logs_of_a_period_include_a_renamed_service() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let (api, machine) = (Api::admin(&server).await, Machine::named("h1"));
+    let options = HelloOptions { features: vec![LOG_ARCHIVE.to_owned()], ..HelloOptions::default() };
+    let _host = start_host_with(&server, &api.join(&machine).await, &machine, options).await;
+    let settings = "{image: 'app:1', healthcheck: {test: [CMD, 'true']}}";
+    for name in ["web", "renamed"] {
+        deploy_ok(&api, &format!("services: {{{name}: {settings}}}")).await;
+    }
+    let is_gone = async || api.call("GET", "/services/shop/web", None).await.0 == StatusCode::NOT_FOUND;
+    until_async("the old service to go", is_gone).await;
     let client = server.hosting_admin().await;
     for (since, has_removed) in [(None, false), (Some("1970-01-01T00:00:00Z".to_owned()), true)] {
         let query = LogQuery { since, ..LogQuery::default() };
@@ -62,12 +84,6 @@ async fn logs_of_removed_containers_are_found_only_through_their_own_project() {
         }
         assert_eq!(lines.iter().any(|line| line.replica.starts_with("web-")), has_removed, "{lines:?}");
     }
-    super::trash::remove_shop(&api, "?volumes=true").await;
-    deploy_ok(&api, &service("web", 3)).await;
-    assert_eq!(releases(&api, "").await, [1]);
-    assert_eq!(releases(&api, "?release=2").await, [0; 0]);
-    let path = format!("/services/shop/web/logs{by_deployment}");
-    assert_eq!(api.call("GET", &path, None).await.0, StatusCode::NOT_FOUND);
     server.stop().await;
 }
 
